@@ -212,8 +212,9 @@ fn joined<T: Shape>(delta: &Delta<T>, envelope: &Envelope, base: &Doc<T>) {
     let mut grown = base.clone();
     grown.merge(news);
     assert!(grown == doc, "a difference is complete");
-    // A hostile delta can give one dot two meanings. Only the dots must then agree.
-    if !delta.entries().iter().any(|(dot, _)| base.context().contains(*dot)) {
+    // A hostile delta can give one dot two meanings, also by an unreadable entry. Only the dots must then agree.
+    let live = delta.context().difference(delta.dead());
+    if live.intersection(&base.context()).is_empty() {
         assert_eq!(other.reading(), doc.reading());
         assert_eq!(grown.encode().expect("it has bytes"), bytes);
     }
