@@ -267,6 +267,14 @@ impl<T: fmt::Debug, C: Carrier<T>> fmt::Debug for Few<T, C> {
     }
 }
 
+/// Appends an item to a list that never shrinks. A full list grows by an eighth, so little of its memory is unused.
+pub(crate) fn push_tight<T>(list: &mut Vec<T>, item: T) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(list.len() / 8 + 1);
+    }
+    list.push(item);
+}
+
 #[cfg(test)]
 mod tests {
     use super::Few;

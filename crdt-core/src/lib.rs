@@ -132,6 +132,7 @@ mod replica;
 mod sequence;
 mod set;
 mod shown;
+mod sort;
 mod text;
 mod undo;
 pub mod view;

@@ -40,6 +40,10 @@ impl<S: Copy> Blocks<S> {
         Self { earlier: BTreeMap::new(), last: None }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.last.is_none() && self.earlier.is_empty()
+    }
+
     pub(super) fn get(&self, number: u64) -> Option<&Block<S>> {
         match &self.last {
             Some((last, block)) if *last == number => Some(block),
@@ -113,23 +117,21 @@ impl<S: Copy> Blocks<S> {
     pub(super) fn heap_bytes(&self) -> usize {
         // Multiply per block: a list of zero-sized slots has the maximum capacity, and a sum of those would
         // overflow.
-        let slots: usize = self.iter().map(|(_, block)| block.slots.capacity() * size_of::<S>()).sum();
+        let slots: usize = Self::range(Some(self), 0..=u64::MAX)
+            .map(|(_, block)| block.slots.capacity() * size_of::<S>())
+            .sum();
         2 * self.earlier.len() * size_of::<(u64, Block<S>)>() + slots
-    }
-
-    /// Returns the blocks with their numbers, ascending.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Block<S>)> + '_ {
-        self.range(0..=u64::MAX)
     }
 
     /// Returns the blocks in this range of numbers, ascending.
     pub(super) fn range(
-        &self,
+        blocks: Option<&Self>,
         numbers: RangeInclusive<u64>,
     ) -> impl DoubleEndedIterator<Item = (u64, &Block<S>)> + '_ {
-        let last = self.last.as_ref().filter(|(last, _)| numbers.contains(last));
+        let last = blocks.and_then(|blocks| blocks.last.as_ref()).filter(|(last, _)| numbers.contains(last));
         let last = last.map(|(number, block)| (*number, block));
-        self.earlier.range(numbers).map(|(&number, block)| (number, block)).chain(last)
+        let earlier = blocks.map(|blocks| blocks.earlier.range(numbers)).unwrap_or_default();
+        earlier.map(|(&number, block)| (number, block)).chain(last)
     }
 }
 

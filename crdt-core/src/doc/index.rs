@@ -1,5 +1,6 @@
 //! The seen dots, the live dots, and the slot of each live dot in the view.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -9,7 +10,7 @@ use super::blocks::{Block, Blocks};
 use super::digest::{Digest, Known};
 use crate::clock::{BLOCK, Bits, Intervals};
 use crate::dot::ReplicaId;
-use crate::few::Few;
+use crate::few::{Few, push_tight};
 use crate::view::LocalDot;
 
 /// A document that never had more live entries than this is not repacked, because it would free little
@@ -31,6 +32,14 @@ pub(super) struct Index<S> {
 pub(super) struct ReplicaIndex<S> {
     pub(super) id: ReplicaId,
     pub(super) context: Intervals,
+    /// `None` without live dots. Most replicas of an old document have ended, and their entries are superseded.
+    live: Option<Box<Live<S>>>,
+}
+
+/// The live dots of one replica, and their hash.
+#[derive(Clone, Debug)]
+struct Live<S> {
+    id: ReplicaId,
     blocks: Blocks<S>,
     /// The earlier block that changed last, if any. Its hash is not in the sum.
     pending_block: Option<u64>,
@@ -62,7 +71,7 @@ impl<S: Copy> Index<S> {
 
     /// Adds the replica index for the next position in the id table.
     pub(super) fn push_replica(&mut self, id: ReplicaId) {
-        self.replicas.push(ReplicaIndex::new(id));
+        push_tight(&mut self.replicas, ReplicaIndex { id, context: Intervals::default(), live: None });
     }
 
     /// Marks dots as seen and returns whether any was new.
@@ -73,7 +82,9 @@ impl<S: Copy> Index<S> {
     /// Adds a live dot that is not in the index yet. `is_same` returns whether two slots are equal.
     #[inline]
     pub(super) fn add(&mut self, place: u32, seq: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
-        self.replicas[place as usize].add_by(&self.key, seq, |block, bit| block.add(bit, slot, is_same));
+        self.replicas[place as usize]
+            .live_mut()
+            .add_by(&self.key, seq, |block, bit| block.add(bit, slot, is_same));
         self.live += 1;
         self.peak = self.peak.max(self.live);
     }
@@ -90,7 +101,9 @@ impl<S: Copy> Index<S> {
         let (mut next, end) = (first, first + count);
         while next < end {
             let count = (BLOCK - next % BLOCK).min(end - next);
-            replica.add_by(&self.key, next, |block, bit| block.add_run(bit, count, slot, &is_same));
+            replica
+                .live_mut()
+                .add_by(&self.key, next, |block, bit| block.add_run(bit, count, slot, &is_same));
             next += count;
         }
         self.live += count as usize;
@@ -103,12 +116,12 @@ impl<S: Copy> Index<S> {
     pub(super) fn extend(&mut self, place: u32, first: u64, slots: impl ExactSizeIterator<Item = S>) {
         self.live += slots.len();
         self.peak = self.peak.max(self.live);
-        self.replicas[place as usize].extend(&self.key, first, slots);
+        self.replicas[place as usize].live_mut().extend(&self.key, first, slots);
     }
 
     /// Removes a live dot and returns its slot.
     pub(super) fn remove(&mut self, place: u32, seq: u64) -> Option<S> {
-        let slot = self.replicas[place as usize].remove(&self.key, seq)?;
+        let slot = self.replicas[place as usize].remove_by(&self.key, seq, Block::remove)?;
         self.live -= 1;
         Some(slot)
     }
@@ -130,7 +143,7 @@ impl<S: Copy> Index<S> {
 
     /// Adds a live dot whose entry has no slot. The dot must not be in the index yet.
     pub(super) fn add_unread(&mut self, place: u32, seq: u64) {
-        self.replicas[place as usize].add_by(&self.key, seq, |block, bit| block.add_unread(bit));
+        self.replicas[place as usize].live_mut().add_by(&self.key, seq, |block, bit| block.add_unread(bit));
         self.live += 1;
         self.peak = self.peak.max(self.live);
     }
@@ -144,8 +157,11 @@ impl<S: Copy> Index<S> {
 
     /// Returns the heap memory in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        let replicas =
-            self.replicas.iter().map(|replica| replica.context.heap_bytes() + replica.blocks.heap_bytes());
+        let replicas = self.replicas.iter().map(|replica| {
+            let live =
+                replica.live.as_ref().map_or(0, |live| size_of::<Live<S>>() + live.blocks.heap_bytes());
+            replica.context.heap_bytes() + live
+        });
         self.replicas.capacity() * size_of::<ReplicaIndex<S>>() + replicas.sum::<usize>()
     }
 
@@ -159,7 +175,8 @@ impl<S: Copy> Index<S> {
     /// Replaces the slots of all live dots. Calls `slot` for runs of dots, with the first dot and their number.
     pub(super) fn give_out(&mut self, mut slot: impl FnMut(LocalDot, u64, S) -> S) {
         for (place, replica) in (0u32..).zip(&mut self.replicas) {
-            replica.blocks.give_out(|first, count, old| slot(LocalDot::new(place, first), count, old));
+            let Some(live) = &mut replica.live else { continue };
+            live.blocks.give_out(|first, count, old| slot(LocalDot::new(place, first), count, old));
         }
         self.peak = self.live;
     }
@@ -178,9 +195,10 @@ impl<S: Copy> Index<S> {
     }
 }
 
-impl<S: Copy> ReplicaIndex<S> {
-    fn new(id: ReplicaId) -> Self {
-        Self { id, context: Intervals::default(), blocks: Blocks::new(), pending_block: None, hashed_sum: 0 }
+impl<S: Copy> Live<S> {
+    #[cold]
+    fn new(id: ReplicaId) -> Box<Self> {
+        Box::new(Self { id, blocks: Blocks::new(), pending_block: None, hashed_sum: 0 })
     }
 
     /// Adds a block with this number at the end if all others come before it.
@@ -212,10 +230,6 @@ impl<S: Copy> ReplicaIndex<S> {
         add(block, seq % BLOCK);
         let summed = block.hash;
         self.subtract_hash(key, number, summed);
-    }
-
-    fn remove(&mut self, key: &[u8; 16], seq: u64) -> Option<S> {
-        self.remove_by(key, seq, Block::remove)
     }
 
     #[inline]
@@ -266,11 +280,11 @@ impl<S: Copy> ReplicaIndex<S> {
         (block.bits, if is_hashed { block.hash } else { 0 })
     }
 
-    /// Returns whether two indexes of one replica have the same seen and live dots, except by chance. Both
-    /// must use the same hash key. It computes no hash: blocks outside the sums are compared by their bits.
-    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+    /// Returns whether both have the same dots, except by chance. It computes no hash: blocks outside the sums are
+    /// compared by their bits.
+    fn agrees_with(&self, other: &Self) -> bool {
         let (mut here, mut there) = (self.hashed_sum, other.hashed_sum);
-        let mut same = self.context == other.context;
+        let mut same = true;
         for number in self.unhashed().chain(other.unhashed()) {
             let (one, two) = (self.summed(number), other.summed(number));
             same &= one.0 == two.0;
@@ -279,53 +293,101 @@ impl<S: Copy> ReplicaIndex<S> {
         same && here == there
     }
 
-    /// Returns the sum of the hashes of every block and every run of seen dots.
+    /// Returns the sum of the hashes of all blocks.
     fn fingerprint(&self, key: &[u8; 16]) -> u128 {
         let unhashed = self.unhashed().filter_map(|number| Some((number, self.blocks.get(number)?.bits)));
         let blocks = unhashed.map(|(number, bits)| hash_block(key, self.id, number, bits));
+        blocks.fold(self.hashed_sum, u128::wrapping_add)
+    }
+}
+
+impl<S: Copy> ReplicaIndex<S> {
+    #[inline]
+    fn live_mut(&mut self) -> &mut Live<S> {
+        self.live.get_or_insert_with(|| Live::new(self.id))
+    }
+
+    #[inline]
+    fn remove_by<R>(
+        &mut self,
+        key: &[u8; 16],
+        seq: u64,
+        take: impl FnOnce(&mut Block<S>, u64) -> Option<R>,
+    ) -> Option<R> {
+        let live = self.live.as_mut()?;
+        let taken = live.remove_by(key, seq, take);
+        if live.blocks.is_empty() {
+            self.live = None;
+        }
+        taken
+    }
+
+    /// Returns whether two indexes of one replica have the same seen and live dots, except by chance. Both
+    /// must use the same hash key.
+    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+        self.context == other.context
+            && match (&self.live, &other.live) {
+                (Some(here), Some(there)) => here.agrees_with(there),
+                (here, there) => here.is_none() && there.is_none(),
+            }
+    }
+
+    /// Returns the sum of the hashes of every block and every run of seen dots.
+    fn fingerprint(&self, key: &[u8; 16]) -> u128 {
+        let blocks = self.live.as_ref().map_or(0, |live| live.fingerprint(key));
         let runs = self.context.iter().map(|(first, last)| hash(key, self.id, &[first, last]));
-        blocks.chain(runs).fold(self.hashed_sum, u128::wrapping_add)
+        runs.fold(blocks, u128::wrapping_add)
+    }
+
+    #[inline]
+    fn block(&self, number: u64) -> Option<&Block<S>> {
+        self.live.as_ref()?.blocks.get(number)
+    }
+
+    /// Returns the blocks in this range of numbers, ascending.
+    fn range(&self, numbers: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = (u64, &Block<S>)> + '_ {
+        Blocks::range(self.live.as_ref().map(|live| &live.blocks), numbers)
     }
 
     /// Returns whether a dot is live.
     pub(super) fn is_live(&self, seq: u64) -> bool {
-        self.blocks.get(seq / BLOCK).is_some_and(|block| block.bits.contains(seq % BLOCK))
+        self.block(seq / BLOCK).is_some_and(|block| block.bits.contains(seq % BLOCK))
     }
 
     /// Returns the slot of a live dot, if its entry is readable.
     pub(super) fn slot(&self, seq: u64) -> Option<S> {
-        self.blocks.get(seq / BLOCK)?.get(seq % BLOCK)
+        self.block(seq / BLOCK)?.get(seq % BLOCK)
     }
 
     /// Returns the live dots among some dots of one block, ascending, with their slots.
     pub(super) fn slots(&self, number: u64, dots: Bits) -> impl Iterator<Item = (u64, S)> + '_ {
-        let slots = self.blocks.get(number).into_iter().flat_map(move |block| block.slots(dots));
+        let slots = self.block(number).into_iter().flat_map(move |block| block.slots(dots));
         slots.map(move |(bit, slot)| (number * BLOCK + bit, slot))
     }
 
     /// Returns the live dots among some dots of one block, as runs with one slot: the first dot, their number, and the
     /// slot.
     pub(super) fn runs(&self, number: u64, dots: Bits) -> impl Iterator<Item = (u64, u64, S)> + '_ {
-        let runs = self.blocks.get(number).into_iter().flat_map(move |block| block.runs(dots));
+        let runs = self.block(number).into_iter().flat_map(move |block| block.runs(dots));
         runs.map(move |(bit, count, slot)| (number * BLOCK + bit, count, slot))
     }
 
     /// Returns the live dots, ascending, with their slots.
     #[cfg(feature = "codec")]
     pub(super) fn all_slots(&self) -> impl Iterator<Item = (u64, S)> + '_ {
-        self.blocks.iter().flat_map(|(number, block)| {
+        self.range(0..=u64::MAX).flat_map(|(number, block)| {
             block.slots(block.bits).map(move |(bit, slot)| (number * BLOCK + bit, slot))
         })
     }
 
     /// Returns the live dots by block.
     pub(super) fn blocks(&self) -> impl Iterator<Item = (u64, Bits)> + '_ {
-        self.blocks.iter().map(|(number, block)| (number, block.bits))
+        self.range(0..=u64::MAX).map(|(number, block)| (number, block.bits))
     }
 
     /// Returns the live dots of the blocks with these numbers, by block.
     pub(super) fn blocks_in(&self, numbers: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Bits)> + '_ {
-        self.blocks.range(numbers).map(|(number, block)| (number, block.bits))
+        self.range(numbers).map(|(number, block)| (number, block.bits))
     }
 
     /// Returns the live dots from `first` to `last`, ascending.
@@ -341,7 +403,7 @@ impl<S: Copy> ReplicaIndex<S> {
     /// Returns the live dots from `first` to `last` by block, each with the first sequence number of the
     /// block.
     fn bits_in(&self, first: u64, last: u64) -> impl DoubleEndedIterator<Item = (u64, Bits)> + '_ {
-        let blocks = self.blocks.range(first / BLOCK..=last / BLOCK);
+        let blocks = self.range(first / BLOCK..=last / BLOCK);
         blocks.map(move |(number, block)| {
             let base = number * BLOCK;
             let range = Bits::range(first.max(base) - base, last.min(base + (BLOCK - 1)) - base);

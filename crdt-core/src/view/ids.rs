@@ -1,10 +1,14 @@
 //! Short local numbers for replica ids.
 
 use alloc::vec::Vec;
+use core::hash::BuildHasher;
 
-use hashbrown::HashMap;
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
 
 use crate::dot::{Dot, ReplicaId};
+use crate::few::push_tight;
+use crate::sort;
 
 /// A dot with a local number instead of a replica id. It takes 12 bytes instead of 24.
 ///
@@ -40,7 +44,9 @@ impl LocalDot {
 #[derive(Clone, Default, Debug)]
 pub struct Ids {
     list: Vec<ReplicaId>,
-    places: HashMap<ReplicaId, u32, foldhash::fast::RandomState>,
+    /// The positions in the list, by the hashes of their ids.
+    places: HashTable<u32>,
+    hasher: RandomState,
 }
 
 impl Ids {
@@ -74,26 +80,29 @@ impl Ids {
         match self.list.as_slice() {
             // Most documents have few ids. Then a comparison is cheaper than a hash.
             [only] => (*only == id).then_some(0),
-            _ => self.places.get(&id).copied(),
+            _ => self.places.find(self.hasher.hash_one(id), |place| self.id(*place) == id).copied(),
         }
     }
 
     /// Returns the local number of `id`. Adds the id if necessary.
     #[inline]
     pub(crate) fn intern(&mut self, id: ReplicaId) -> u32 {
-        if let Some(place) = self.place(id) {
-            return place;
-        }
+        self.place(id).unwrap_or_else(|| self.add(id))
+    }
+
+    #[cold]
+    fn add(&mut self, id: ReplicaId) -> u32 {
         let place = self.next();
-        self.list.push(id);
-        self.places.insert(id, place);
+        push_tight(&mut self.list, id);
+        let hash = |place: &u32| self.hasher.hash_one(self.list[*place as usize]);
+        self.places.insert_unique(hash(&place), place, hash);
         place
     }
 
     /// Returns all local numbers in the order of their ids.
     pub(crate) fn sorted(&self) -> Vec<u32> {
         let mut places: Vec<u32> = (0u32..).take(self.list.len()).collect();
-        places.sort_unstable_by_key(|&place| self.id(place));
+        sort::by_key(&mut places, |&place| self.id(place));
         places
     }
 }

@@ -7,7 +7,7 @@ use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc, Dot, OrSet, Replica, ReplicaId};
 
 use super::crowds::no_square;
-use super::turn;
+use super::{held, turn};
 
 /// The number of replicas per unit of size. Moving a replica in a list is cheap, so it takes many to see the
 /// cost.
@@ -66,4 +66,20 @@ fn documents_of_many_replicas_take_linear_time_in_any_order() {
         let mut me = Replica::new(id(size * EACH));
         time(|| assert_eq!(doc.update(&mut me, |set| set.clear()).dead().replicas(), size * EACH))
     });
+}
+
+/// Each start writes the same element, and so supersedes the entry of the start before it.
+#[test]
+fn a_replica_without_live_entries_takes_little_memory() {
+    const STARTS: usize = 16_000;
+    let _turn = turn();
+    let (bytes, doc) = held(|| {
+        let mut doc = Doc::<OrSet<u8>>::default();
+        for start in 0..STARTS {
+            let _ = doc.update(&mut Replica::new(id(start)), |set| set.insert(7));
+        }
+        doc
+    });
+    assert_eq!((doc.live_len(), doc.context().replicas()), (1, STARTS));
+    assert!(bytes <= 85 * STARTS, "{} bytes for each id", bytes / STARTS);
 }

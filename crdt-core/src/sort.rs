@@ -1,0 +1,83 @@
+//! Sorts with little code.
+//!
+//! The standard library compiles about 4 kB for each call of a sort, and again for each type of entry. This is a tenth
+//! of the module for browsers. So WebAssembly and unoptimised builds share one sort of positions.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+const IS_SHARED: bool = cfg!(any(target_family = "wasm", debug_assertions));
+
+/// Sorts items by a comparison. Equal items keep their order.
+pub(crate) fn stable_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
+    if IS_SHARED { shared(items, &compare) } else { items.sort_by(compare) }
+}
+
+/// Sorts items by a key. Equal items can end up in any order.
+pub(crate) fn by_key<T, K: Ord>(items: &mut [T], key: impl Fn(&T) -> K) {
+    if IS_SHARED {
+        shared(items, &|one, two| key(one).cmp(&key(two)))
+    } else {
+        items.sort_unstable_by_key(key)
+    }
+}
+
+/// Sorts items by their own order.
+pub(crate) fn ascending<T: Ord>(items: &mut [T]) {
+    if IS_SHARED { shared(items, &T::cmp) } else { items.sort_unstable() }
+}
+
+/// Collects pairs into a map. `collect` would compile a sort for them.
+pub(crate) fn map_of<K: Ord, V>(pairs: impl Iterator<Item = (K, V)>) -> BTreeMap<K, V> {
+    if IS_SHARED {
+        let mut map = BTreeMap::new();
+        map.extend(pairs);
+        map
+    } else {
+        pairs.collect()
+    }
+}
+
+fn shared<T>(items: &mut [T], compare: &dyn Fn(&T, &T) -> Ordering) {
+    let mut sources = sources(items.len(), &|one, two| compare(&items[one], &items[two]));
+    for first in 0..sources.len() {
+        // Follows one cycle of the permutation. A finished position is its own source.
+        let mut at = first;
+        loop {
+            let source = core::mem::replace(&mut sources[at], at);
+            if source == first {
+                break;
+            }
+            items.swap(at, source);
+            at = source;
+        }
+    }
+}
+
+/// Returns the old position of the item for each new position, or an empty list if the items are sorted.
+fn sources(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
+    if (1..len).all(|at| compare(at - 1, at).is_le()) {
+        return Vec::new();
+    }
+    let mut sources: Vec<usize> = (0..len).collect();
+    sources.sort_by(|one, two| compare(*one, *two));
+    sources
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_shared_sort_equals_the_stable_sort_of_the_standard_library(mut items: Vec<(u8, u8)>) {
+            let mut expected = items.clone();
+            expected.sort_by_key(|item| item.0 / 16);
+            shared(&mut items, &|one, two| (one.0 / 16).cmp(&(two.0 / 16)));
+            prop_assert_eq!(items, expected);
+        }
+    }
+}
