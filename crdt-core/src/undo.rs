@@ -10,6 +10,7 @@ use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
 use crate::replica::Replica;
+use crate::sort;
 use crate::view::{Change, Crdt, Names, Renames, Renewed};
 
 /// The number of steps that a log keeps by default.
@@ -132,14 +133,14 @@ impl<T: Crdt> UndoStep<T> {
         }
         let renewed = mem::take(&mut self.added.entries).into_iter();
         let renewed = renewed.map(|entry| again.get(&entry.0).cloned().unwrap_or(entry));
-        let renewed: BTreeMap<_, _> = renewed.collect();
+        let renewed: BTreeMap<_, _> = sort::map_of(renewed);
         self.added.entries = renewed.into_iter().collect::<Vec<_>>().into();
     }
 }
 
 /// Returns a document with these entries, of which each dot has one.
 fn view_of<'a, T: Crdt>(entries: impl Iterator<Item = &'a (Dot, T::Entry)>, renamed: &Renames) -> Doc<T> {
-    let entries: BTreeMap<Dot, &T::Entry> = entries.map(|(dot, entry)| (*dot, entry)).collect();
+    let entries: BTreeMap<Dot, &T::Entry> = sort::map_of(entries.map(|(dot, entry)| (*dot, entry)));
     let entries = entries.into_iter().map(|(dot, entry)| {
         let mut entry = entry.clone();
         if !renamed.is_empty() {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::Intervals;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
+use crate::sort;
 
 /// A set of dots as runs per replica.
 ///
@@ -176,7 +177,7 @@ impl CausalContext {
             return;
         }
         let mut sets = mem::take(&mut self.replicas).into_vec();
-        sets.sort_by_key(|(id, _)| *id);
+        sort::stable_by(&mut sets, |one, two| one.0.cmp(&two.0));
         sets.dedup_by(|(id, seen), (known, all)| {
             let is_one = id == known;
             if is_one {

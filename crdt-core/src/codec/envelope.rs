@@ -14,6 +14,7 @@ use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, Filling, Mixed, UnreadEntries};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
+use crate::sort;
 use crate::view::{At, Kept, LocalDot};
 
 /// The first byte of version 1: entries are written in full.
@@ -123,8 +124,8 @@ impl<T: Wire> Delta<T> {
         let mut into = IntoDelta::<T> { live: &live, count, entries: &mut entries, unread: &mut unread };
         decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)?;
         if version == GROUPED {
-            entries.sort_unstable_by_key(|(dot, _)| *dot);
-            unread.sort_unstable_by_key(|(dot, _)| *dot);
+            sort::by_key(&mut entries, |(dot, _)| *dot);
+            sort::by_key(&mut unread, |(dot, _)| *dot);
         }
         if unread.is_empty() {
             Ok(Self { entries, dead })
@@ -137,14 +138,14 @@ impl<T: Wire> Delta<T> {
 /// An entry that is readable or not.
 enum Either<'a, T: Wire> {
     Read(&'a T::Entry),
-    Kept(&'a Kept<T>),
+    Kept(&'a Kept),
 }
 
 impl<T: Wire> Either<'_, T> {
     fn write(self, out: &mut Writer) -> Result<(), EncodeError> {
         match self {
             Self::Read(entry) => T::encode_entry(entry, out),
-            Self::Kept(kept) => unread::write(kept, out),
+            Self::Kept(kept) => unread::write::<T>(kept, out),
         }
     }
 }
@@ -156,14 +157,14 @@ pub(super) trait Sink<T> {
     fn read(&mut self, at: (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError>;
 
     /// Keeps the next entry, which could not be read.
-    fn keep(&mut self, at: (usize, LocalDot), kept: Kept<T>);
+    fn keep(&mut self, at: (usize, LocalDot), kept: Kept);
 }
 
 struct IntoDelta<'a, T: Wire> {
     live: &'a [(ReplicaId, Intervals)],
     count: usize,
     entries: &'a mut Few<(Dot, T::Entry), Box<Mixed<T>>>,
-    unread: &'a mut UnreadEntries<T>,
+    unread: &'a mut UnreadEntries,
 }
 
 impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
@@ -179,7 +180,7 @@ impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
     }
 
     #[cold]
-    fn keep(&mut self, (_, dot): (usize, LocalDot), kept: Kept<T>) {
+    fn keep(&mut self, (_, dot): (usize, LocalDot), kept: Kept) {
         self.unread.push((Dot::new(self.live[dot.replica() as usize].0, dot.seq()), kept));
     }
 }
@@ -211,7 +212,7 @@ impl<T: Wire> Sink<T> for IntoDoc<'_, T> {
     }
 
     #[cold]
-    fn keep(&mut self, at: (usize, LocalDot), kept: Kept<T>) {
+    fn keep(&mut self, at: (usize, LocalDot), kept: Kept) {
         self.before = None;
         self.filling.keep(at, kept);
     }
@@ -353,7 +354,7 @@ pub(super) fn decode_entries<T: Wire>(
                 if version == PLAIN {
                     let start = input.rest();
                     if let Err(error) = into.read(next, input) {
-                        let (kept, len) = unread::keep(error, input.at(start), false)?;
+                        let (kept, len) = unread::keep::<T>(error, input.at(start), false)?;
                         into.keep(next, kept);
                         *input = input.at(start);
                         input.raw(len)?;
@@ -368,7 +369,7 @@ pub(super) fn decode_entries<T: Wire>(
                     Ok(()) => entry.finish()?,
                     Err(error) => {
                         let entry = input.of_entry::<T>(&bytes, shared);
-                        into.keep(next, unread::keep(error, entry, true)?.0);
+                        into.keep(next, unread::keep::<T>(error, entry, true)?.0);
                     }
                 }
             }

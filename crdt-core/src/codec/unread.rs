@@ -3,11 +3,13 @@
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::any::Any;
 use core::fmt;
 
 use super::{DecodeError, EncodeError, Limits, Reader, Step, Trace, Wire, Writer};
 use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
+use crate::sort;
 use crate::view::{At, Kept, LocalDot};
 
 /// The limits for entries that have already passed the limits of their reader.
@@ -55,7 +57,7 @@ pub struct Unreadable {
 }
 
 impl Unreadable {
-    fn new<T: Wire>(dot: Dot, kept: &Kept<T>) -> Self {
+    fn new<T: Wire>(dot: Dot, kept: &Kept) -> Self {
         let (mut trace, mut entry) = (Trace::default(), Reader::new(&kept.bytes, &KEPT));
         // This cannot fail, because the entry was traced before it was kept.
         let _ = T::trace(&mut entry, &mut trace);
@@ -89,8 +91,9 @@ impl<T: Wire> Doc<T> {
     /// them. To get only their number, call [`unreadable_len`](Doc::unreadable_len), which is free.
     #[must_use]
     pub fn unreadable(&self) -> Vec<Unreadable> {
-        let mut found: Vec<_> = self.unread_entries().map(|(dot, kept)| Unreadable::new(dot, kept)).collect();
-        found.sort_unstable_by_key(|found| found.dot);
+        let mut found: Vec<_> =
+            self.unread_entries().map(|(dot, kept)| Unreadable::new::<T>(dot, kept)).collect();
+        sort::by_key(&mut found, |found| found.dot);
         found
     }
 }
@@ -100,7 +103,7 @@ impl<T: Wire> Delta<T> {
     /// [`Doc::unreadable`].
     #[must_use]
     pub fn unreadable(&self) -> Vec<Unreadable> {
-        self.unread().iter().map(|(dot, kept)| Unreadable::new(*dot, kept)).collect()
+        self.unread().iter().map(|(dot, kept)| Unreadable::new::<T>(*dot, kept)).collect()
     }
 }
 
@@ -130,7 +133,7 @@ pub(super) fn keep<T: Wire>(
     error: DecodeError,
     mut entry: Reader<'_>,
     is_whole: bool,
-) -> Result<(Kept<T>, usize), DecodeError> {
+) -> Result<(Kept, usize), DecodeError> {
     if !matches!(error, DecodeError::Value { .. }) {
         return Err(error);
     }
@@ -160,7 +163,7 @@ fn with_length(entry: &[u8], field: usize) -> Box<[u8]> {
 }
 
 /// Writes a kept entry. Omits the length of its outermost field if the writer does not need it.
-pub(super) fn write<T: Wire>(kept: &Kept<T>, out: &mut Writer) -> Result<(), EncodeError> {
+pub(super) fn write<T: Wire>(kept: &Kept, out: &mut Writer) -> Result<(), EncodeError> {
     let (bytes, mut trace) = (&*kept.bytes, Trace::default());
     if out.is_measured() && T::trace(&mut Reader::new(bytes, &KEPT), &mut trace).is_ok() {
         let field = trace.field.unwrap_or_default();
@@ -175,6 +178,7 @@ pub(super) fn write<T: Wire>(kept: &Kept<T>, out: &mut Writer) -> Result<(), Enc
     Ok(())
 }
 
-fn mark<T: Wire>(root: &mut T, at: &mut At<'_>, dot: LocalDot, entry: &[u8], is_in: bool) {
+fn mark<T: Wire>(root: &mut dyn Any, at: &mut At<'_>, dot: LocalDot, entry: &[u8], is_in: bool) {
+    let root: &mut T = root.downcast_mut().expect("an entry stays in documents of its type");
     root.mark(at, dot, &mut Reader::new(entry, &KEPT), is_in);
 }

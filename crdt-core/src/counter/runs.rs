@@ -12,6 +12,7 @@ use core::cell::RefCell;
 use super::overflow_tree::OverflowTree;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::MANY;
+use crate::sort;
 use crate::view::{At, LocalDot, Tx};
 
 /// The largest number of runs that a replica begins after writes elsewhere. Without this limit, a program with one
@@ -265,8 +266,8 @@ impl Lists {
 
     /// Sorts the lists. Most entries are in order already.
     fn sort(&mut self) {
-        self.runs.sort();
-        self.taken.sort();
+        sort::stable_by(&mut self.runs, Record::cmp);
+        sort::stable_by(&mut self.taken, Record::cmp);
     }
 
     fn of_mut(&mut self, kind: Kind) -> &mut Vec<Record> {

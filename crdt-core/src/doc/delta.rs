@@ -8,6 +8,7 @@ use super::unread::Mixed;
 use crate::clock::{CausalContext, Stamp};
 use crate::dot::Dot;
 use crate::few::Few;
+use crate::sort;
 use crate::view::Crdt;
 
 /// A part of a state: entries in the order of their dots, and the dots that are gone.
@@ -131,7 +132,7 @@ impl<T: Crdt> Delta<T> {
 /// Sorts entries by dot. The code of a sort is large, so this function keeps it to one copy per type. The
 /// sort is stable because stable sorts are faster on mostly sorted lists.
 pub(super) fn sort<E>(entries: &mut [(Dot, E)]) {
-    entries.sort_by_key(|(dot, _)| *dot);
+    sort::stable_by(entries, |one, two| one.0.cmp(&two.0));
 }
 
 impl<T: Crdt> Default for Delta<T> {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
+use crate::sort;
 
 /// The seen dots and the live dots of a state, without its entries.
 ///
@@ -40,7 +41,7 @@ pub(super) struct Known {
 
 impl Digest {
     pub(super) fn new(mut replicas: Vec<(ReplicaId, Known)>) -> Self {
-        replicas.sort_unstable_by_key(|(id, _)| *id);
+        sort::by_key(&mut replicas, |(id, _)| *id);
         Self { replicas }
     }
 
@@ -91,7 +92,7 @@ impl Digest {
 impl Known {
     /// Creates the record of a replica from its seen dots and its blocks of live dots.
     pub(super) fn new(context: Intervals, live: Vec<(u64, Bits)>) -> Self {
-        Self { context, live: live.into_iter().collect() }
+        Self { context, live: sort::map_of(live.into_iter()) }
     }
 
     #[cfg(feature = "codec")]

@@ -6,6 +6,7 @@ use core::ops::Range;
 use super::{Doc, ROOT};
 use crate::clock::Intervals;
 use crate::dot::ReplicaId;
+use crate::sort;
 use crate::view::{At, Crdt, Kept, LocalDot};
 
 /// A new document whose dots are known before its entries arrive.
@@ -54,7 +55,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
 
     /// Keeps the unreadable entry of the dot with this number.
     #[cold]
-    pub(crate) fn keep(&mut self, (number, dot): (usize, LocalDot), kept: Kept<T>) {
+    pub(crate) fn keep(&mut self, (number, dot): (usize, LocalDot), kept: Kept) {
         self.doc.keep_unread(dot, kept);
         if number >= self.slots.len() {
             self.slots.resize(number + 1, None);
@@ -109,7 +110,7 @@ fn fill_with_gaps<T: Crdt>(
     slots: &[Option<T::Slot>],
     (mut texts, text_slots): (Vec<Run>, Vec<T::Slot>),
 ) {
-    texts.sort_unstable_by_key(|(place, first, _)| (*place, *first));
+    sort::by_key(&mut texts, |(place, first, _)| (*place, *first));
     let (mut texts, mut slots) = (texts.into_iter().peekable(), slots);
     let mut add_texts = |doc: &mut Doc<T>, before: (u32, u64)| {
         while let Some((place, first, run)) = texts.next_if(|(place, first, _)| (*place, *first) < before) {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Delta, Digest, Doc};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::Dot;
+use crate::sort;
 use crate::view::{Crdt, LocalDot};
 
 /// A record of the dots that a user has seen of a document: see [`Doc::update_observed`].
@@ -159,7 +160,7 @@ impl<T: Crdt> Doc<T> {
         let named =
             |(holder, (dot, entry, seen_by_other))| Disagreement { dot, entry, holder, seen_by_other };
         let mut found: Vec<_> = ours.chain(theirs).map(named).collect();
-        found.sort_unstable_by_key(|found| found.dot);
+        sort::by_key(&mut found, |found| found.dot);
         found
     }
 
@@ -258,7 +259,7 @@ impl<T: Crdt> Doc<T> {
                 dots.extend(group);
             }
         });
-        dots.sort_unstable();
+        sort::ascending(&mut dots);
         Delta { dead: dots.into_iter().collect(), ..Delta::default() }
     }
 }

@@ -9,6 +9,7 @@ use super::news::{Knows, News};
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
+use crate::sort;
 use crate::view::{At, Crdt, LocalDot, Look, Unknown};
 
 impl<T: Crdt> Doc<T> {
@@ -239,7 +240,7 @@ impl<T: Crdt> Doc<T> {
         let is_news =
             |replica: &ReplicaIndex<_>, known: Option<&K>| known.is_none_or(|known| !is_all(replica, known));
         let mut replicas: Vec<_> = replicas.filter(|(_, replica, known)| is_news(replica, *known)).collect();
-        replicas.sort_unstable_by_key(|(_, replica, _)| replica.id);
+        sort::by_key(&mut replicas, |(_, replica, _)| replica.id);
         let mut news = News::default();
         for (place, replica, known) in replicas {
             match known {

@@ -33,6 +33,7 @@ use crate::clock::CausalContext;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::replica::Replica;
+use crate::sort;
 use crate::view::{Crdt, Ids, LocalDot, Look, Unknown};
 use index::{Index, ReplicaIndex};
 use unread::Unread;
@@ -84,7 +85,7 @@ const ROOT: u32 = 0;
 pub struct Doc<T: Crdt> {
     root: T,
     unknown: Unknown,
-    unread: Unread<T>,
+    unread: Unread,
     ids: Ids,
     index: Index<T::Slot>,
 }
@@ -222,7 +223,7 @@ impl<T: Crdt> Doc<T> {
         let mut dots = Few::default();
         let local = LocalDot::new(place, dot.seq);
         self.root.siblings(local, slot, &mut |sibling| dots.push(self.ids.dot(sibling)));
-        dots.sort_unstable();
+        sort::ascending(&mut dots);
         dots
     }
 }

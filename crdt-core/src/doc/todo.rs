@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 
 use crate::clock::{BLOCK, Bits};
 use crate::dot::{Dot, ReplicaId};
+use crate::sort;
 
 /// Dots, as a bitmap per block of each replica, without empty blocks.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +49,6 @@ impl Todo {
 /// Collects blocks by replica. Replicas without blocks are skipped.
 impl FromIterator<(ReplicaId, BTreeMap<u64, Bits>)> for Todo {
     fn from_iter<I: IntoIterator<Item = (ReplicaId, BTreeMap<u64, Bits>)>>(replicas: I) -> Self {
-        Self(replicas.into_iter().filter(|(_, blocks)| !blocks.is_empty()).collect())
+        Self(sort::map_of(replicas.into_iter().filter(|(_, blocks)| !blocks.is_empty())))
     }
 }

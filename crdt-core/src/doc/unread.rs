@@ -9,22 +9,24 @@ use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Stamp};
 use crate::dot::Dot;
 use crate::few::{Carrier, Few};
+use crate::sort;
 use crate::view::{At, Crdt, Kept, LocalDot};
 
 /// The unreadable entries of a document, stored outside its view.
-pub(super) struct Unread<T> {
-    entries: BTreeMap<LocalDot, Kept<T>>,
+#[derive(Clone, Default)]
+pub(super) struct Unread {
+    entries: BTreeMap<LocalDot, Kept>,
     /// The largest stamp of any entry since the map was last empty.
     latest: Option<Stamp>,
 }
 
 /// The unreadable entries of a delta, ascending by dot.
-pub(crate) type UnreadEntries<T> = Vec<(Dot, Kept<T>)>;
+pub(crate) type UnreadEntries = Vec<(Dot, Kept)>;
 
 /// The entries of a delta with unreadable ones. Such deltas are rare, and the others pay nothing.
 pub(crate) struct Mixed<T: Crdt> {
     read: Vec<(Dot, T::Entry)>,
-    unread: UnreadEntries<T>,
+    unread: UnreadEntries,
 }
 
 impl<T: Crdt> Carrier<(Dot, T::Entry)> for Box<Mixed<T>> {
@@ -47,7 +49,7 @@ impl<T: Crdt> Clone for Mixed<T> {
     }
 }
 
-impl<T> Unread<T> {
+impl Unread {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -61,33 +63,28 @@ impl<T> Unread<T> {
         self.latest
     }
 
-    pub(super) fn get(&self, dot: LocalDot) -> Option<&Kept<T>> {
+    pub(super) fn get(&self, dot: LocalDot) -> Option<&Kept> {
         self.entries.get(&dot)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (LocalDot, &Kept<T>)> + '_ {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (LocalDot, &Kept)> + '_ {
         self.entries.iter().map(|(dot, kept)| (*dot, kept))
     }
 
     /// Returns the unreadable entries among some dots of one block, ascending.
-    fn of_block(
-        &self,
-        place: u32,
-        number: u64,
-        dots: Bits,
-    ) -> impl Iterator<Item = (LocalDot, &Kept<T>)> + '_ {
+    fn of_block(&self, place: u32, number: u64, dots: Bits) -> impl Iterator<Item = (LocalDot, &Kept)> + '_ {
         let base = number * BLOCK;
         let range = LocalDot::new(place, base)..=LocalDot::new(place, base + (BLOCK - 1));
         let known = self.entries.range(range).map(|(dot, kept)| (*dot, kept));
         known.filter(move |(dot, _)| dots.contains(dot.seq() - base))
     }
 
-    fn insert(&mut self, dot: LocalDot, kept: Kept<T>) {
+    fn insert(&mut self, dot: LocalDot, kept: Kept) {
         self.latest = self.latest.max(kept.stamp);
         self.entries.insert(dot, kept);
     }
 
-    fn remove(&mut self, dot: LocalDot) -> Option<Kept<T>> {
+    fn remove(&mut self, dot: LocalDot) -> Option<Kept> {
         let kept = self.entries.remove(&dot);
         if self.entries.is_empty() {
             self.latest = None;
@@ -97,20 +94,8 @@ impl<T> Unread<T> {
 
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
     pub(super) fn heap_bytes(&self) -> usize {
-        let nodes = 2 * self.entries.len() * size_of::<(LocalDot, Kept<T>)>();
+        let nodes = 2 * self.entries.len() * size_of::<(LocalDot, Kept)>();
         nodes + self.entries.values().map(|kept| kept.bytes.len()).sum::<usize>()
-    }
-}
-
-impl<T> Default for Unread<T> {
-    fn default() -> Self {
-        Self { entries: BTreeMap::new(), latest: None }
-    }
-}
-
-impl<T> Clone for Unread<T> {
-    fn clone(&self) -> Self {
-        Self { entries: self.entries.clone(), latest: self.latest }
     }
 }
 
@@ -127,7 +112,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Adds an unreadable entry, unless its dot has been seen.
-    pub(super) fn join_unread(&mut self, dot: Dot, kept: Kept<T>) -> bool {
+    pub(super) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
         let place = self.place(dot.replica);
         if !self.index.see(place, dot.seq, dot.seq) {
             return false;
@@ -145,7 +130,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Keeps an unreadable entry. The caller adds its dot to the index.
-    pub(super) fn keep_unread(&mut self, dot: LocalDot, kept: Kept<T>) {
+    pub(super) fn keep_unread(&mut self, dot: LocalDot, kept: Kept) {
         let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, true);
         self.unread.insert(dot, kept);
@@ -163,19 +148,19 @@ impl<T: Crdt> Doc<T> {
 
     /// Returns the unreadable entries.
     #[cfg(feature = "codec")]
-    pub(crate) fn unread_entries(&self) -> impl Iterator<Item = (Dot, &Kept<T>)> + '_ {
+    pub(crate) fn unread_entries(&self) -> impl Iterator<Item = (Dot, &Kept)> + '_ {
         self.unread.iter().map(|(dot, kept)| (self.ids.dot(dot), kept))
     }
 
     /// Returns a copy of the unreadable entry of a dot.
-    pub(super) fn unread_entry(&self, dot: Dot) -> Option<(Dot, Kept<T>)> {
+    pub(super) fn unread_entry(&self, dot: Dot) -> Option<(Dot, Kept)> {
         let place = self.ids.place(dot.replica)?;
         self.unread.get(LocalDot::new(place, dot.seq)).map(|kept| (dot, kept.clone()))
     }
 
     /// Returns copies of the unreadable entries among some dots. Each item has a position in the id table,
     /// the number of a block, and dots in that block.
-    pub(super) fn unread_of(&self, live: &[(u32, u64, Bits)]) -> UnreadEntries<T> {
+    pub(super) fn unread_of(&self, live: &[(u32, u64, Bits)]) -> UnreadEntries {
         if self.unread.is_empty() {
             return Vec::new();
         }
@@ -194,20 +179,20 @@ impl<T: Crdt> Delta<T> {
 
     /// Returns the unreadable entries, ascending by dot.
     #[inline]
-    pub(crate) fn unread(&self) -> &[(Dot, Kept<T>)] {
+    pub(crate) fn unread(&self) -> &[(Dot, Kept)] {
         self.entries.carrier().map_or(&[], |mixed| &mixed.unread)
     }
 
     /// Returns the same delta with these unreadable entries, ascending by dot.
     #[inline]
-    pub(crate) fn with_unread(mut self, unread: UnreadEntries<T>) -> Self {
+    pub(crate) fn with_unread(mut self, unread: UnreadEntries) -> Self {
         self.put_unread(unread);
         self
     }
 
     /// Adds unreadable entries, ascending by dot, to a delta that has none.
     #[inline]
-    pub(super) fn put_unread(&mut self, unread: UnreadEntries<T>) {
+    pub(super) fn put_unread(&mut self, unread: UnreadEntries) {
         if !unread.is_empty() {
             let read = mem::take(&mut self.entries).into_vec();
             self.entries = Few::Carried(Box::new(Mixed { read, unread }));
@@ -216,7 +201,7 @@ impl<T: Crdt> Delta<T> {
 
     /// Removes and returns the unreadable entries.
     #[inline]
-    pub(super) fn take_unread(&mut self) -> UnreadEntries<T> {
+    pub(super) fn take_unread(&mut self) -> UnreadEntries {
         let Some(mixed) = self.entries.take_carrier() else { return Vec::new() };
         let Mixed { read, unread } = *mixed;
         self.entries = read.into();
@@ -226,13 +211,13 @@ impl<T: Crdt> Delta<T> {
     /// Merges the unreadable entries of two deltas. Each comes with the dead dots of its delta.
     #[cold]
     pub(super) fn join_unread(
-        one: (UnreadEntries<T>, &CausalContext),
-        other: (UnreadEntries<T>, &CausalContext),
-    ) -> UnreadEntries<T> {
+        one: (UnreadEntries, &CausalContext),
+        other: (UnreadEntries, &CausalContext),
+    ) -> UnreadEntries {
         let mut unread = one.0;
         unread.extend(other.0);
         unread.retain(|(dot, _)| !one.1.contains(*dot) && !other.1.contains(*dot));
-        unread.sort_by_key(|(dot, _)| *dot);
+        sort::stable_by(&mut unread, |one, two| one.0.cmp(&two.0));
         unread.dedup_by_key(|(dot, _)| *dot);
         unread
     }

@@ -13,6 +13,7 @@ use super::{Delta, Digest, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
+use crate::sort;
 use crate::view::{At, Crdt, Kept, LocalDot, Unknown};
 
 /// The largest number of runs of dots known to the receiver in one chunk.
@@ -67,7 +68,7 @@ pub struct Walk<T: Crdt> {
     /// Entries that show nothing by themselves, and may hide others.
     hiding: Part<T::Entry>,
     /// Entries that this build cannot read. They go first, because the receiver may show them.
-    unread: UnreadPart<T>,
+    unread: UnreadPart,
     /// The number of entries kept because they died.
     kept: usize,
     keep_at_most: usize,
@@ -100,10 +101,10 @@ struct Part<E> {
 }
 
 /// Entries that cannot be read and are still to be sent.
-struct UnreadPart<T> {
+struct UnreadPart {
     todo: Todo,
     /// The entries that died.
-    kept: UnreadEntries<T>,
+    kept: UnreadEntries,
 }
 
 /// The entries of one path. Usually there is only one.
@@ -159,7 +160,7 @@ fn unseen(start: &Digest, receiver: &CausalContext) -> Todo {
 fn unseen_of(known: &Known, receiver: &CausalContext, id: ReplicaId) -> BTreeMap<u64, Bits> {
     let mask = |number| receiver.get(id).map_or_else(Bits::default, |seen| seen.mask(number));
     let blocks = known.live.iter().map(|(&number, &bits)| (number, bits & !mask(number)));
-    blocks.filter(|(_, bits)| !bits.is_empty()).collect()
+    sort::map_of(blocks.filter(|(_, bits)| !bits.is_empty()))
 }
 
 impl<T: Crdt> Walk<T> {
@@ -265,7 +266,7 @@ impl<T: Crdt> Walk<T> {
             weight += kept.bytes.len();
             entries.push((dot, kept));
         }
-        entries.sort_by_key(|(dot, _)| *dot);
+        sort::stable_by(&mut entries, |one, two| one.0.cmp(&two.0));
         (!entries.is_empty()).then(|| Delta::default().with_unread(entries))
     }
 
@@ -354,8 +355,8 @@ impl Dead {
     }
 }
 
-impl<T: Crdt> UnreadPart<T> {
-    fn take_first(&mut self, doc: &Doc<T>) -> Option<(Dot, Kept<T>)> {
+impl UnreadPart {
+    fn take_first<T: Crdt>(&mut self, doc: &Doc<T>) -> Option<(Dot, Kept)> {
         let dot = self.todo.first()?;
         self.todo.remove(dot);
         doc.unread_entry(dot)

@@ -12,6 +12,7 @@ use crate::counter::{PnCounter, PnCounterEditor};
 use crate::list::List;
 use crate::map::OrMap;
 use crate::register::Stamped;
+use crate::sort;
 use crate::text::{Text, TextEditor};
 use crate::view::Reset;
 
@@ -208,7 +209,9 @@ impl<'a> JsonEditor<'a> {
                 .unwrap_or_default(),
             Some(Kind::Map) => {
                 let map = self.map.open();
-                Value::Map(map.keys().into_iter().map(|key| (key.clone(), map.entry(&key).value())).collect())
+                Value::Map(sort::map_of(
+                    map.keys().into_iter().map(|key| (key.clone(), map.entry(&key).value())),
+                ))
             }
             Some(Kind::List) => {
                 let list = self.list.open();

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use super::Value;
 use super::diff::{Change, changes};
+use crate::sort;
 
 /// The old item that becomes an item of the new list.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -30,7 +31,7 @@ pub(super) fn sources(old: &[Value], new: &[Value]) -> Vec<Option<Source>> {
         (at, to) = (gap.old.end, gap.new.end);
     }
     let mut lost: BTreeMap<Id, usize> =
-        gaps.iter().flat_map(|gap| gap.old.clone()).filter_map(|at| Some((id(&old[at])?, at))).collect();
+        sort::map_of(gaps.iter().flat_map(|gap| gap.old.clone()).filter_map(|at| Some((id(&old[at])?, at))));
     for to in gaps.iter().flat_map(|gap| gap.new.clone()) {
         let found = id(&new[to]).and_then(|id| lost.remove(&id));
         sources[to] = found.map(|at| Source { at, is_moved: true });

@@ -26,6 +26,7 @@ pub use value::{Number, Value};
 use crate::counter::PnCounter;
 use crate::list::List;
 use crate::map::OrMap;
+use crate::sort;
 use crate::text::Text;
 use crate::view::Crdt;
 use atom::Atom;
@@ -235,7 +236,7 @@ impl Json {
             Kind::Value => Value::Null,
             Kind::Map => {
                 let map = self.map.get().into_iter().flat_map(OrMap::iter);
-                Value::Map(map.map(|(key, child)| (key.clone(), child.json.value())).collect())
+                Value::Map(sort::map_of(map.map(|(key, child)| (key.clone(), child.json.value()))))
             }
             Kind::List => {
                 let items = self.list.get().into_iter().flat_map(List::iter);

@@ -12,6 +12,7 @@ use super::path::{Path, tag_of};
 use super::{Element, REMOVED, Sequence, dot_at};
 use crate::dot::ReplicaId;
 use crate::few::Few;
+use crate::sort;
 use crate::view::{LocalDot, Tx};
 
 /// The branch of pieces that stand for a range of the document's elements, with the first index as their key.
@@ -391,7 +392,7 @@ impl Draft {
     /// Sorts positions.
     pub(crate) fn sort(&self, base: &Sequence, spots: &mut [Spot]) {
         let nodes = self.nodes(base);
-        spots.sort_by(|one, two| nodes.compare(*one, *two));
+        sort::stable_by(spots, |one, two| nodes.compare(*one, *two));
     }
 
     /// Returns the number among the new elements of the one whose dot has this number.
@@ -435,7 +436,7 @@ impl Draft {
             (first.min(last), first.max(last))
         };
         let mut live: Vec<(u64, u64)> = new.map(seqs).collect();
-        live.sort_unstable();
+        sort::ascending(&mut live);
         let mut live = live.into_iter().peekable();
         self.drain_all(|seq, path, is_back, number| {
             while live.next_if(|(_, last)| *last < seq).is_some() {}

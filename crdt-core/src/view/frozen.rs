@@ -10,6 +10,8 @@ use core::hash::{BuildHasher, Hash};
 
 use foldhash::fast::RandomState;
 
+use crate::sort;
+
 /// An insert-only map. It inserts through a shared reference, and its references stay valid.
 ///
 /// It holds the scratches of nested values. So two editors of one map can exist at the same time.
@@ -130,7 +132,7 @@ impl<K, V> Frozen<K, V> {
             nodes.extend(node.children.iter().filter_map(OnceCell::get));
             open += 1;
         }
-        nodes.sort_unstable_by_key(|node| node.number);
+        sort::by_key(&mut nodes, |node| node.number);
         nodes.into_iter().for_each(|node| each(&node.key, &node.value));
     }
 

@@ -14,6 +14,7 @@ pub use write::Texts;
 
 use crate::dot::ReplicaId;
 use crate::sequence::tag_of;
+use crate::sort;
 
 /// The lowest bit of a step into a field. The other bits are the tag.
 const FIELD: u64 = 0;
@@ -34,7 +35,7 @@ struct Writers {
 impl Writers {
     fn new(ids: Vec<ReplicaId>) -> Self {
         let mut tags: Vec<_> = ids.iter().map(|id| tag_of(*id)).zip(0u32..).collect();
-        tags.sort_unstable();
+        sort::ascending(&mut tags);
         let has_twins = tags.windows(2).any(|pair| pair[0].0 == pair[1].0);
         let last = alloc::vec![0; ids.len()];
         Self { ids, tags, has_twins, last }

@@ -14,6 +14,7 @@ use crate::codec::{DecodeError, Limits, Reader, Wire, Writer, unread};
 use crate::doc::{Delta, Doc, Filling};
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::Sequence;
+use crate::sort;
 
 /// A text that was read, and the rest of the path to its place: see [`Wire::put_text`].
 pub struct NewText<'a, 'b> {
@@ -149,7 +150,7 @@ fn skip_path<'a>(input: &mut Reader<'a>) -> Result<(usize, Reader<'a>), DecodeEr
 
 /// Checks that the dots of all characters are different, and none of them is in an entry of its own.
 fn check_runs(runs: &mut [Run], writers: &Writers, rest: &CausalContext) -> Result<(), DecodeError> {
-    runs.sort_unstable();
+    sort::ascending(runs);
     let is_seen = |(writer, first, last): &Run| {
         rest.get(writers.ids[*writer as usize]).is_some_and(|rest| rest.covers(*first, *last))
     };
@@ -231,7 +232,7 @@ impl Strays {
 
     /// Reads the entries in the way of version 1, which keeps unknown fields and unreadable keys.
     fn decode<T: Wire>(mut self, limits: &Limits) -> Result<Delta<T>, DecodeError> {
-        self.entries.sort_unstable_by_key(|(dot, _)| *dot);
+        sort::by_key(&mut self.entries, |(dot, _)| *dot);
         let live = self.entries.iter().map(|(dot, _)| *dot).collect();
         let mut bytes = encode_head(PLAIN, &live, &CausalContext::default(), self.entries.len());
         self.entries.iter().for_each(|(_, entry)| bytes.raw(entry));
