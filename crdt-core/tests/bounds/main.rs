@@ -9,5 +9,6 @@ mod ranges;
 mod replicas;
 mod room;
 mod samples;
+mod text;
 
 use heap::{held, requested, turn};

@@ -8,8 +8,8 @@ use crdt_core::{Delta, Doc, Observed, Replica, ReplicaId};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::settle::{self, orders};
-use crate::subject::{Fail, Ids, Subject};
+use super::settle::{self, orders};
+use super::subject::{Fail, Ids, Subject};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -3,7 +3,7 @@
 use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc};
 
-use crate::subject::Subject;
+use super::subject::Subject;
 
 /// Up to this number of items, all orders are tested. For more items, a sample is tested.
 const EXHAUSTED: usize = 5;

@@ -5,7 +5,7 @@ use crdt_core::json::{Error, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, V
 use crdt_core::{Doc, Json, JsonEditor, Replica};
 use serde_json::json;
 
-use crate::{Person, plain};
+use super::{Person, plain};
 
 /// Returns the error of an edit that must write nothing.
 fn refused(person: &mut Person, edit: impl FnOnce(JsonEditor<'_>) -> Result<(), Error>) -> Error {

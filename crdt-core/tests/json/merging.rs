@@ -3,7 +3,7 @@
 use crdt_core::json::Kind;
 use serde_json::json;
 
-use crate::{Person, meet, plain};
+use super::{Person, meet, plain};
 
 #[test]
 fn changes_in_different_places_stay() {

@@ -6,7 +6,7 @@ use crdt_core::{Doc, Json};
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::{Person, plain};
+use super::{Person, plain};
 
 fn values() -> impl Strategy<Value = serde_json::Value> {
     let plain = prop_oneof![

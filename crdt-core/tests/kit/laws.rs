@@ -1,6 +1,6 @@
 //! The laws of every type, one test each.
 
-use crate::subjects::{Entangled, Profile};
+use super::subjects::{Entangled, Profile};
 use crdt_core::crdt_laws;
 use crdt_core::{
     BoundedCounter, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet,

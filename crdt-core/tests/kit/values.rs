@@ -1,6 +1,6 @@
 //! Values against specifications that know neither dots nor deltas.
 
-use crate::subjects::{Entangled, Profile};
+use super::subjects::{Entangled, Profile};
 use crdt_core::laws::{Broken, check_values};
 use crdt_core::{
     BoundedCounter, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet,

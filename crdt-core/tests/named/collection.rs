@@ -6,7 +6,7 @@ use crdt_core::clock::{CausalContext, Clock, Stamp};
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, LwwMap, OrMap, PnCounter, Replica, ReplicaId, RwSet};
 
-use crate::sites::{Dice, Site, same, shuffle};
+use super::sites::{Dice, Site, same, shuffle};
 
 /// The effect of a write on its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crdt_core::{Doc, Dot, GCounter, OrMap, OrSet, PnCounter, RunEntry};
 
-use crate::model::Model;
-use crate::sites::{Dice, Site, both_orders, every_order, same, settled};
+use super::model::Model;
+use super::sites::{Dice, Site, both_orders, every_order, same, settled};
 
 type Stock = OrMap<u8, PnCounter>;
 

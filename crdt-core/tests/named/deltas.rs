@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crdt_core::{Delta, Doc, OrSet, Replica, ReplicaId};
 
-use crate::sites::{Site, shuffle, through_bytes};
-use crate::timing::within;
+use super::sites::{Site, shuffle, through_bytes};
+use super::timing::within;
 
 /// Bug in another library: each merge of a delta into a batch copied the batch. This took minutes instead of
 /// milliseconds, and only in one order of the arguments.

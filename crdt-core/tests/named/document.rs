@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Crdt, Doc, Dot, LwwRegister, OrMap, OrSet, OrSetEditor, PnCounter, ReplicaId};
 
-use crate::sites::{Site, both_orders, same, settled};
+use super::sites::{Site, both_orders, same, settled};
 
 #[derive(Crdt, Debug)]
 struct Page {

@@ -4,8 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use crdt_core::{Doc, LwwMap, OrMap, OrSet, PnCounter};
 
-use crate::model::Model;
-use crate::sites::Site;
+use super::model::Model;
+use super::sites::Site;
 
 type Stock = OrMap<u8, PnCounter>;
 

@@ -4,7 +4,7 @@ use crdt_core::clock::{Clock, Stamp};
 use crdt_core::codec::Wire;
 use crdt_core::{Crdt, Doc, LwwMap, LwwRegister, OrMap, Replica, ReplicaId};
 
-use crate::sites::{Dice, Site, both_orders, every_order, same, settled};
+use super::sites::{Dice, Site, both_orders, every_order, same, settled};
 
 struct Fixed(u64);
 

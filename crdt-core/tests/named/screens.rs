@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, MvRegister, Observed, OrMap, OrSet, RwSet};
 
-use crate::sites::{Dice, Site, same, shuffle};
+use super::sites::{Dice, Site, same, shuffle};
 
 /// The effect of a write on its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

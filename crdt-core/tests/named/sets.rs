@@ -2,8 +2,8 @@
 
 use crdt_core::{Crdt, Delta, OrMap, OrSet};
 
-use crate::model::Model;
-use crate::sites::{Site, both_orders, every_order, same, settled};
+use super::model::Model;
+use super::sites::{Site, both_orders, every_order, same, settled};
 
 /// Bug in another library: an element stayed because both sides had it, although each side had removed the
 /// other one's dot.

@@ -3,8 +3,8 @@
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, RwSet, WalkOverflow};
 
-use crate::model::Model;
-use crate::sites::{Dice, Site, both_orders, every_order, same, settled};
+use super::model::Model;
+use super::sites::{Dice, Site, both_orders, every_order, same, settled};
 
 /// Merges a state transfer chunk by chunk, and calls `check` with the receiver after each chunk.
 fn walk<T: Wire>(donor: &Doc<T>, receiver: &mut Doc<T>, size: usize, check: impl Fn(&Doc<T>)) {

@@ -375,7 +375,7 @@ mod facade {
 #[test]
 fn the_crate_may_have_another_name() {
     #[derive(facade::data::Crdt)]
-    #[crdt(crate = crate::facade::data)]
+    #[crdt(crate = crate::derive::facade::data)]
     struct Renamed {
         value: LwwRegister<u8>,
     }

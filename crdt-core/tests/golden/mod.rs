@@ -14,7 +14,7 @@ use crdt_core::{
     MvRegister, OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, RwSet, Text,
 };
 
-const GOLDEN: &str = include_str!("golden.txt");
+const GOLDEN: &str = include_str!("../golden.txt");
 
 #[derive(Crdt)]
 struct Shop {
