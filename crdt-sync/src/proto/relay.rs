@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crdt_core::ReplicaId;
+use crdt_core::{Dot, ReplicaId};
 
 use super::config::Config;
 use super::log::{Position, Update};
@@ -36,14 +36,23 @@ pub(super) struct Relay {
     raised: Duration,
     /// The lowest value of `hold`.
     least: Duration,
-    /// The writers of which the peer sent duplicates, and the time when this node last reported that.
-    told: BTreeMap<ReplicaId, Duration>,
+    /// The writers of which the peer sent duplicates.
+    told: BTreeMap<ReplicaId, Streak>,
     /// The start of the connection. Older updates were not delayed for this peer.
     since: Duration,
     /// The peer has every update in the log between its cursor and this position, or the update waits.
     pub(super) ahead: Position,
     /// Whether a waiting update is due and the peer has not been polled since.
     pub(super) woken: bool,
+}
+
+/// Consecutive updates of one writer that a peer sent as duplicates.
+#[derive(Debug)]
+struct Streak {
+    since: Duration,
+    /// The number of the last update.
+    last: u64,
+    count: u32,
 }
 
 /// The largest number of writers in each set, for one peer.
@@ -62,6 +71,8 @@ const LARGE: usize = 4 * 1024;
 
 /// If a peer still sends duplicates of a writer this long after a report, it does not stop.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// It must also have sent this many in a row.
+const INSISTING: u32 = 3;
 
 /// `hold` is halved after each period of this length without a late report.
 const QUIET: Duration = Duration::from_secs(60);
@@ -162,23 +173,20 @@ impl Relay {
         }
     }
 
-    /// Notes that the peer sent a duplicate of this writer. Returns whether the peer continues in spite of an
-    /// earlier report. It is then the writer itself, or a node without a relay delay, and other nodes can
-    /// stop instead.
-    pub(super) fn insists(&mut self, origin: ReplicaId, now: Duration) -> bool {
+    /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
+    /// spite of reports. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
+    ///
+    /// A peer that sends a late copy now and then must not replace the faster source.
+    pub(super) fn insists(&mut self, update: Dot, now: Duration) -> bool {
         if self.told.len() >= MAX_ORIGINS {
-            self.told.retain(|_, at| now < at.saturating_add(PATIENCE));
+            self.told.retain(|_, streak| now < streak.since.saturating_add(PATIENCE));
         }
-        let Some(at) = self.told.get(&origin) else {
-            if self.told.len() < MAX_ORIGINS {
-                self.told.insert(origin, now);
-            }
-            return false;
-        };
-        let insists = now >= at.saturating_add(PATIENCE);
-        if insists {
-            // A peer that had to replace another source looks the same. It gets a new report the next time.
-            self.told.remove(&origin);
+        let earlier = self.told.remove(&update.replica).filter(|streak| update.seq <= streak.last + 1);
+        let (since, count) =
+            earlier.map_or((now, 1), |streak| (streak.since, streak.count.saturating_add(1)));
+        let insists = count >= INSISTING && now >= since.saturating_add(PATIENCE);
+        if !insists && self.told.len() < MAX_ORIGINS {
+            self.told.insert(update.replica, Streak { since, last: update.seq, count });
         }
         insists
     }
@@ -201,8 +209,6 @@ impl Relay {
 
 #[cfg(test)]
 mod tests {
-    use crdt_core::Dot;
-
     use super::*;
 
     const DELAY: Duration = Duration::from_millis(50);
@@ -369,10 +375,12 @@ mod tests {
     #[test]
     fn a_peer_that_was_told_and_goes_on_insists() {
         let (mut relay, second) = (relay(), Duration::from_secs(1));
-        let told = [0, 1, 6, 7, 12].map(|at| relay.insists(origin(1), at * second));
-        assert_eq!(told, [false, false, true, false, true], "what was on its way says nothing");
+        let mut copy = |(seq, at): (u64, u32)| relay.insists(Dot::new(origin(1), seq), at * second);
+        let told = [(1, 0), (2, 1), (3, 2), (4, 6), (5, 7)].map(&mut copy);
+        assert_eq!(told, [false, false, false, true, false], "copies in transit say nothing");
+        assert_eq!([(10, 20), (11, 30), (13, 40), (15, 50)].map(copy), [false; 4], "nor do single late ones");
         for id in 0..10_000 {
-            relay.insists(origin(id), 12 * second);
+            relay.insists(Dot::new(origin(id), 1), 60 * second);
         }
         assert!(relay.told.len() <= MAX_ORIGINS);
     }

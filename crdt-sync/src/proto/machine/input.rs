@@ -276,7 +276,7 @@ impl Machine {
     fn prune(&mut self, from: PeerId, update: Dot) {
         let origin = update.replica;
         let now = self.now;
-        let insists = self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(origin, now));
+        let insists = self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
         for (id, peer) in &mut self.peers {
             let is_sender = *id == from;
             let stops = if insists { !is_sender && peer.holdings.known().has(update) } else { is_sender };
