@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
@@ -14,7 +15,7 @@ use super::log::{Log, Position, Update};
 use super::meter::Meter;
 use super::relay::Relay;
 use super::rights::Want;
-use super::vector::{Layers, Numbers, Run, Tiers, Turn};
+use super::vector::{Buckets, Layers, Numbers, Run, Tiers, Turn};
 
 /// One connection. A slow peer costs a cursor instead of a queue. Data that waits to be sent is only a flag
 /// or a position in the log. It is encoded when the stream can accept it.
@@ -50,6 +51,12 @@ pub(super) struct Peer {
     pub(super) stuck: Option<TooLarge>,
     /// Whether its vector did not fit into its hello and has not arrived yet.
     pub(super) vector_follows: bool,
+    /// Whether it exchanges long vectors by their differences.
+    pub(super) takes_buckets: bool,
+    /// Whether the vector of this node did not fit into its hello and has not been sent as an answer yet.
+    pub(super) owes_vector: bool,
+    /// The vector whose buckets this node has sent, until the peer answers.
+    pub(super) hashed: Option<Arc<CausalContext>>,
     pub(super) parts: Parts,
     /// The updates that the peer has.
     pub(super) holdings: Holdings,
@@ -116,6 +123,10 @@ pub(super) enum Phase {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Waiting {
     pub(super) hello: bool,
+    /// Whether to request the vector that did not fit into the peer's hello.
+    pub(super) buckets: bool,
+    /// The same request of the peer.
+    pub(super) rest: Option<Box<Buckets>>,
     pub(super) ask: bool,
     /// Like `ask`, but the answer must contain all update ids.
     pub(super) ask_all: bool,
@@ -208,6 +219,9 @@ impl Peer {
             too_large: None,
             stuck: None,
             vector_follows: false,
+            takes_buckets: false,
+            owes_vector: false,
+            hashed: None,
             parts: Parts::default(),
             holdings: Holdings::default(),
             told: Layers::default(),

@@ -1,5 +1,6 @@
 //! Version vectors: their encoding and their hash.
 
+mod buckets;
 mod layers;
 
 use std::hash::Hasher;
@@ -12,6 +13,7 @@ use super::config::Config;
 use super::error::{FrameError, PeerError};
 use super::wire::{Reader, Writer};
 
+pub(super) use self::buckets::{Buckets, Rest};
 pub(super) use self::layers::{Layers, Numbers, Tiers, Turn};
 
 /// Writes the replica ids in ascending order, each with its runs as pairs of gap and length. Each vector has

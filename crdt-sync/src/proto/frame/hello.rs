@@ -10,8 +10,9 @@
 //! - 1: moves rights, with the frames *writer* and *want*
 //! - 2: accepts groups
 //! - 8: keeps a table of members
+//! - 16: accepts the frames *buckets* and *rest*
 //! - 32: keeps to the limits of its peer, and accepts the frames *part*, *news*, *all* and *limits*
-//! - 64: the version vector is too long for a hello and follows in the next frame *applied*
+//! - 64: the hello has a part of the version vector; the whole one follows in *rest*, or else in *applied*
 //! - 128: keeps a roll of members
 //! - 1024: the receiver may only read; this node refuses its updates
 //! - 2048: has links to its neighbours only, and ends those that neither side needs
@@ -35,9 +36,11 @@ pub(crate) const MOVES_RIGHTS: u64 = 1;
 pub(crate) const TAKES_GROUPS: u64 = 2;
 /// The node keeps a table of members.
 pub(crate) const KEEPS_MEMBERS: u64 = 8;
+/// The node exchanges long version vectors by their differences.
+pub(crate) const TAKES_BUCKETS: u64 = 16;
 /// The node has separate limits for each link, and accepts long frames in parts.
 pub(crate) const LIMITS_EACH_LINK: u64 = 32;
-/// The version vector in the hello is empty, and the full one follows.
+/// The version vector in the hello is incomplete, and the full one follows.
 pub(crate) const VECTOR_FOLLOWS: u64 = 64;
 /// The node keeps a roll of members.
 pub(crate) const KEEPS_ROLL: u64 = 128;
@@ -56,6 +59,7 @@ pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
 const KNOWN: u64 = MOVES_RIGHTS
     | TAKES_GROUPS
     | KEEPS_MEMBERS
+    | TAKES_BUCKETS
     | LIMITS_EACH_LINK
     | VECTOR_FOLLOWS
     | KEEPS_ROLL

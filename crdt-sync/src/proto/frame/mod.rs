@@ -33,11 +33,14 @@
 //! | 24 | members | see [`members`](super::members), to the end of the frame |
 //! | 25 | roll | see [`roll`](super::roll), to the end of the frame |
 //! | 26 | save | version vector of updates that the receiver should store at once |
+//! | 27 | buckets | hashes of the sender's version vector, see [`Buckets`] |
+//! | 28 | rest | the sender's version vector as the answer to *buckets*, see [`Rest`] |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roll* only to peers that keep these. *Save*
 //! goes only to peers that send it, too. A node without such a peer stores updates of others at once.
 //! Frames 20 to 23 go only to nodes with separate limits for each link. These nodes answer *ask* with *news*.
+//! *Buckets* and *rest* go once to a peer that has announced them, if a version vector is too long for a hello.
 
 mod digest;
 pub(super) mod group;
@@ -56,7 +59,7 @@ use crdt_core::{ReplicaId, Span};
 pub(super) use self::digest::Digest;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_BLIND, KEEPS_MEMBERS, KEEPS_ROLL, LIMITS_EACH_LINK,
-    MOVES_RIGHTS, READ_ONLY, TAKES_GROUPS, VECTOR_FOLLOWS,
+    MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 pub(super) use self::names::is_told_by_short;
 pub(super) use self::packed::Packed;
@@ -66,7 +69,7 @@ pub(super) use self::updates::{Updates, UpdatesWriter};
 use super::config::{Config, Takes};
 use super::error::{FrameError, PeerError};
 use super::rights::{Levels, MAX_WANTS};
-use super::vector;
+use super::vector::{self, Buckets, Rest};
 use super::wire::{Reader, Writer};
 
 /// The oldest and newest protocol version that this program supports.
@@ -104,6 +107,8 @@ pub(super) enum Kind {
     Members = 24,
     Roll = 25,
     Save = 26,
+    Buckets = 27,
+    Rest = 28,
 }
 
 impl Kind {
@@ -135,6 +140,8 @@ impl Kind {
             Self::Members => "members",
             Self::Roll => "roll",
             Self::Save => "save",
+            Self::Buckets => "buckets",
+            Self::Rest => "rest",
         }
     }
 
@@ -165,6 +172,8 @@ impl Kind {
             24 => Self::Members,
             25 => Self::Roll,
             26 => Self::Save,
+            27 => Self::Buckets,
+            28 => Self::Rest,
             other => return Err(FrameError::Kind(other)),
         })
     }
@@ -223,6 +232,10 @@ pub(super) enum Frame<'a> {
     Roll(&'a [u8]),
     /// A caller waits until the receiver has these updates in its store.
     Save(CausalContext),
+    /// A request for the version vector that did not fit into the receiver's hello.
+    Buckets(Buckets),
+    /// The answer to `Buckets`.
+    Rest(Rest),
 }
 
 /// The reason why a donor refuses or stops a state transfer.
@@ -325,6 +338,8 @@ impl<'a> Frame<'a> {
                 to.flag(*leaving);
             }
             Self::Members(body) | Self::Roll(body) => to.raw(body),
+            Self::Buckets(buckets) => buckets.encode(&mut to),
+            Self::Rest(rest) => rest.encode(&mut to),
             Self::Want(wants) => {
                 to.count(wants.len());
                 for (levels, place) in wants {
@@ -383,6 +398,8 @@ impl<'a> Frame<'a> {
             }
             Kind::Members => Self::Members(from.rest()),
             Kind::Roll => Self::Roll(from.rest()),
+            Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
+            Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
             Kind::Hello | Kind::Updates | Kind::Group | Kind::Digest => {
                 return Err(PeerError::Unexpected { frame: kind.name() });
             }
@@ -415,6 +432,8 @@ impl<'a> Frame<'a> {
             Self::Members(_) => Kind::Members,
             Self::Roll(_) => Kind::Roll,
             Self::Save(_) => Kind::Save,
+            Self::Buckets(_) => Kind::Buckets,
+            Self::Rest(_) => Kind::Rest,
         }
     }
 }

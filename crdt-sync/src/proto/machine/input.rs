@@ -327,6 +327,8 @@ impl Machine {
                 peer.holdings.stored(&updates);
                 peer.holdings.limit(self.state.held(), self.config.max_runs);
             }
+            Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
+            Frame::Rest(rest) => self.handle_rest(id, &rest),
             Frame::Save(updates) => self.save_soon(&updates),
             Frame::Prune(origins) => peer.relay.prune(&origins, &self.config),
             Frame::Writer { id: writer, leaving } => self.handle_writer(id, (writer, leaving))?,

@@ -5,7 +5,8 @@ use crate::proto::config::Takes;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, HAS_NO_DOCUMENT, Hello, IS_BLIND, LIMITS_EACH_LINK, READ_ONLY, TAKES_GROUPS, VECTOR_FOLLOWS,
+    ASKS_TO_SAVE, HAS_NO_DOCUMENT, Hello, IS_BLIND, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS,
+    VECTOR_FOLLOWS,
 };
 use crate::proto::id::PeerId;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -87,6 +88,8 @@ impl Machine {
         }
         peer.limits_each_link = hello.features & LIMITS_EACH_LINK != 0;
         peer.vector_follows = hello.features & VECTOR_FOLLOWS != 0;
+        peer.takes_buckets = hello.features & TAKES_BUCKETS != 0;
+        peer.waiting.buckets = peer.takes_buckets && peer.vector_follows;
         peer.set_limits(hello.takes, self.config.max_update_bytes);
         if peer.limits_each_link {
             peer.waiting.limits = peer.told_limits != self.config.takes();

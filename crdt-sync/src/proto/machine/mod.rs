@@ -18,6 +18,7 @@ mod roll;
 mod timers;
 mod undo;
 mod unreadable;
+mod vectors;
 mod walks;
 mod write;
 

@@ -3,11 +3,12 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
+use super::vectors::sample;
 use crate::proto::config::Config;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, Digest, Frame, Hello, LIMITS_EACH_LINK, READ_ONLY, UpdatesWriter, VECTOR_FOLLOWS, group,
-    is_told_by_short,
+    ASKS_TO_SAVE, Digest, Frame, Hello, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, UpdatesWriter,
+    VECTOR_FOLLOWS, group, is_told_by_short,
 };
 use crate::proto::id::PeerId;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -64,17 +65,18 @@ impl Machine {
 
     fn whole_frame(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         // The roll lists the replica ids of a start before any peer can transfer rights to them.
-        let small = self.roll_frame(id).or_else(|| self.control(id)).or_else(|| self.members_frame(id));
+        let first = self.roll_frame(id).or_else(|| self.vector_frame(id));
+        let small = first.or_else(|| self.control(id)).or_else(|| self.members_frame(id));
         small.or_else(|| self.updates(id, budget)).or_else(|| self.next_piece(id, budget, now))
     }
 
     fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let (applied, takes) = (self.state.applied(), peer.told_limits);
-        // Nodes of the first release refuse a longer version vector. Other nodes get it in parts after the
-        // hello.
-        let follows = !vector::fits(applied, takes.replicas, takes.runs);
-        let updates = if follows { CausalContext::default() } else { applied.as_ref().clone() };
+        let sample = sample(applied, takes);
+        let follows = sample.is_some();
+        let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
+        peer.owes_vector = follows;
         // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
         peer.waiting.applied = follows || self.state.is_frozen();
         peer.told = if follows { Layers::default() } else { self.state.tiers().shared(updates.clone()) };
@@ -87,6 +89,7 @@ impl Machine {
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
                 | self.content.feature()
                 | LIMITS_EACH_LINK
+                | TAKES_BUCKETS
                 | follows
                 | access,
             nonce: self.nonce,
@@ -103,6 +106,10 @@ impl Machine {
     fn control(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let waiting = &mut peer.waiting;
+        if peer.owes_vector && (waiting.answer.is_some() || waiting.answer_all.is_some()) {
+            // The answer names all updates, even if the request for the vector was lost.
+            (peer.owes_vector, waiting.durable) = (false, true);
+        }
         let all = waiting.answer_all.take().or_else(|| waiting.answer.take_if(|_| !peer.limits_each_link));
         let frame = if let Some(id) = all {
             peer.told = self.state.layers();
@@ -153,6 +160,10 @@ impl Machine {
     /// Reports the updates that this node has received since its last report to the peer.
     fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
+        if peer.owes_vector && peer.takes_buckets {
+            // The peer is about to ask for the vector, and the answer includes both reports.
+            (peer.waiting.applied, peer.waiting.durable) = (false, false);
+        }
         let news = match std::mem::take(&mut peer.waiting.applied) {
             true => self.state.missing(&peer.told),
             false => CausalContext::default(),

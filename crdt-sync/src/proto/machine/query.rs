@@ -69,7 +69,7 @@ impl Machine {
         let is_equal = |peer: &Peer| {
             let sent = !peer.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
             let received = peer.role == Role::Reader || peer.holdings.beyond(held) == 0;
-            peer.is_live() && sent && received && !peer.walks.diverged
+            peer.is_live() && !peer.vector_follows && sent && received && !peer.walks.diverged
         };
         let is_busy = self.state.is_frozen()
             || self.state.is_partial()
@@ -193,7 +193,7 @@ impl Machine {
             Phase::Live => PeerState::Live,
             Phase::Failed => PeerState::Failed,
         };
-        let (live, applied) = (peer.is_live(), peer.holdings.applied());
+        let (live, applied) = (peer.is_live() && !peer.vector_follows, peer.holdings.applied());
         let lag_updates = live.then(|| self.state.missing(applied).len());
         let (bytes, lag) = if live { self.lag(applied, peer.reported, now) } else { (0, None) };
         PeerStatus {
@@ -201,7 +201,7 @@ impl Machine {
             name: peer.name.clone(),
             state,
             lag_updates,
-            lag_bytes: (state == PeerState::Live).then_some(bytes),
+            lag_bytes: (live && state == PeerState::Live).then_some(bytes),
             lag,
             missing_updates: live.then(|| peer.holdings.beyond(self.state.held())),
             partial: peer.partial,
