@@ -21,6 +21,9 @@ pub(crate) fn inherit(
     let Some(earlier) = store.begin_start(document, &ids)? else { return Ok(()) };
     let ended = (earlier.len() > MANY_STARTS).then(|| [&earlier[..], &ids[1..]].concat());
     engine.inherit(earlier, ids[1], store.is_moved(), now);
+    if !document.is_empty() {
+        engine.await_listing();
+    }
     if let Some(ended) = ended.filter(|_| write_all(engine, store, (document, is_struct), now)) {
         // Together these ids have no rights any more. If this fails, they are listed for longer.
         let _ = store.forget_starts(document, &ended);

@@ -131,6 +131,9 @@ pub trait Store: Send {
     /// takes over their rights of bounded counters. A copy of a store returns none, because the original may use these
     /// rights.
     ///
+    /// The ids of a named document may become durable later, with the next
+    /// [`commit_documents`](Store::commit_documents). The host does not show them to peers before that call.
+    ///
     /// Default `None`: the store keeps no list, and the rights of a start end with it.
     ///
     /// # Errors

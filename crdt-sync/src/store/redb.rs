@@ -16,7 +16,7 @@ use redb::{
 
 use super::file::{FileId, copy, file_at};
 use super::options::RedbOptions;
-use super::starts::{self, Place};
+use super::starts::{self, Place, Unlisted};
 use super::{DocumentInfo, NamedBatch, Store, StoreError, StoreFault, named};
 use crate::proto::{Batch, Record, Snapshot, Stored};
 
@@ -87,6 +87,8 @@ pub struct RedbStore {
     options: RedbOptions,
     /// Whether this process has listed a start.
     has_begun: bool,
+    /// The next transaction lists these starts, so that opening a document needs no transaction of its own.
+    unlisted: Unlisted,
     /// Opens the file, or the replacement in a test. Only the first call may create a new file.
     open: Open,
 }
@@ -168,8 +170,16 @@ impl RedbStore {
     ) -> Result<Self, StoreError> {
         let path = path.to_owned();
         let open = Box::new(open);
-        let mut store =
-            Self { path, database: None, file: None, commits: 0, options, has_begun: false, open };
+        let mut store = Self {
+            path,
+            database: None,
+            file: None,
+            commits: 0,
+            options,
+            has_begun: false,
+            unlisted: Unlisted::new(),
+            open,
+        };
         let (database, commits) = store.reopen(true).map_err(|fault| store.error(fault))?;
         (store.database, store.commits) = (Some(database), commits);
         store.file = file_at(&store.path);
@@ -204,6 +214,8 @@ impl RedbStore {
             Ok(_) => self.commits + 1,
             Err(fault) => return Err(self.error(fault)),
         };
+        let unlisted = std::mem::take(&mut self.unlisted);
+        let also = |write: &WriteTransaction| starts::list(write, &unlisted).and_then(|()| also(write));
         let written = self.database().and_then(|database| guarded(|| write(database, batch, commits, also)));
         let in_place = file_at(&self.path) == self.file;
         match written.and_then(|result| if in_place { Ok(result) } else { Err(StoreFault::Replaced) }) {
@@ -212,6 +224,7 @@ impl RedbStore {
                 Ok(result)
             }
             Err(fault) => {
+                self.unlisted = unlisted;
                 self.close();
                 Err(self.error(fault))
             }
@@ -279,14 +292,23 @@ impl Store for RedbStore {
         document: &str,
         ids: &[ReplicaId],
     ) -> Result<Option<Vec<ReplicaId>>, StoreError> {
-        let place = (!self.has_begun).then(|| Place::of(&self.path));
-        let is_moved = self.options.is_moved();
-        let (starts, earlier) = self.write(&Batch::default(), |write| {
-            let starts = place.map(|place| starts::begin(write, place, is_moved)).transpose()?;
-            Ok((starts, starts::list(write, document, ids)?))
-        })?;
-        starts.into_iter().for_each(|starts| starts::count(&self.path, starts));
-        self.has_begun = true;
+        if !self.has_begun {
+            let (place, is_moved) = (Place::of(&self.path), self.options.is_moved());
+            let starts = self.write(&Batch::default(), |write| starts::begin(write, place, is_moved))?;
+            starts::count(&self.path, starts);
+            self.has_begun = true;
+        }
+        let mut earlier = self.read(|read| starts::earlier(read, document))?;
+        let unlisted = self.unlisted.entry(document.to_owned()).or_default();
+        earlier.extend(&*unlisted);
+        unlisted.extend(ids);
+        // A transaction that reported a failure can have listed some of them.
+        earlier.sort_unstable();
+        earlier.dedup();
+        if document.is_empty() {
+            // After an error, the node does not hold back its sales for the store. So no start may take over its rights.
+            self.commit(&Batch::default()).inspect_err(|_| _ = self.unlisted.remove(document))?;
+        }
         Ok(Some(earlier))
     }
 

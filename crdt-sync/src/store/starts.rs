@@ -8,6 +8,7 @@
 //! - another time of modification of `NAME.starts` than the one that this program set: a backup of both files was
 //!   written over the originals
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::RangeInclusive;
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crdt_core::ReplicaId;
-use redb::{Error, ReadableTable, Table, TableDefinition, WriteTransaction};
+use redb::{Error, ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
 
 /// By document and replica id: whether its rights belong to the next start.
 const STARTS: TableDefinition<'_, (&str, &[u8]), bool> = TableDefinition::new("starts of documents");
@@ -118,23 +119,37 @@ pub(super) fn begin(write: &WriteTransaction, place: Place, is_moved: bool) -> R
     Ok(next)
 }
 
-/// Lists the ids of a new start of a document. Returns those of its earlier starts.
-pub(super) fn list(
-    write: &WriteTransaction,
-    document: &str,
-    ids: &[ReplicaId],
-) -> Result<Vec<ReplicaId>, Error> {
-    let mut listed = write.open_table(STARTS)?;
+/// Returns the ids of the earlier starts of a document.
+pub(super) fn earlier(read: &ReadTransaction, document: &str) -> Result<Vec<ReplicaId>, Error> {
+    let listed = match read.open_table(STARTS) {
+        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+        opened => opened?,
+    };
     let mut earlier = Vec::new();
     for entry in listed.range(all_of(document))? {
         let (key, ours) = entry?;
-        let id = <[u8; 16]>::try_from(key.value().1).ok().filter(|_| ours.value());
-        earlier.extend(id.map(ReplicaId::from_bytes));
-    }
-    for id in ids {
-        listed.insert((document, &id.as_bytes()[..]), true)?;
+        if ours.value() {
+            earlier.extend(<[u8; 16]>::try_from(key.value().1).map(ReplicaId::from_bytes));
+        }
     }
     Ok(earlier)
+}
+
+/// The ids of new starts, by document.
+pub(super) type Unlisted = BTreeMap<String, Vec<ReplicaId>>;
+
+/// Lists the ids of new starts.
+pub(super) fn list(write: &WriteTransaction, unlisted: &Unlisted) -> Result<(), Error> {
+    if unlisted.is_empty() {
+        return Ok(());
+    }
+    let mut listed = write.open_table(STARTS)?;
+    for (document, ids) in unlisted {
+        for id in ids {
+            listed.insert((document.as_str(), &id.as_bytes()[..]), true)?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes starts from the list after their rights were taken over.

@@ -73,6 +73,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     disk: Option<Disk>,
     /// Whether the driver asks peers to store updates before it waits for them.
     asks_to_save: bool,
+    /// Whether the store lists the replica ids of this start only with its next batch. Peers get nothing until then.
+    awaits_listing: bool,
     exchange: Exchange,
     rights: Rights,
     members: Members,
@@ -96,7 +98,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     state: State<D>,
 }
 
-/// What a machine can do with its document.
+/// The access of a machine to its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Content {
     /// It knows the type.
@@ -195,6 +197,7 @@ impl<D> Machine<D> {
             receiver: Receiver::default(),
             disk: None,
             asks_to_save: false,
+            awaits_listing: false,
             rights: Rights::default(),
             members,
             roll,

@@ -48,6 +48,7 @@ impl Machine {
             Phase::Failed => return None,
             _ if std::mem::take(&mut peer.waiting.hello) => return self.hello(id),
             Phase::Greeting { .. } => return None,
+            Phase::Live if self.awaits_listing => return None,
             Phase::Live => {}
         }
         let (room, in_parts) = (peer.takes.frame_bytes().min(self.config.max_frame), peer.limits_each_link);

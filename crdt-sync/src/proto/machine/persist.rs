@@ -89,6 +89,12 @@ impl Machine {
         }
     }
 
+    /// Holds back all frames until the store has written a batch. Otherwise a peer could transfer rights to an id that
+    /// the next start does not know. The new ids have changed the roll, so there is a batch.
+    pub(crate) fn await_listing(&mut self) {
+        self.awaits_listing = self.roll.is_unsaved();
+    }
+
     /// Requests an early write, because a caller waits until everything in the token is durable.
     pub(crate) fn hurry_store(&mut self, token: &Token, now: Now) {
         self.now = now.mono;
@@ -161,8 +167,12 @@ impl Machine {
             || self.state.is_saving()
             || self.roll.is_unsaved()
             || disk.wants_snapshot(log, claims, &self.config);
-        let is_urgent =
-            || disk.is_awaited(self.state.held()) || self.may_peers_wait() && disk.lacks_others(log);
+        let blocks_peers = self.awaits_listing && !self.peers.is_empty();
+        let is_urgent = || {
+            blocks_peers
+                || disk.is_awaited(self.state.held())
+                || self.may_peers_wait() && disk.lacks_others(log)
+        };
         lacks.then(is_urgent)
     }
 
@@ -232,6 +242,7 @@ impl Machine {
 
     pub(crate) fn persisted(&mut self, now: Now) {
         self.now = now.mono;
+        self.awaits_listing = false;
         self.roll.saved(true);
         if self.disk.as_mut().is_some_and(Disk::written) {
             self.peers.values_mut().for_each(|peer| peer.waiting.durable = true);
@@ -241,6 +252,8 @@ impl Machine {
     pub(crate) fn persist_failed(&mut self, now: Now) {
         self.now = now.mono;
         self.state.stop_saving();
+        // A failing store does not stop the exchange. Updates that move rights still wait for it.
+        self.awaits_listing = false;
         self.roll.saved(false);
         if let Some(disk) = &mut self.disk {
             disk.failed();
