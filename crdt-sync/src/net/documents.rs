@@ -3,7 +3,7 @@
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::ops::Deref;
+use std::ops::{Bound, Deref, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -155,6 +155,13 @@ impl Documents {
     /// Returns all documents in memory.
     pub(super) fn awake(&self) -> Vec<Use> {
         self.table().awake.values().map(|held| Use::new(held.awake.clone())).collect()
+    }
+
+    /// Returns the document in memory with the first key from this bound on.
+    pub(super) fn next_awake(&self, from: Bound<Key>) -> Option<(Key, Use)> {
+        let table = self.table();
+        let (key, held) = table.awake.range((from, Bound::Unbounded)).next()?;
+        Some((*key, Use::new(held.awake.clone())))
     }
 
     pub(super) fn resting(&self) -> usize {
@@ -361,12 +368,13 @@ impl Hub {
         Err(holds_rights())
     }
 
-    /// Returns the keys and state hashes of all documents that this host exchanges with the peer, sorted.
-    pub(super) fn lines(&self, peer: &str) -> Vec<Line> {
+    /// Returns the keys and state hashes of the documents among these that this host exchanges with the peer, sorted.
+    pub(super) fn lines(&self, peer: &str, keys: RangeInclusive<Key>) -> Vec<Line> {
         let table = self.documents.table();
-        let resting = table.resting.iter().filter(|(_, resting)| self.may_see(peer, &resting.name));
+        let resting =
+            table.resting.range(keys.clone()).filter(|(_, resting)| self.may_see(peer, &resting.name));
         let mut lines: Vec<Line> = resting.map(|(key, resting)| (*key, resting.info.state)).collect();
-        let awake = table.awake.iter().filter(|(_, held)| self.may_see(peer, &held.awake.name));
+        let awake = table.awake.range(keys).filter(|(_, held)| self.may_see(peer, &held.awake.name));
         let awake: Vec<(Key, Use)> = awake.map(|(key, held)| (*key, Use::new(held.awake.clone()))).collect();
         drop(table);
         lines.extend(awake.into_iter().map(|(key, awake)| (key, awake.read(Machine::state_hash))));

@@ -1,6 +1,7 @@
 //! Writes the named documents to the store, many in one batch, and moves idle ones out of memory.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,6 +24,8 @@ const DOCUMENTS: usize = 4_096;
 const BYTES: usize = 4 << 20;
 /// The interval between two searches for idle documents.
 const SWEEP: Duration = Duration::from_millis(200);
+/// The same for each document in memory, if that is longer. The search then takes a small share of one core.
+const SWEEP_EACH: Duration = Duration::from_micros(100);
 /// A conversation about a document that no program uses ends after this time without changes.
 const MOMENT: Duration = Duration::from_secs(1);
 
@@ -160,17 +163,19 @@ fn size(batch: &Batch) -> usize {
 /// Ends conversations in which both sides are silent, and moves unused documents out of memory.
 pub(super) async fn sweep(hub: Arc<Hub>) {
     loop {
-        let documents = hub.documents.awake();
-        if documents.is_empty() {
-            hub.documents_changed.notified().await;
-        }
-        let mut bytes = 0;
-        for document in documents {
+        let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);
+        while let Some((key, document)) = hub.documents.next_awake(from) {
+            from = Bound::Excluded(key);
+            count += 1;
             bytes += document.measure();
             hub.settle_down(document);
+            tokio::task::coop::consume_budget().await;
         }
         hub.documents.measured(bytes);
-        sleep(SWEEP).await;
+        if count == 0 {
+            hub.documents_changed.notified().await;
+        }
+        sleep(SWEEP.max(SWEEP_EACH * count)).await;
     }
 }
 

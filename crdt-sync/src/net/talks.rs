@@ -3,6 +3,7 @@
 //! They use a second stream of the connection, which the dialling side opens. Nodes of the first release neither
 //! open nor read it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -22,7 +23,8 @@ use super::stream::{BATCH, FRAME, next_frame, put, write_all};
 use super::tasks;
 use super::world::spread_below;
 use crate::proto::{
-    Line, Machine, Next, Now, PeerError, PeerId, Range, Shut, Switch, Terms, Turn, compare, in_frame, plan,
+    Key, Line, Machine, Next, Now, PeerError, PeerId, Range, Shut, Switch, Terms, Turn, compare, in_frame,
+    plan,
 };
 
 /// The largest number of bytes that a conversation adds to a frame of its engine.
@@ -250,7 +252,7 @@ impl Hub {
                 None
             }
             Turn::Ranges(ranges) => {
-                let answers = compare(&self.lines(&link.name), &ranges);
+                let answers = compare(&self.lines(&link.name, Range::ALL.keys()), &ranges);
                 link.talks.switch().answer(answers);
                 None
             }
@@ -312,7 +314,7 @@ impl Hub {
     fn greet(&self, link: &Arc<Link>) {
         // The peer has no conversation about documents that do not differ. The next change opens one.
         self.documents.awake().iter().for_each(|document| document.quiet());
-        let lines = self.lines(&link.name);
+        let lines = self.lines(&link.name, Range::ALL.keys());
         if !self.keeps_all {
             link.talks.switch().tell(&lines);
         } else if link.dialled && link.talks.switch().peer_keeps_all() == Some(true) {
@@ -326,7 +328,15 @@ impl Hub {
 
     /// Opens conversations about the documents that differ from those of the peer.
     fn handle_lines(&self, link: &Arc<Link>, range: Option<Range>, theirs: &[Line]) {
-        let plan = plan(&self.lines(&link.name), range, theirs);
+        // A comparison has thousands of these frames, so each reads only its own documents.
+        let own = match range {
+            Some(range) => self.lines(&link.name, range.keys()),
+            None => {
+                let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
+                keys.into_iter().flat_map(|key| self.lines(&link.name, key..=key)).collect()
+            }
+        };
+        let plan = plan(&own, range, theirs);
         for name in plan.same.iter().chain(&plan.open).filter_map(|key| self.name_of(key)) {
             link.talks.switch().shares(&name);
         }

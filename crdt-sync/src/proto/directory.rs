@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::Hasher;
+use std::ops::RangeInclusive;
 
 use siphasher::sip::SipHasher24;
 use siphasher::sip128::{Hasher128, SipHasher24 as KeyHasher};
@@ -78,6 +79,13 @@ impl Range {
 
     pub(crate) fn contains(self, key: &Key) -> bool {
         self.prefix_of(key) == self.prefix
+    }
+
+    /// Returns the first and the last possible key.
+    pub(crate) fn keys(self) -> RangeInclusive<Key> {
+        let bits = 4 * u32::from(self.depth);
+        let first = u128::from(self.prefix).checked_shl(128 - bits).unwrap_or(0);
+        first.to_be_bytes()..=(first | u128::MAX >> bits).to_be_bytes()
     }
 
     /// Returns the lines in this range. All lines must be sorted.
@@ -220,6 +228,9 @@ mod tests {
         assert_eq!(parts.len(), 4_096);
         assert_eq!(parts.iter().map(|part| part.of(&all).len()).sum::<usize>(), all.len());
         assert!(parts.iter().all(|part| part.of(&all).iter().all(|(key, _)| part.contains(key))));
+        for range in [Range::ALL, parts[0], parts[77], parts[4_095]] {
+            assert!(all.iter().all(|(key, _)| range.keys().contains(key) == range.contains(key)));
+        }
         assert_eq!((Range::new(9, 0), Range::new(2, 256), Range::new(0, 1)), (None, None, None));
         assert!(Range::new(8, u32::MAX).is_some_and(|range| range.contains(&[0xff; 16])));
     }

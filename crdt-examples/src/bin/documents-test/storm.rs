@@ -35,7 +35,7 @@ impl Drop for Member {
     }
 }
 
-/// What the hosts have reported.
+/// The reports of the hosts.
 #[derive(Default)]
 struct Record {
     notes: BTreeMap<u64, BTreeSet<u64>>,
