@@ -21,6 +21,7 @@ const ROWS: &[&str] = &[
     "log",
     "relay",
     "frame",
+    "comparison",
     "neighbours",
     "members",
     "clones",

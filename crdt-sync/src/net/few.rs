@@ -58,20 +58,20 @@ impl Upkeep {
         Self { spare: BTreeMap::new(), linger, visit, interval: FIRST_VISIT }
     }
 
-    /// Ends spare links, and visits a configured peer if it is time.
-    pub(super) fn run(&mut self, hub: &Hub) {
+    /// Ends spare links, and visits a configured peer if it is time. Returns when the next spare link is due.
+    pub(super) fn run(&mut self, hub: &Hub) -> Option<Instant> {
         let now = world::instant();
-        self.end_spare(hub, now);
         if self.visit <= now {
             hub.links().visit(u64::from_le_bytes(world::random()));
             self.interval = (2 * self.interval).min(VISIT_EVERY);
             self.visit = now + spread_below(self.interval);
         }
+        self.end_spare(hub, now)
     }
 
     /// The side that dialled ends a link. If a node has many links, it ends those of others too. So it always has
     /// room for new members that know only this node.
-    fn end_spare(&mut self, hub: &Hub, now: Instant) {
+    fn end_spare(&mut self, hub: &Hub, now: Instant) -> Option<Instant> {
         let least = hub.links().demand();
         let (spare, max_peers) = hub.read(|engine| (engine.spare_links(least), engine.config().max_peers));
         self.spare.retain(|peer, _| spare.contains(peer));
@@ -87,5 +87,6 @@ impl Upkeep {
                 link.close(Close::Redundant, "neither side needs the link");
             }
         }
+        self.spare.values().filter_map(|since| since.checked_add(linger)).filter(|due| *due > now).min()
     }
 }

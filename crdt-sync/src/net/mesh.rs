@@ -47,9 +47,7 @@ pub(super) async fn link_members(hub: Arc<Hub>) {
     while !hub.is_stopping() {
         changes.mark_unchanged();
         places.tell(&hub);
-        if let Some(upkeep) = &mut upkeep {
-            upkeep.run(&hub);
-        }
+        let spare = upkeep.as_mut().and_then(|upkeep| upkeep.run(&hub));
         let next = if hub.net.dial_members { calls.plan(&hub) } else { Plan::default() };
         for member in next.now {
             let call = call(hub.clone(), member, handshakes.clone());
@@ -57,7 +55,7 @@ pub(super) async fn link_members(hub: Arc<Hub>) {
         }
         let look = world::instant() + LOOK;
         tokio::select! {
-            () = sleep_until(next.then.unwrap_or(look).min(look)) => {}
+            () = sleep_until(next.then.into_iter().chain(spare).fold(look, Instant::min)) => {}
             Some(ended) = under_way.join_next() => {
                 if let Ok((name, was_linked)) = ended {
                     calls.ended(&name, was_linked);

@@ -233,6 +233,10 @@ pub struct Config {
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
+/// Whether the engines of this build can be members of a cluster. The flag `--cfg crdt_guest` leaves out the tables of
+/// members and the moves of rights. A guest uses neither, and its module for browsers gets a sixth smaller.
+pub(super) const CAN_BE_MEMBER: bool = !cfg!(crdt_guest);
+
 impl Config {
     /// Returns the number of links from which on a node dials no more members. The others are for members that dial
     /// this node.

@@ -5,18 +5,17 @@
 //! the lines does not matter, and no clock or replica id is involved. A node uses the table to dial other
 //! members. The table never refuses a link and deletes no data.
 
+mod exchange;
 mod near;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
 use std::time::Duration;
 
-use siphasher::sip::SipHasher24;
-
-use super::config::Config;
-use super::error::FrameError;
+use super::comparison::Comparison;
+use super::config::{CAN_BE_MEMBER, Config};
 use super::id::PeerId;
-use super::wire::{Reader, Writer, is_address, is_text};
+use super::neighbours::Rings;
+use super::wire::is_address;
 
 /// The largest number of addresses for one member.
 const MAX_ADDRESSES: usize = 4;
@@ -73,6 +72,8 @@ struct Line {
 #[derive(Debug)]
 struct Known {
     line: Line,
+    /// The part of the line in the hash of the table.
+    hash: u64,
     /// The number of links to the member.
     links: usize,
     /// Whether there ever was one.
@@ -105,6 +106,7 @@ struct Link {
     greet: bool,
     /// The names whose lines to send to the peer.
     lines: BTreeSet<String>,
+    comparison: Comparison,
 }
 
 /// The table of one node.
@@ -115,6 +117,10 @@ pub(super) struct Members {
     /// Its listening addresses, if others can use them.
     listens: Vec<String>,
     lines: BTreeMap<String, Known>,
+    /// The sum of the hashes of all lines.
+    sum: u64,
+    /// The other members, if this node has few links.
+    rings: Rings,
     /// Retired members. They have no line.
     retired: BTreeSet<String>,
     links: BTreeMap<PeerId, Link>,
@@ -137,14 +143,16 @@ impl Members {
     /// Creates the table of a node. `start` is the random value of this start.
     pub(super) fn new(config: &Config, start: [u8; 16]) -> Self {
         let mut lines = BTreeMap::new();
-        if !config.name.is_empty() {
+        if CAN_BE_MEMBER && !config.name.is_empty() {
             let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
             let line = Line { turn: 1, missed: false, start, addresses };
-            lines.insert(config.name.clone(), Known::new(line));
+            lines.insert(config.name.clone(), Known { hash: line.hash(&config.name), ..Known::new(line) });
         }
         Self {
             own: config.name.clone(),
             listens: Vec::new(),
+            sum: lines.get(&config.name).map_or(0, |own| own.hash),
+            rings: Rings::default(),
             lines,
             retired: BTreeSet::new(),
             links: BTreeMap::new(),
@@ -152,14 +160,19 @@ impl Members {
             compared: PeerId(0),
             claimed: 0,
             next_turn: Duration::ZERO,
-            due: (config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
+            due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
             news: Vec::new(),
         }
     }
 
     /// Returns whether this node has a table.
     pub(super) fn is_kept(&self) -> bool {
-        !self.own.is_empty()
+        CAN_BE_MEMBER && !self.own.is_empty()
+    }
+
+    /// Returns the number of members, with this node.
+    pub(super) fn len(&self) -> usize {
+        self.lines.len()
     }
 
     /// Returns all members except this node.
@@ -177,8 +190,15 @@ impl Members {
 
     /// Removes a member for good.
     pub(super) fn retire(&mut self, name: &str) {
-        self.lines.remove(name);
+        self.remove(name);
         self.retired.insert(name.to_owned());
+    }
+
+    fn remove(&mut self, name: &str) {
+        if let Some(known) = self.lines.remove(name) {
+            self.sum = self.sum.wrapping_sub(known.hash);
+            self.rings.remove(&self.own, name);
+        }
     }
 
     /// Returns the members whose lines have changed since the last call.
@@ -286,8 +306,12 @@ impl Members {
         self.spread(&name, None);
     }
 
-    /// Sends a line to all peers that have a table, except the one that it came from.
+    /// Hashes a changed line, and sends it to all peers that have a table, except the one that it came from.
     fn spread(&mut self, name: &str, from: Option<PeerId>) {
+        if let Some(known) = self.lines.get_mut(name) {
+            let old = std::mem::replace(&mut known.hash, known.line.hash(name));
+            self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
+        }
         let known = &self.lines;
         let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.speaks);
         for (_, link) in others {
@@ -321,6 +345,13 @@ impl Members {
         }
         if let Some(known) = self.lines.get_mut(&name) {
             if line <= known.line {
+                let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
+                if line == known.line {
+                    link.lines.remove(&name);
+                } else if known.line.missed {
+                    // The peer has ignored the mark if it did not know the member then.
+                    link.lines.insert(name);
+                }
                 return false;
             }
             known.line = line;
@@ -342,6 +373,9 @@ impl Members {
         let is_watched = links == 0 && !config.few_links;
         let lost = is_watched.then(|| now.saturating_add(config.missed_after * NEW_PATIENCE));
         lost.into_iter().for_each(|at| self.call_at(at.saturating_add(config.missed_after)));
+        if config.few_links {
+            self.rings.insert(&self.own, &name);
+        }
         self.lines.insert(name, Known { links, was_linked: links > 0, lost, ..Known::new(line) });
     }
 
@@ -365,7 +399,8 @@ impl Members {
         }
         let missed = self.lines.iter().filter_map(|(name, known)| Some((known.missed?, name)));
         let Some(longest) = missed.min().map(|(_, name)| name.clone()) else { return false };
-        self.lines.remove(&longest).is_some()
+        self.remove(&longest);
+        true
     }
 
     fn call_at(&mut self, at: Duration) {
@@ -430,7 +465,7 @@ impl Members {
         for (since, name) in missed {
             let due = since.saturating_add(FORGET_AFTER);
             if due <= now {
-                self.lines.remove(&name);
+                self.remove(&name);
             } else {
                 return self.call_at(due);
             }
@@ -442,6 +477,7 @@ impl Known {
     fn new(line: Line) -> Self {
         Self {
             line,
+            hash: 0,
             links: 0,
             was_linked: false,
             lost: None,
@@ -454,145 +490,5 @@ impl Known {
     fn member(&self, name: &str) -> Member {
         let state = if self.line.missed { MemberState::Missed } else { MemberState::Here };
         Member { name: name.to_owned(), addresses: self.line.addresses.clone(), state }
-    }
-}
-
-/// Frames. The first frame on a link has the hash of the table. If the hashes of the two peers differ, they
-/// send each other all lines. Later, a node sends each line that changes.
-///
-/// ```text
-/// address   at which the sender sees the receiver, a string, or nothing
-/// hash      8 bytes behind a 1, or a 0
-/// lines     count, then for each its length and: name, turn, mark (0 here, 1 missed), start (16 bytes),
-///           count of addresses, addresses
-/// ```
-/// Later versions may add bytes after the addresses, or lines with another mark. This version ignores them.
-impl Members {
-    /// Returns whether there is something to send to the peer.
-    pub(super) fn waits(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_some_and(|link| link.greet || !link.lines.is_empty())
-    }
-
-    /// Returns the next frame body for the peer, of about `limit` bytes.
-    pub(super) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
-        let greets = self.links.get(&peer)?.greet;
-        let hash = if greets { self.hash() } else { 0 };
-        let link = self.links.get_mut(&peer).filter(|link| greets || !link.lines.is_empty())?;
-        link.greet = false;
-        let mut lines = Writer::default();
-        let mut count = 0;
-        while lines.len() < limit
-            && let Some(name) = link.lines.pop_first()
-        {
-            // The member may have been forgotten in the meantime.
-            if let Some(known) = self.lines.get(&name) {
-                lines.bytes(&known.line.encode(&name));
-                count += 1;
-            }
-        }
-        let mut body = Writer::default();
-        body.bytes(link.address.as_deref().unwrap_or_default().as_bytes());
-        body.flag(greets);
-        if greets {
-            body.raw(&hash.to_le_bytes());
-        }
-        body.count(count);
-        body.raw(&lines.finish());
-        Some(body.finish())
-    }
-
-    /// Reads a frame body from a peer. Returns whether it had a hash or a newer line.
-    pub(super) fn handle(
-        &mut self,
-        peer: PeerId,
-        body: &[u8],
-        now: Duration,
-        config: &Config,
-    ) -> Result<bool, FrameError> {
-        let mut from = Reader::new(body);
-        let seen_at = from.str()?;
-        let hash = if from.flag()? { Some(u64::from_le_bytes(from.array()?)) } else { None };
-        let mut brought = hash.is_some();
-        for _ in 0..from.number()? {
-            if let Some((name, line)) = Line::decode(from.bytes()?)? {
-                brought |= self.merge(name, line, Some(peer), now, config);
-            }
-        }
-        from.finish()?;
-        let differs = hash.is_some_and(|hash| hash != self.hash());
-        let all: Vec<String> = if differs { self.lines.keys().cloned().collect() } else { Vec::new() };
-        let Some(link) = self.links.get_mut(&peer) else { return Ok(brought) };
-        link.lines.extend(all);
-        if is_address(seen_at) && link.seen_at.as_deref() != Some(seen_at) {
-            link.seen_at = Some(seen_at.to_owned());
-            self.renew(now, config);
-        }
-        Ok(brought)
-    }
-
-    /// Returns a hash of the lines of all members that are not missed. Equal lines give equal hashes.
-    fn hash(&self) -> u64 {
-        let mut hasher = SipHasher24::new();
-        for (name, known) in self.lines.iter().filter(|(_, known)| !known.line.missed) {
-            hasher.write(&known.line.encode(name));
-        }
-        hasher.finish()
-    }
-}
-
-impl Line {
-    fn encode(&self, name: &str) -> Vec<u8> {
-        let mut to = Writer::default();
-        to.bytes(name.as_bytes());
-        to.number(self.turn);
-        to.flag(self.missed);
-        to.raw(&self.start);
-        to.count(self.addresses.len());
-        self.addresses.iter().for_each(|address| to.bytes(address.as_bytes()));
-        to.finish()
-    }
-
-    /// Reads a line. Returns `None` if this version cannot use it.
-    fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
-        let mut from = Reader::new(bytes);
-        let (name, turn, mark, start) = (from.str()?, from.number()?, from.u8()?, from.array()?);
-        let mut addresses = Vec::new();
-        for _ in 0..from.number()? {
-            let address = from.str()?;
-            if is_address(address) && addresses.len() < MAX_ADDRESSES {
-                addresses.push(address.to_owned());
-            }
-        }
-        let is_sound = is_text(name) && turn < MAX_TURN && mark <= 1;
-        Ok(is_sound.then(|| (name.to_owned(), Self { turn, missed: mark == 1, start, addresses })))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A member invents others, and lets each one be missed at once to make room for the next.
-    #[test]
-    fn a_peer_that_reads_nothing_collects_no_forgotten_members() {
-        let (silent, liar, now) = (PeerId(1), PeerId(2), Duration::ZERO);
-        let mut config = Config::new("c");
-        (config.name, config.max_members) = ("own".to_owned(), 10);
-        let mut members = Members::new(&config, [1; 16]);
-        members.greeted(silent, "silent", true, now, &config);
-        for number in 0..1_000 {
-            for missed in [false, true] {
-                let line = Line { turn: 1, missed, start: [2; 16], addresses: Vec::new() };
-                let mut body = Writer::default();
-                body.bytes(b"");
-                body.flag(false);
-                body.count(1);
-                body.bytes(&line.encode(&format!("invented-{number}")));
-                members.handle(liar, &body.finish(), now, &config).expect("a sound frame");
-            }
-        }
-        assert!(members.links[&silent].lines.len() <= 20, "{} names", members.links[&silent].lines.len());
-        let body = members.next_body(silent, usize::MAX).expect("something is left");
-        assert!(body.windows(12).any(|part| part == b"invented-999"));
     }
 }

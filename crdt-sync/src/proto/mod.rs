@@ -56,6 +56,7 @@ mod absent;
 mod agreement;
 mod clones;
 mod compaction;
+mod comparison;
 mod config;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod directory;

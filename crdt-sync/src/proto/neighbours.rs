@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::Hasher;
+use std::sync::Arc;
 
 use siphasher::sip::SipHasher24;
 
@@ -14,62 +15,62 @@ use siphasher::sip::SipHasher24;
 /// nodes in about six steps.
 const RINGS: u64 = 4;
 
-/// Another member, as this node sees it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Candidate<'a> {
-    pub(super) name: &'a str,
-    /// Whether the member is linked, or nothing speaks against a link.
-    pub(super) answers: bool,
+/// The other members in the order of each ring, as seen from one node.
+#[derive(Debug, Default)]
+pub(super) struct Rings {
+    places: BTreeSet<Place>,
 }
 
-/// Returns the neighbours of a node, including at least `least` members that answer, if there are as many.
-///
-/// If a neighbour does not answer, the next one in the same direction is a neighbour too, until one answers. The
-/// first one stays a neighbour, so the true graph returns with it. If nobody answers, all members are neighbours.
-pub(super) fn neighbours<'a>(own: &str, members: &[Candidate<'a>], least: usize) -> BTreeSet<&'a str> {
-    let mut chosen = BTreeSet::new();
-    for ring in 0..RINGS {
-        let places = places(ring, own, members);
-        let answering = || places.iter().filter(|place| place.answers);
-        let (next, last) = (answering().min(), answering().max());
-        let is_near = |place: &&Place<'_>| {
-            next.is_none_or(|next| *place <= next) || last.is_none_or(|last| *place >= last)
-        };
-        chosen.extend(places.iter().filter(is_near).map(|place| place.name));
+/// The number of a ring, the distance from this node to a member on it, and the member's name.
+type Place = (u64, u64, Arc<str>);
+
+impl Rings {
+    pub(super) fn insert(&mut self, own: &str, name: &str) {
+        self.places.extend(places(own, name));
     }
-    let mut answering =
-        members.iter().filter(|member| member.answers && chosen.contains(member.name)).count();
-    if answering < least {
-        let mut places = places(0, own, members);
-        places.sort_unstable();
-        for place in places {
+
+    pub(super) fn remove(&mut self, own: &str, name: &str) {
+        for place in places(own, name) {
+            self.places.remove(&place);
+        }
+    }
+
+    /// Returns the neighbours of this node, including at least `least` members that answer, if there are as many.
+    ///
+    /// If a neighbour does not answer, the next one in the same direction is a neighbour too, until one answers. The
+    /// first one stays a neighbour, so the true graph returns with it. If nobody answers, all members are neighbours.
+    pub(super) fn neighbours(&self, least: usize, answers: impl Fn(&str) -> bool) -> BTreeSet<&str> {
+        let mut chosen = BTreeSet::new();
+        for ring in 0..RINGS {
+            let ways: [&mut dyn Iterator<Item = &str>; 2] =
+                [&mut self.ring(ring), &mut self.ring(ring).rev()];
+            for way in ways {
+                for name in way {
+                    chosen.insert(name);
+                    if answers(name) {
+                        break;
+                    }
+                }
+            }
+        }
+        let mut answering = chosen.iter().filter(|name| answers(name)).count();
+        for name in self.ring(0) {
             if answering >= least {
                 break;
             }
-            answering += usize::from(chosen.insert(place.name) && place.answers);
+            answering += usize::from(chosen.insert(name) && answers(name));
         }
+        chosen
     }
-    chosen
+
+    fn ring(&self, ring: u64) -> impl DoubleEndedIterator<Item = &str> {
+        self.places.range((ring, 0, Arc::default())..(ring + 1, 0, Arc::default())).map(|(.., name)| &**name)
+    }
 }
 
-/// The place of a member in a ring, as seen from one node. Places compare in the order in which that node meets them
-/// on its way around the ring.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place<'a> {
-    /// Whether the way passes the end of the hashes first.
-    is_behind: bool,
-    hash: u64,
-    name: &'a str,
-    answers: bool,
-}
-
-fn places<'a>(ring: u64, own: &str, members: &[Candidate<'a>]) -> Vec<Place<'a>> {
-    let start = (hash(ring, own), own);
-    let place = |member: &Candidate<'a>| {
-        let (hash, name) = (hash(ring, member.name), member.name);
-        Place { is_behind: (hash, name) < start, hash, name, answers: member.answers }
-    };
-    members.iter().map(place).collect()
+fn places(own: &str, name: &str) -> impl Iterator<Item = Place> {
+    let shared: Arc<str> = name.into();
+    (0..RINGS).map(move |ring| (ring, hash(ring, name).wrapping_sub(hash(ring, own)), shared.clone()))
 }
 
 fn hash(ring: u64, name: &str) -> u64 {

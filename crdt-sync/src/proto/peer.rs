@@ -79,6 +79,8 @@ pub(super) struct Peer {
     pub(super) reported: Position,
     /// Whether the last digest of the peer said that it has parts of incomplete updates.
     pub(super) partial: bool,
+    /// Changes of large tables of members gather until this time.
+    pub(super) gathers_until: Option<Duration>,
     pub(super) meter: Meter,
     pub(super) waiting: Waiting,
     pub(super) walks: Walks,
@@ -233,6 +235,7 @@ impl Peer {
             gap: false,
             reported: cursor,
             partial: false,
+            gathers_until: None,
             meter: Meter::default(),
             waiting: Waiting { hello: true, ..Waiting::default() },
             walks: Walks::default(),

@@ -5,6 +5,7 @@
 //! rolls merge into one with the content of both, in any order. The store keeps the roll.
 
 mod sets;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -14,8 +15,9 @@ use siphasher::sip::SipHasher24;
 
 use self::sets::{read_ids, read_names, write_ids, write_names};
 use super::clones::Clones;
-use super::config::Config;
-use super::error::{FrameError, PeerError, RecoverError};
+use super::comparison::Comparison;
+use super::config::{CAN_BE_MEMBER, Config};
+use super::error::{FrameError, PeerError};
 use super::id::PeerId;
 use super::wire::{Reader, Writer, is_text};
 
@@ -23,8 +25,6 @@ use super::wire::{Reader, Writer, is_text};
 const MAX_IDS: usize = 256;
 /// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
 const MAX_TURN: u64 = 1 << 48;
-/// The format of the stored roll.
-const VERSION: u8 = 1;
 
 /// The sender wants the hash of the receiver.
 const ASKS: u8 = 1;
@@ -68,7 +68,8 @@ struct Link {
     greets: bool,
     /// Whether to ask for the peer's hash.
     asks: bool,
-    /// The hash of the roll that was last sent whole.
+    comparison: Comparison,
+    /// The hash of the roll when it last differed from that of the peer.
     sent: Option<u64>,
     /// Whether the last hash of the peer is that of this node.
     agrees: bool,
@@ -114,7 +115,7 @@ impl Roll {
     }
 
     pub(super) fn is_kept(&self) -> bool {
-        !self.own.is_empty()
+        CAN_BE_MEMBER && !self.own.is_empty()
     }
 
     /// Returns the members that are not retired, except this node.
@@ -266,12 +267,19 @@ impl Roll {
     }
 
     /// Merges a line into the roll.
-    fn join(&mut self, name: &str, mut line: Line, from: Option<PeerId>, config: &Config) {
+    fn join(&mut self, name: &str, mut line: Line, mut from: Option<PeerId>, config: &Config) {
         let old = self.lines.get(name);
         if old.is_none() && self.lines.len() >= config.max_members {
             return;
         }
         if let Some(old) = old {
+            if line == *old {
+                if let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) {
+                    link.lines.remove(name);
+                }
+                return;
+            }
+            let received = line.clone();
             let is_own = name == self.own && from.is_some();
             let is_related = is_own && !line.ids.is_disjoint(&old.ids);
             line = old.clone().joined(line);
@@ -287,6 +295,10 @@ impl Roll {
             }
             if line == *old {
                 return;
+            }
+            if line != received {
+                // The sender lacks the result, too.
+                from = None;
             }
         }
         if line.estate.is_some() && !self.is_retired(name) {
@@ -360,7 +372,12 @@ impl Roll {
 
     /// Returns whether there is something to send to the peer.
     pub(super) fn waits(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_some_and(Link::waits)
+        self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
+    }
+
+    /// Returns whether the peer lacks replica ids of this node. It needs them before any update or transfer of rights.
+    pub(super) fn is_urgent(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_some_and(|link| link.lines.contains(&self.own))
     }
 
     /// Returns the next frame body for the peer, of about `limit` bytes.
@@ -420,96 +437,23 @@ impl Roll {
         Ok(self.hash() != before)
     }
 
-    /// Compares the hash of a peer's roll. If it differs, sends the peer all lines once, or each time it asks.
+    /// Compares the hash of a peer's roll. If it differs, answers once for each state of this roll, or if the peer asks.
     fn compare(&mut self, peer: PeerId, theirs: u64, asks: bool) {
         let own = self.hash();
         let Some(link) = self.links.get_mut(&peer) else { return };
         link.greets |= asks;
         link.agrees = theirs == own;
+        let needs_all = link.comparison.needs_all(own, theirs);
         if !link.agrees && (asks || link.sent != Some(own)) {
-            link.lines = self.lines.keys().cloned().collect();
+            if needs_all {
+                link.lines = self.lines.keys().cloned().collect();
+            }
             (link.greets, link.sent) = (true, Some(own));
         }
         if link.agrees && !self.former.is_empty() {
             self.former.clear();
             self.is_unsaved = true;
         }
-    }
-}
-
-/// The stored form.
-impl Roll {
-    /// Returns whether the store lacks a change.
-    pub(super) fn is_unsaved(&self) -> bool {
-        self.is_unsaved && self.is_kept()
-    }
-
-    /// Returns whether the store has everything.
-    pub(super) fn is_saved(&self) -> bool {
-        !self.is_unsaved() && !self.is_saving
-    }
-
-    /// Returns the roll for the store, if the store lacks a change.
-    pub(super) fn save(&mut self) -> Option<Vec<u8>> {
-        if !self.is_unsaved() {
-            return None;
-        }
-        (self.is_unsaved, self.is_saving) = (false, true);
-        let mut to = Writer::default();
-        to.u8(VERSION);
-        to.bytes(self.own.as_bytes());
-        to.u8(self.facts);
-        write_names(&self.former, &mut to);
-        to.count(self.lines.len());
-        self.lines.iter().for_each(|(name, line)| to.bytes(&line.encode(name)));
-        if !self.clones.is_empty() {
-            write_ids(&self.clones.running, &mut to);
-            write_ids(&self.clones.ended, &mut to);
-        }
-        Some(to.finish())
-    }
-
-    /// Handles the end of a write.
-    pub(super) fn saved(&mut self, is_written: bool) {
-        self.is_unsaved |= self.is_saving && !is_written;
-        self.is_saving = false;
-    }
-
-    /// Notes that the store has data and no roll. Members of that time may be missing here.
-    pub(super) fn assume_old(&mut self) {
-        self.learn(IS_OLD);
-    }
-
-    /// Continues from a stored roll.
-    pub(super) fn recall(&mut self, bytes: &[u8], config: &Config) -> Result<(), RecoverError> {
-        let read = self.read(bytes, config);
-        read.map_err(|error| RecoverError::Corrupt { reason: format!("the list of members: {error}") })
-    }
-
-    fn read(&mut self, bytes: &[u8], config: &Config) -> Result<(), FrameError> {
-        let mut from = Reader::new(bytes);
-        let version = from.u8()?;
-        if version != VERSION {
-            return Err(FrameError::Version(version));
-        }
-        let name = from.str()?.to_owned();
-        self.facts = from.u8()?;
-        self.former = read_names(&mut from)?.into_iter().collect();
-        for _ in 0..from.number()? {
-            if let Some((name, line)) = Line::decode(from.bytes()?)? {
-                self.join(&name, line, None, config);
-            }
-        }
-        if !from.is_empty() {
-            self.clones = Clones { running: read_ids(&mut from)?, ended: read_ids(&mut from)? };
-        }
-        from.finish()?;
-        if name != self.own {
-            self.former.insert(name);
-        }
-        // The machine asks whether a member is retired.
-        self.retired.clear();
-        Ok(())
     }
 }
 

@@ -67,14 +67,6 @@ pub enum Blocker {
         /// The member's name.
         name: String,
     },
-    /// The cluster has more members than a node with [few links](super::Config::few_links) can link to for the time of
-    /// an agreement. Raise [`Config::max_peers`](super::Config::max_peers).
-    TooManyMembers {
-        /// The number of other members.
-        members: usize,
-        /// The largest number for an agreement.
-        most: usize,
-    },
     /// The member runs a version that cannot take part. Upgrade it.
     OldVersion {
         /// The member's name.
@@ -96,9 +88,6 @@ impl fmt::Display for Blocker {
             Self::Away { name } => write!(f, "{name:?} is away"),
             Self::OldVersion { name } => write!(f, "{name:?} runs an old version"),
             Self::Unlisted => f.write_str("there may be members that are not listed"),
-            Self::TooManyMembers { members, most } => {
-                write!(f, "{members} members must be linked at once, but `max_peers` allows only {most}")
-            }
             Self::Guests => f.write_str("guests may bring older writes of removed keys"),
         }
     }

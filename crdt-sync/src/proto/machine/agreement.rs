@@ -1,6 +1,5 @@
 //! Agreements of all members, and the changes that need them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
@@ -16,6 +15,8 @@ use crate::proto::vector::Numbers;
 /// After a look at a document, a node waits this long for each live entry. A look then takes less than a
 /// thousandth of the time.
 const PAUSE_EACH: Duration = Duration::from_micros(20);
+/// With few links, a node waits this long for each member, because an agreement costs a handshake with each.
+const PAUSE_EACH_VISIT: Duration = Duration::from_millis(250);
 
 impl Machine {
     /// Looks soon, because the last obstacle may be gone.
@@ -62,10 +63,6 @@ impl Machine {
             self.agreement.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();
             return PAUSE;
         }
-        if self.seeks_links(now) {
-            self.agreement.round = None;
-            return RETRY;
-        }
         let roll = self.roll.hash();
         self.agreement.round.take_if(|round| round.roll != roll);
         self.agreement.round.get_or_insert_with(|| {
@@ -77,7 +74,9 @@ impl Machine {
                 agreed: Default::default(),
             })
         });
-        if !self.have_all_agreed() {
+        let have_all_agreed = self.have_all_agreed();
+        self.seek_links(now);
+        if !have_all_agreed {
             return RETRY;
         }
         let round = self.agreement.round.take();
@@ -88,7 +87,9 @@ impl Machine {
 
     fn agreement_pause(&self) -> Duration {
         let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
-        PAUSE.saturating_add(PAUSE_EACH.saturating_mul(entries))
+        let visited = if self.config.few_links { self.roll.others().count() } else { 0 };
+        let visits = PAUSE_EACH_VISIT.saturating_mul(u32::try_from(visited).unwrap_or(u32::MAX));
+        PAUSE.max(visits).saturating_add(PAUSE_EACH.saturating_mul(entries))
     }
 
     fn needs_agreement(&self) -> bool {
@@ -96,15 +97,16 @@ impl Machine {
         is_heir || self.is_collector() && self.state.doc().has_tombstones()
     }
 
-    /// Makes a node with few links link to all members for a while. Returns whether any link is missing.
-    fn seeks_links(&mut self, now: Now) -> bool {
+    /// Makes a node with few links visit the members that have not agreed yet, some at a time.
+    fn seek_links(&mut self, now: Now) {
+        let Some(round) = &self.agreement.round else { return };
         if !self.config.few_links {
-            return false;
+            return;
         }
-        let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
-        let linked: BTreeSet<&str> = live.map(|peer| peer.name.as_str()).collect();
-        self.roll.others().for_each(|name| self.members.seek(name, now.mono));
-        !self.roll.others().all(|name| linked.contains(name))
+        let open = self.roll.others().filter(|name| !round.agreed.contains(*name));
+        for name in open.take(self.config.most_dialled().div_ceil(2)) {
+            self.members.seek(name, now.mono);
+        }
     }
 
     /// Returns whether this node removes the tombstones: it has the lowest name of all linked members. No node does
@@ -131,6 +133,7 @@ impl Machine {
         let peers: Vec<(PeerId, String)> = peers.map(|(id, peer)| (*id, peer.name.clone())).collect();
         for (id, name) in peers {
             if self.has_agreed(id, &mut round) {
+                self.members.release(&name);
                 round.agreed.insert(name);
             }
         }

@@ -1,5 +1,7 @@
 //! The table of members and its exchange with peers.
 
+use std::time::Duration;
+
 use super::Machine;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
@@ -7,6 +9,11 @@ use crate::proto::frame::{FEW_LINKS, Frame, KEEPS_MEMBERS};
 use crate::proto::id::PeerId;
 use crate::proto::members::Member;
 use crate::proto::time::Now;
+
+/// In a cluster with more members, changes of the tables gather after each frame.
+const MANY_MEMBERS: usize = 32;
+/// Without this pause, 1,000 members that start at once would cause 2,000 frames on each link.
+const GATHER: Duration = Duration::from_millis(100);
 
 impl Machine {
     pub(crate) fn members(&self) -> Vec<Member> {
@@ -62,8 +69,25 @@ impl Machine {
     }
 
     pub(super) fn members_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
+        if !self.members.waits(peer) || self.gathers_for(peer) {
+            return None;
+        }
         let body = self.members.next_body(peer, self.config.batch_bytes)?;
+        self.gather_for(peer);
         Some(Frame::Members(&body).encode())
+    }
+
+    /// Returns whether changes of the table and of the roll wait for further ones.
+    pub(super) fn gathers_for(&self, peer: PeerId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.gathers_until.is_some())
+    }
+
+    /// Lets the next changes wait, if the cluster is large and the peer has got all earlier ones.
+    pub(super) fn gather_for(&mut self, id: PeerId) {
+        let gathers = self.members.len() > MANY_MEMBERS && !self.members.waits(id) && !self.roll.waits(id);
+        if gathers && let Some(peer) = self.peers.get_mut(&id) {
+            peer.gathers_until = Some(self.now.saturating_add(GATHER));
+        }
     }
 
     pub(super) fn check_members(&mut self, now: Now) {

@@ -35,8 +35,11 @@ impl Machine {
         let (members, roll) = (&self.members, &self.roll);
         let ready = |(id, peer): (&PeerId, &mut Peer)| {
             peer.seal(sealed_from);
-            let waits =
-                state.donation(*id).is_some() || peer.is_live() && (members.waits(*id) || roll.waits(*id));
+            let has_lines = match peer.gathers_until {
+                Some(_) => roll.is_urgent(*id),
+                None => members.waits(*id) || roll.waits(*id),
+            };
+            let waits = state.donation(*id).is_some() || peer.is_live() && has_lines;
             (peer.is_ready(log, claims, now.mono) || waits).then_some(*id)
         };
         self.peers.iter_mut().filter_map(ready).collect()

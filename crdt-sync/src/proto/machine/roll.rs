@@ -126,7 +126,11 @@ impl Machine {
     }
 
     pub(super) fn roll_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
+        if !self.roll.waits(peer) || self.gathers_for(peer) && !self.roll.is_urgent(peer) {
+            return None;
+        }
         let body = self.roll.next_body(peer, self.config.batch_bytes)?;
+        self.gather_for(peer);
         Some(Frame::Roll(&body).encode())
     }
 
@@ -162,10 +166,6 @@ impl Machine {
         }
         if self.waits_for_guests() {
             blockers.push(Blocker::Guests);
-        }
-        let (members, most) = (self.roll.others().count(), self.config.most_dialled());
-        if self.config.few_links && members > most {
-            blockers.push(Blocker::TooManyMembers { members, most });
         }
         for name in self.roll.others() {
             let name = name.to_owned();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::event::WalkOutcome;
 use crate::proto::frame::AbortReason;
@@ -35,7 +36,7 @@ impl Machine {
             Phase::Greeting { deadline } => Some(deadline),
             Phase::Live => {
                 let offer = self.may_offer(id, peer).then_some(peer.walks.offer_at);
-                offer.into_iter().chain(peer.relay_due(self.state.log())).min()
+                offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min()
             }
             Phase::Failed => None,
         }
@@ -52,13 +53,16 @@ impl Machine {
         self.tell_step();
         self.refuse_silent_peers(now);
         self.drop_standing_walks(now);
-        self.check_members(now);
+        if CAN_BE_MEMBER {
+            self.check_members(now);
+        }
         if self.report_at.is_some_and(|at| at <= now.mono) {
             self.report_at = None;
             self.peers.values_mut().for_each(|peer| peer.waiting.applied = true);
         }
         let log = self.state.log();
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
+            peer.gathers_until.take_if(|until| *until <= now.mono);
             peer.relay.woken |= peer.relay_due(log).is_some_and(|due| due <= now.mono);
         }
         if self.exchange.due() <= now.mono {
@@ -68,10 +72,12 @@ impl Machine {
         }
         let ids: Vec<PeerId> = self.peers.keys().copied().collect();
         ids.into_iter().for_each(|id| self.offer(id));
-        self.hand_on_rights(now);
-        self.ask_for_rights(now);
-        self.give_rights(now);
-        self.check_agreement(now);
+        if CAN_BE_MEMBER {
+            self.hand_on_rights(now);
+            self.ask_for_rights(now);
+            self.give_rights(now);
+            self.check_agreement(now);
+        }
         self.seek_walk(now);
     }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::{Known, Link, Member, Members};
 use crate::proto::config::Config;
 use crate::proto::id::PeerId;
-use crate::proto::neighbours::{Candidate, neighbours};
 
 /// How long a link stays that was [sought](Members::seek).
 const SOUGHT: Duration = Duration::from_secs(30);
@@ -56,6 +55,11 @@ impl Members {
         self.sought.insert(name.to_owned(), now.saturating_add(SOUGHT));
     }
 
+    /// Ends the need for a link that was sought.
+    pub(in crate::proto) fn release(&mut self, name: &str) {
+        self.sought.remove(name);
+    }
+
     /// Returns whether no member misses this one.
     pub(in crate::proto) fn is_here(&self, name: &str) -> bool {
         self.lines.get(name).is_some_and(|known| !known.line.missed)
@@ -68,10 +72,7 @@ impl Members {
     }
 
     fn neighbours(&self, least: usize) -> BTreeSet<&str> {
-        let others = self.lines.iter().filter(|(name, _)| **name != self.own);
-        let others: Vec<_> =
-            others.map(|(name, known)| Candidate { name, answers: known.answers() }).collect();
-        neighbours(&self.own, &others, least)
+        self.rings.neighbours(least, |name| self.lines.get(name).is_some_and(Known::answers))
     }
 
     /// Notes which neighbours have no link. Only they can be missed by this node.
@@ -80,10 +81,13 @@ impl Members {
         let near: BTreeSet<String> = self.neighbours(0).into_iter().map(str::to_owned).collect();
         // A substitute is then linked before the neighbour is missed.
         let interval = config.missed_after / 4;
-        for (name, known) in &mut self.lines {
+        for (name, known) in self.lines.iter_mut().filter(|(_, known)| known.lost.is_some()) {
             if known.links > 0 || !near.contains(name) {
                 (known.lost, known.is_silent) = (None, false);
-            } else {
+            }
+        }
+        for name in &near {
+            if let Some(known) = self.lines.get_mut(name).filter(|known| known.links == 0) {
                 let lost = *known.lost.get_or_insert(now);
                 known.is_silent = now >= lost.saturating_add(interval);
             }
@@ -92,7 +96,7 @@ impl Members {
         self.call_at(now.saturating_add(interval));
     }
 
-    /// Sends the hash of the table to one peer after the other. A link that ended can have lost a line.
+    /// Sends the hash of the table to one peer after the other. This finds a line that was lost.
     fn compare_next(&mut self) {
         let speaking = |(_, link): &(&PeerId, &mut Link)| link.speaks;
         let after = (Bound::Excluded(self.compared), Bound::Unbounded);

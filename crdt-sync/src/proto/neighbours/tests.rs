@@ -18,9 +18,11 @@ fn names(count: usize, rng: &mut ChaCha12Rng) -> BTreeSet<String> {
 
 /// Returns the neighbours from the view of one node.
 fn view(own: &str, names: &BTreeSet<String>, gone: &BTreeSet<String>, least: usize) -> BTreeSet<String> {
-    let others = names.iter().filter(|name| *name != own);
-    let members: Vec<_> = others.map(|name| Candidate { name, answers: !gone.contains(name) }).collect();
-    neighbours(own, &members, least).into_iter().map(str::to_owned).collect()
+    let mut rings = Rings::default();
+    for name in names.iter().filter(|name| *name != own) {
+        rings.insert(own, name);
+    }
+    rings.neighbours(least, |name| !gone.contains(name)).into_iter().map(str::to_owned).collect()
 }
 
 fn graph(names: &BTreeSet<String>, gone: &BTreeSet<String>) -> Graph {
