@@ -10,7 +10,8 @@ target_dir="$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_dir
 readonly module="$target_dir/$TARGET/web/crdt_web.wasm"
 
 rustup target add "$TARGET" 2>/dev/null || true
-cargo rustc --locked --package crdt-web --lib --crate-type cdylib --profile web --target "$TARGET"
+# A page is no member of a cluster, so the flag leaves out that part of the protocol.
+RUSTFLAGS="${RUSTFLAGS:-} --cfg crdt_guest" cargo rustc --locked --package crdt-web --lib --crate-type cdylib --profile web --target "$TARGET"
 cargo run --locked --quiet --manifest-path bindgen/Cargo.toml -- "$module" npm/wasm
 
 # Servers can send this file to browsers.

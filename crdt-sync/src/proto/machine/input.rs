@@ -4,6 +4,7 @@ use crdt_core::Dot;
 use crdt_core::clock::{CausalContext, Intervals};
 
 use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{self, Digest, Frame, Kind, Packed, Updates, group};
@@ -309,7 +310,7 @@ impl Machine {
     fn handle_other(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
-            Frame::Members(_) | Frame::Roll(_) if !peer.is_member() => {
+            Frame::Members(_) | Frame::Roll(_) if !CAN_BE_MEMBER || !peer.is_member() => {
                 return Err(PeerError::Unexpected { frame: "members" });
             }
             Frame::Members(body) => return self.handle_members(id, body, now),

@@ -1,7 +1,7 @@
 //! Connections: start, hello and end.
 
 use super::Machine;
-use crate::proto::config::Takes;
+use crate::proto::config::{CAN_BE_MEMBER, Takes};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
@@ -39,14 +39,16 @@ impl Machine {
     pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
         self.cut_walks(peer, now);
-        self.rights.forget(peer);
-        self.members.disconnected(peer, now.mono, &self.config);
-        self.roll.disconnected(peer);
+        if CAN_BE_MEMBER {
+            self.rights.forget(peer);
+            self.members.disconnected(peer, now.mono, &self.config);
+            self.roll.disconnected(peer);
+        }
         if let Some(gone) = self.peers.remove(&peer)
             && gone.greeted
         {
             self.tell(Event::PeerDown { peer, name: gone.name.clone() });
-            if gone.is_member() {
+            if CAN_BE_MEMBER && gone.is_member() {
                 self.absent.left(gone, now.mono, self.config.max_peers);
             }
         }
@@ -62,7 +64,9 @@ impl Machine {
     /// Marks a connection as failed. The engine neither reads from the peer nor sends to it any more.
     pub(super) fn fail(&mut self, peer: PeerId, now: Now) {
         self.cut_walks(peer, now);
-        self.rights.forget(peer);
+        if CAN_BE_MEMBER {
+            self.rights.forget(peer);
+        }
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.phase = Phase::Failed;
         }
@@ -75,7 +79,7 @@ impl Machine {
             return Err(PeerError::Unexpected { frame: "hello" });
         }
         let hello = match Hello::decode(frame, &peer.name, &peer.told_limits, &self.config) {
-            Err(error @ PeerError::LimitMismatch { .. }) => {
+            Err(error @ PeerError::LimitMismatch { .. }) if CAN_BE_MEMBER => {
                 let limits = Hello::strict_limits(frame, &peer.name, &self.config);
                 let name = peer.name.clone();
                 self.remember_limits(name, limits);
@@ -93,7 +97,9 @@ impl Machine {
         peer.set_limits(hello.takes, self.config.max_update_bytes);
         if peer.limits_each_link {
             peer.waiting.limits = peer.told_limits != self.config.takes();
-            self.strict.remove(&peer.name);
+            if CAN_BE_MEMBER {
+                self.strict.remove(&peer.name);
+            }
         }
         peer.phase = Phase::Live;
         peer.greeted = true;
@@ -112,7 +118,7 @@ impl Machine {
         peer.advance_reported(self.state.log());
         let (name, is_member) = (peer.name.clone(), peer.is_member());
         self.tell(Event::PeerUp { peer: id, name: name.clone() });
-        if is_member {
+        if CAN_BE_MEMBER && is_member {
             self.greet_member(id, &name, hello.features, now);
             self.greet_on_roll(id, &name, hello.features, now);
             self.accepted_by(id, now);

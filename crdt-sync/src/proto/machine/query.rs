@@ -9,7 +9,7 @@ use siphasher::sip::SipHasher24;
 
 use super::Machine;
 use crate::proto::absent::Report;
-use crate::proto::config::Config;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::id::PeerId;
 use crate::proto::log::Position;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -109,7 +109,8 @@ impl Machine {
     pub(crate) fn replicas_covering(&self, token: &Token) -> usize {
         let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
         let covering = live.filter(|peer| peer.holdings.kept().has_all(token.updates()));
-        covering.map(|peer| peer.name.as_str()).collect::<BTreeSet<_>>().len()
+        let mut names = BTreeSet::new();
+        covering.filter(|peer| names.insert(peer.name.as_str())).count()
     }
 
     /// Returns how many other nodes can report at the same time which updates they have.
@@ -146,7 +147,7 @@ impl Machine {
             limits: self.limits_in_use(),
             peers: self.peer_lines(|peer| peer.is_member(), now),
             guests: self.peer_lines(|peer| !peer.is_member(), now),
-            absent: self.absent(now),
+            absent: if CAN_BE_MEMBER { self.absent(now) } else { Vec::new() },
             blockers: self.blockers(),
             counters: self.counters,
         }

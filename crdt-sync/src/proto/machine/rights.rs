@@ -8,6 +8,7 @@ use crdt_core::{Dot, Replica, ReplicaId};
 use rand::Rng;
 
 use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::Drawn;
 use crate::proto::error::{PeerError, UpdateError};
 use crate::proto::frame::{MOVES_RIGHTS, TAKES_GROUPS};
@@ -60,7 +61,7 @@ impl Machine {
     }
 
     pub(super) fn moves_rights(&self) -> bool {
-        self.state.doc().has_rights() && self.config.move_rights
+        CAN_BE_MEMBER && self.state.doc().has_rights() && self.config.move_rights
     }
 
     /// Returns the feature flags for the hello.
@@ -379,7 +380,7 @@ impl Machine {
         wants: Vec<(Levels, &[u8])>,
         now: Now,
     ) -> Result<(), PeerError> {
-        if self.peers.get(&id).is_none_or(|peer| !peer.share.agreed) {
+        if !CAN_BE_MEMBER || self.peers.get(&id).is_none_or(|peer| !peer.share.agreed) {
             return Err(PeerError::Unexpected { frame: "want" });
         }
         let allowed = self.longest_place();
@@ -435,7 +436,7 @@ impl Machine {
 
     /// Repeats the handover or takeover of rights if the document may have new ones.
     pub(super) fn hand_on_rights(&mut self, now: Now) {
-        if !self.rights.grown {
+        if !CAN_BE_MEMBER || !self.rights.grown {
             return;
         }
         if self.rights.leaving {
