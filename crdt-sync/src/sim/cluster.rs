@@ -468,6 +468,7 @@ impl<T: Wire> Cluster<T> {
         let alive = self.live_link(pair, epoch).is_some();
         self.traffic.frames_lost += u64::from(settles > 0 && (bytes.is_none() || !alive));
         let Some(link) = self.links.get_mut(&pair).filter(|link| link.epoch == epoch) else { return };
+        let was_full = !link.takes(1 - side, &self.config);
         link.settle(1 - side, settles);
         let peer = link.sides[side];
         let (node, sender) = if side == 0 { pair } else { (pair.1, pair.0) };
@@ -475,7 +476,9 @@ impl<T: Wire> Cluster<T> {
             debug_assert!(self.nodes[node].engine.is_some(), "a crash cuts links");
             self.deliver(pair, side, peer, &bytes, false);
         }
-        self.pump(sender);
+        if was_full {
+            self.pump(sender);
+        }
     }
 
     fn deliver(&mut self, pair: (usize, usize), side: usize, peer: PeerId, bytes: &[u8], datagram: bool) {
@@ -506,22 +509,35 @@ impl<T: Wire> Cluster<T> {
                 self.cut(pair.0, pair.1);
             }
         }
-        while let Some(event) = engine.poll_event() {
-            self.events.push((node, event));
-        }
+        // The driver also polls only the peers that the engine names.
+        let ready = engine.ready(now);
         for neighbour in 0..self.graph.neighbours(node).len() {
             let other = self.graph.neighbours(node)[neighbour];
-            self.transmit((node, other), &mut engine, now);
+            if !ready.is_empty() {
+                self.transmit((node, other), &ready, &mut engine, now);
+            }
+        }
+        while let Some(event) = engine.poll_event() {
+            self.events.push((node, event));
         }
         self.persist(node, &mut engine);
         self.reschedule(node, &engine);
         self.nodes[node].engine = Some(engine);
     }
 
-    fn transmit(&mut self, (node, other): (usize, usize), engine: &mut Engine<T>, now: Now) {
+    fn transmit(
+        &mut self,
+        (node, other): (usize, usize),
+        ready: &[PeerId],
+        engine: &mut Engine<T>,
+        now: Now,
+    ) {
         let (pair, side) = ((node.min(other), node.max(other)), usize::from(node > other));
         let Some(link) = self.links.get_mut(&pair) else { return };
         let (Some(peer), epoch, alive) = (link.sides[side], link.epoch, link.alive) else { return };
+        if !ready.contains(&peer) {
+            return;
+        }
         let (mut frames, mut datagrams) = (Vec::new(), Vec::new());
         while link.takes(side, &self.config) {
             let Some(bytes) = engine.poll_transmit(peer, self.config.frame_budget, now) else { break };

@@ -29,6 +29,11 @@ impl<T: Wire> Cluster<T> {
         if self.links.contains_key(&pair) || !self.may_connect(pair) {
             return;
         }
+        let is_full = |node| self.graph.neighbours(node).len() >= self.config.engine.max_peers;
+        if self.is_free && (is_full(pair.0) || is_full(pair.1)) {
+            // The node dials again at its next look.
+            return;
+        }
         self.connections += 1;
         self.traffic.connections += 1;
         let epoch = self.connections;

@@ -47,7 +47,14 @@ impl<T: Wire> Cluster<T> {
         }
         let is_crowded = self.graph.neighbours(node).len() > self.config.engine.max_peers / 2;
         self.end_spare(node, &spare, is_crowded);
-        let pause = if is_crowded { CROWDED } else { LOOK };
+        let pause = if self.graph.neighbours(node).is_empty() {
+            // Nodes that a full seed has turned away do not all return at once.
+            between((CROWDED, LOOK), &mut self.draws(Chance::Reconnect, (node, node)))
+        } else if is_crowded {
+            CROWDED
+        } else {
+            LOOK
+        };
         self.plan(self.now + pause, Happening::Look { node, start });
     }
 
