@@ -12,6 +12,7 @@ use super::hub::Hub;
 use super::node::Node;
 use super::ready::Readiness;
 use super::status::NodeStatus;
+use crate::proto::{Machine, Member};
 
 /// Holds many documents behind one port, one certificate and one link to each peer.
 ///
@@ -130,6 +131,12 @@ impl Host {
     #[doc(alias("revoke access", "recheck"))]
     pub fn recheck_access(&self) {
         self.hub().recheck_access();
+    }
+
+    /// Returns the other members of the cluster, with their addresses and whether they can be reached.
+    #[must_use]
+    pub fn members(&self) -> Vec<Member> {
+        self.hub().read(Machine::members)
     }
 
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
