@@ -1,5 +1,5 @@
 //! Shows the online users and their activity. Values of members that cannot be reached are hidden. No
-//! heartbeats are necessary.
+//! heartbeats are necessary, and no host stores the document.
 //!
 //! `cargo run -p crdt-examples --example presence`
 
@@ -8,10 +8,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use crdt_core::{LwwRegister, OrMap};
-use crdt_sync::{Node, NodeError, certs::Ca};
+use crdt_sync::{Host, Node, NodeError, certs::Ca};
 
 /// The activity of each user, by the name of the node.
 type Presence = OrMap<String, LwwRegister<String>>;
+
+/// The first part of the name keeps the document out of all stores.
+const ROOM: &str = "volatile/notes/42";
 
 fn show(node: &Node<Presence>, doing: &str) -> Result<(), NodeError> {
     let name = node.name().to_owned();
@@ -41,10 +44,11 @@ async fn until(node: &Node<Presence>, expected: &[&str]) -> Result<(), Box<dyn E
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let (ca, any) = (Ca::generate("notes")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    let ann = Node::<Presence>::builder().listen(any).identity(ca.issue("ann")?).start().await?;
+    let ann =
+        Host::builder().listen(any).identity(ca.issue("ann")?).start().await?.open::<Presence>(ROOM).await?;
     let start = async |name: &str| {
-        let node = Node::<Presence>::builder().listen(any).identity(ca.issue(name)?);
-        Ok::<_, Box<dyn Error>>(node.peers([ann.local_addr()]).start().await?)
+        let host = Host::builder().listen(any).identity(ca.issue(name)?);
+        Ok::<_, Box<dyn Error>>(host.peers([ann.local_addr()]).start().await?.open::<Presence>(ROOM).await?)
     };
     let bob = start("bob").await?;
     show(&ann, "writes")?;
@@ -52,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     until(&ann, &["ann writes", "bob reads"]).await?;
     until(&bob, &["ann writes", "bob reads"]).await?;
 
-    bob.shutdown().await;
+    bob.host().shutdown().await;
     drop(bob);
     until(&ann, &["ann writes"]).await?;
 

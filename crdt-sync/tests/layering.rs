@@ -45,6 +45,16 @@ const ROWS: &[&str] = &[
     "switch",
 ];
 
+/// The rows of `net`, top first. Modules in one row may use each other: a host owns its links and documents, and these
+/// call it back.
+const NET_ROWS: &str = "
+    world, access, admission, archive, blind, config, described, fault, socket, validity, allow, clock, conflicts, health,
+    inbound, ready, reset, certs, cert_files, notice, peer_table, tls, error, transport, status, undo, trust,
+    hub link stream talks awake typed documents saver,
+    keeper, settle, tasks, few, picture, subscribe, dial names, metrics, user, mesh, watch,
+    node builder host host_builder,
+    backup, operate, pipe, retire, mod";
+
 /// Names that would make a run depend on its machine.
 const OUTSIDE: &[&str] = &[
     "tokio",
@@ -137,6 +147,18 @@ fn a_row_of_the_protocol_uses_only_rows_above_it() {
         let own = row(&path[0]);
         for name in used(&path, &code) {
             assert!(row(&name) <= own, "`{}` uses `{name}`, a row below it", path.join("::"));
+        }
+    }
+}
+
+#[test]
+fn a_row_of_the_driver_uses_only_rows_above_it() {
+    let row = |name: &str| NET_ROWS.split(',').position(|row| row.split_whitespace().any(|it| it == name));
+    for file in rust_files(&source_dir().join("net")) {
+        let own = file.file_stem().unwrap_or_default().to_string_lossy();
+        assert!(row(&own).is_some(), "`{own}` has no row: give it one in {}", file!());
+        for name in names_after(&code(&file), "super::") {
+            assert!(row(name) <= row(&own), "`{own}` uses `{name}`, a row below it");
         }
     }
 }

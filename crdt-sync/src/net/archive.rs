@@ -1,13 +1,18 @@
 //! The open store of a host, for all its documents.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
-use super::keeper::panicked;
-use crate::store::{DocumentInfo, MemoryStore, Store, StoreError};
+use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
+
+/// Returns whether no host writes this document to its store. The name decides, so all hosts agree without a setting.
+pub(super) fn is_volatile(document: &str) -> bool {
+    document.starts_with("volatile/")
+}
 
 /// A store that several tasks use, one at a time.
 pub(super) struct Archive {
@@ -43,6 +48,14 @@ impl Archive {
         Ok((Arc::new(archive), documents.unwrap_or_default()))
     }
 
+    /// Returns a store in memory for the volatile documents.
+    pub(super) fn in_memory() -> Arc<Self> {
+        let store = MemoryStore::default();
+        let (place, wait) = (store.place(), Duration::ZERO);
+        let store = Mutex::new(Some(Box::new(store) as _));
+        Arc::new(Self { store, place, wait, is_volatile: true, is_given: false, has_names: true })
+    }
+
     /// Uses the store on a thread that may block. Returns `None` if the store is closed or has panicked.
     pub(super) async fn with<R: Send + 'static>(
         self: &Arc<Self>,
@@ -59,4 +72,10 @@ impl Archive {
         let close = move || drop(this.store.lock().map(|mut store| store.take()));
         let _ = spawn_blocking(close).await;
     }
+}
+
+/// Returns the error of a store that can no longer be used.
+pub(super) fn panicked(place: &str) -> StoreError {
+    let (kind, reason) = (ErrorKind::Other, "the store panicked".to_owned());
+    StoreError::new(place, StoreFault::Disk { kind, reason })
 }

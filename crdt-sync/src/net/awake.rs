@@ -5,20 +5,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
+use parking_lot::{Mutex, MutexGuard, RwLockWriteGuard};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
+use super::SharedMachine;
 use super::conflicts::ConflictWatch;
 use super::error::NodeError;
 use super::hub::Hub;
-use super::subscribe::Notice;
+use super::notice::Notice;
 use super::world;
-use crate::proto::{Document, Event, Machine, MemberState, Now, PeerError, PeerId, Rested, UpdateError};
-
-/// The engine of a document of any type. All tasks share it. A panic in a user's closure does not damage it,
-/// because edits happen in a scratch.
-pub(super) type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;
+use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId, Rested, UpdateError};
 
 /// The other end of one peer of an engine, such as a QUIC link.
 pub(super) trait Outlet: Send + Sync {

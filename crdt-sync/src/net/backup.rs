@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::Replicated;
+use super::archive::panicked;
 use super::host::Host;
 use super::hub::Hub;
-use super::keeper::panicked;
 use super::node::Node;
 use crate::store::StoreError;
 

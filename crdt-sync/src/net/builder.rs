@@ -10,23 +10,27 @@ use std::sync::atomic::Ordering;
 use tracing::Instrument;
 
 use super::Replicated;
+use super::SharedMachine;
+use super::access::Rule;
 use super::allow::Network;
 use super::archive::Archive;
-use super::awake::SharedMachine;
 use super::certs::{Identity, check_name};
 use super::config::NetConfig;
+use super::dial::dial_too;
 use super::documents::Use;
 use super::error::StartError;
-use super::host::{Rule, Running};
-use super::hub::Hub;
+use super::host::Running;
+use super::hub::{Hub, spawn};
 use super::keeper;
-use super::node::{Document, Node};
+use super::mesh::link_members;
+use super::node::Node;
 use super::peer_table::DialTarget;
 use super::saver;
 use super::socket;
 use super::tasks;
 use super::transport::Liveness;
 use super::trust::{Trust, explain};
+use super::typed::Document;
 use super::watch;
 use super::world;
 use crate::proto::{Config, Machine, Now, Typed};
@@ -254,17 +258,18 @@ impl Settings {
         }
         hub.store.opened(has_store);
         tokio::spawn(keeper::keep(hub.clone()).instrument(hub.span()));
-        tasks::spawn(&hub, saver::sweep(hub.clone()));
-        tasks::spawn(&hub, tasks::expire(hub.clone()));
+        spawn(&hub, saver::sweep(hub.clone()));
+        spawn(&hub, tasks::expire(hub.clone()));
         #[cfg(feature = "metrics")]
         super::metrics::spawn(&hub);
-        tasks::spawn(&hub, tasks::guard(hub.clone(), replacement));
-        tasks::spawn(&hub, tasks::accept(hub.clone()));
+        spawn(&hub, tasks::guard(hub.clone(), replacement));
+        spawn(&hub, tasks::accept(hub.clone()));
+        spawn(&hub, link_members(hub.clone()));
         // A node that starts with data, or without peers, has no data to wait for.
         let has_data = hub.read(|engine| engine.status().updates > 0 && !engine.is_partial());
         hub.root.joined.store(has_data || self.peers.is_empty(), Ordering::Relaxed);
         for peer in self.peers {
-            tasks::dial_too(&hub, peer);
+            dial_too(&hub, peer);
         }
         watch::spawn(&hub);
         tracing::info!(node = %hub.name, address = %hub.address(), "started");

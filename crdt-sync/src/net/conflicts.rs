@@ -1,7 +1,6 @@
 //! Conflicts that a node saw: counted by kind, and the last ones in full.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use crdt_core::codec::Writer;
@@ -10,10 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::Replicated;
-use super::awake::SharedMachine;
-use super::node::Document;
 use super::world;
+use super::{Replicated, SharedMachine};
 use crate::proto::Typed;
 
 /// Conflicts that are kept in full.
@@ -186,26 +183,19 @@ impl<T: Replicated> Journal<T> {
     }
 }
 
-/// Looks at conflicts as they come, until the document leaves memory.
-pub(super) async fn watch<T: Replicated>(conflicts: Arc<ConflictWatch>, document: Weak<Document<T>>) {
-    loop {
-        // While a conflict is open it is looked whether it is settled.
-        let is_idle = conflicts.counts().open == 0;
-        let news = conflicts.news.notified();
-        if is_idle {
-            news.await;
+impl ConflictWatch {
+    /// Waits for a new conflict, or until it is time to check whether the open ones are settled.
+    pub(super) async fn due(&self) {
+        if self.counts().open == 0 {
+            self.news.notified().await;
         } else {
-            let _ = timeout(EVERY, news).await;
-        }
-        let Some(document) = document.upgrade() else { return };
-        while look_at_some(&conflicts, &document.engine, &document.journal) {
-            tokio::task::yield_now().await;
+            let _ = timeout(EVERY, self.news.notified()).await;
         }
     }
 }
 
 /// Examines new conflicts, and the unsettled ones again. Returns whether there are more.
-fn look_at_some<T: Replicated>(
+pub(super) fn look_at_some<T: Replicated>(
     watch: &ConflictWatch,
     engine: &SharedMachine<Typed<T>>,
     journal: &Journal<T>,

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::fault::LinkError;
-use super::hub::{Hub, Links};
-use super::link::Close;
+use super::fault::{Close, LinkError};
+use super::hub::{Hub, Links, spawn};
 use super::names::follow;
 use super::peer_table::{DialTarget, Phase};
 use super::settle::{Greeted, Unmet, Whom, greet};
-use super::tasks::{in_time, serve, spawn};
+use super::tasks::{in_time, serve};
 use super::world::{self, spread_below};
 
 /// The server name that clients send. Nodes are identified by the name in their certificate instead.

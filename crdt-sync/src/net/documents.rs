@@ -12,12 +12,14 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::Replicated;
-use super::awake::{Awake, SharedMachine};
+use super::SharedMachine;
+use super::access::Access;
+use super::archive::{Archive, is_volatile};
+use super::awake::Awake;
 use super::blind::{Blind, Raw};
 use super::error::{NodeError, OpenError};
-use super::host::Access;
 use super::hub::Hub;
-use super::node::Document;
+use super::typed::Document;
 use super::world;
 use crate::proto::{Config, Key, Line, MAX_NAME, Machine, RecoverError, Rested, Shut, Terms, Typed, key_of};
 use crate::store::{DocumentInfo, Store, StoreError, StoreFault, inherit};
@@ -146,10 +148,14 @@ impl Documents {
         self.bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Returns whether peers may add another document.
-    fn has_room(&self) -> bool {
+    pub(super) fn contains(&self, key: &Key) -> bool {
         let table = self.table();
-        table.awake.len() + table.resting.len() < MAX_DOCUMENTS
+        table.awake.contains_key(key) || table.resting.contains_key(key)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        let table = self.table();
+        table.awake.len() + table.resting.len()
     }
 
     /// Returns all documents in memory.
@@ -210,14 +216,19 @@ impl Hub {
         key_of(&self.cluster, name)
     }
 
+    /// Returns the store of a document.
+    pub(super) fn archive_of(&self, name: &str) -> &Arc<Archive> {
+        if is_volatile(name) { &self.memory } else { &self.archive }
+    }
+
     /// Opens a document, or returns the open one.
     pub(super) async fn open<T: Replicated>(self: &Arc<Self>, name: &str) -> Result<Opened<T>, OpenError> {
         if name.is_empty() || name.len() > MAX_NAME {
             return Err(OpenError::Name { len: name.len() });
         }
         self.check_running()?;
-        if !self.archive.has_names {
-            return Err(OpenError::OneDocument { place: self.archive.place.clone() });
+        if !self.archive_of(name).has_names {
+            return Err(OpenError::OneDocument { place: self.archive_of(name).place.clone() });
         }
         if let Some(document) = self.opened(name)? {
             return Ok(document);
@@ -267,7 +278,7 @@ impl Hub {
             if begun.elapsed() > self.net.drain_timeout {
                 let reason = "the document is still in exchange or not stored yet; open it again".to_owned();
                 let fault = StoreFault::Disk { kind: ErrorKind::TimedOut, reason };
-                return Err(OpenError::Store(StoreError::new(&*self.archive.place, fault)));
+                return Err(OpenError::Store(StoreError::new(&*self.archive_of(name).place, fault)));
             }
             sleep(Duration::from_millis(2)).await;
         }
@@ -290,7 +301,7 @@ impl Hub {
         let make = match resting {
             Some(make) => make,
             None if !self.keeps_all => return Err(Shut::Absent),
-            None if !self.documents.has_room() => return Err(Shut::Later),
+            None if self.documents.len() >= MAX_DOCUMENTS => return Err(Shut::Later),
             None => make_blind(theirs.is_struct),
         };
         if self.documents.bytes() > self.net.awake_bytes {
@@ -313,7 +324,8 @@ impl Hub {
         let key = self.key_of(name);
         let rested = self.documents.table().resting.get_mut(&key).and_then(|resting| resting.rested.take());
         let (hub, called) = (self.clone(), name.to_owned());
-        let load = self.archive.with(move |store| make(&hub, &called, store, rested.map(|rested| *rested)));
+        let load =
+            self.archive_of(name).with(move |store| make(&hub, &called, store, rested.map(|rested| *rested)));
         let held = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
         self.documents.bytes.fetch_add(held.awake.measure(), Ordering::Relaxed);
         let mut table = self.documents.table();
@@ -332,7 +344,7 @@ impl Hub {
         let was_held = self.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
         self.each_link(|link| _ = link.talks.shut(name, Shut::Absent));
         let called = name.to_owned();
-        match self.archive.with(move |store| store.forget_document(&called)).await {
+        match self.archive_of(name).with(move |store| store.forget_document(&called)).await {
             Some(Err(error)) => Err(OpenError::Store(error)),
             _ => Ok(was_held),
         }
@@ -352,7 +364,7 @@ impl Hub {
         if self.documents.table().awake.get(&self.key_of(name)).is_some_and(is_blind) {
             // Only documents with rights have a list of starts.
             let called = name.to_owned();
-            let starts = self.archive.with(move |store| store.begin_start(&called, &[])).await;
+            let starts = self.archive_of(name).with(move |store| store.begin_start(&called, &[])).await;
             let has_starts = matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty());
             return if has_starts { Err(holds_rights()) } else { Ok(()) };
         }
@@ -453,7 +465,7 @@ fn recover(
     let recovered = engine.recover_from(now, stored);
     let recovered = recovered.and_then(|()| engine.keep_roll(&hub.name, &members, is_blind, now));
     recovered.map_err(|error| refused(name, error))?;
-    if hub.archive.is_volatile {
+    if hub.archive_of(name).is_volatile {
         engine.assume_volatile();
     }
     let resumes = rested.is_some_and(|rested| engine.resume(rested));

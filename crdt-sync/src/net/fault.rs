@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use super::link::Close;
+use quinn::VarInt;
+
 use crate::proto::{Fault, PeerError};
 
 /// The number of characters of a peer's message that are kept.
@@ -165,6 +166,69 @@ impl std::error::Error for LinkError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         if let Self::Protocol(error) = self { Some(error) } else { None }
     }
+}
+
+/// The reason for closing a connection, sent as its error code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Close {
+    /// The node has sent everything and stops.
+    Bye = 0,
+    /// The peer broke a rule of the protocol.
+    Refused = 1,
+    /// There are two connections to this peer, and the other one stays.
+    Redundant = 2,
+    /// Another live process has the same name.
+    DuplicateName = 3,
+    /// The link is cut for a test.
+    Cut = 4,
+    /// The connection leads back to the node that dialled it.
+    Own = 5,
+    /// The certificate names another node than the dialler expects.
+    WrongName = 6,
+    /// The peer's certificate is not accepted any more.
+    Untrusted = 7,
+}
+
+impl Close {
+    const ALL: [Self; 8] = [
+        Self::Bye,
+        Self::Refused,
+        Self::Redundant,
+        Self::DuplicateName,
+        Self::Cut,
+        Self::Own,
+        Self::WrongName,
+        Self::Untrusted,
+    ];
+
+    pub(super) fn code(self) -> VarInt {
+        VarInt::from_u32(self as u32)
+    }
+
+    /// Returns the reason that the peer gave for closing the connection, if any.
+    pub(super) fn of(error: &quinn::ConnectionError) -> Option<Self> {
+        let quinn::ConnectionError::ApplicationClosed(close) = error else { return None };
+        if is_dropped(error) {
+            return None;
+        }
+        Self::ALL.into_iter().find(|reason| reason.code() == close.error_code)
+    }
+
+    /// Returns the error to report for a connection that has ended, if there is one. `own` is the name of
+    /// this node.
+    pub(super) fn explain(error: &quinn::ConnectionError, own: &str) -> Option<LinkError> {
+        if is_dropped(error) {
+            return Some(LinkError::Lost { reason: "the peer dropped the connection".to_owned() });
+        }
+        LinkError::of(error, own)
+    }
+}
+
+/// Returns whether the peer's transport closed the connection because the program dropped it. The code is
+/// that of [`Close::Bye`], but a node that stops always gives a reason.
+fn is_dropped(error: &quinn::ConnectionError) -> bool {
+    let quinn::ConnectionError::ApplicationClosed(close) = error else { return false };
+    close.error_code == Close::Bye.code() && close.reason.is_empty()
 }
 
 #[cfg(test)]

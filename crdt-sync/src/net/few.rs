@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::fault::Close;
 use super::hub::Hub;
-use super::link::{Close, Link};
+use super::link::Link;
 use super::world::{self, spread_below};
 use crate::proto::PeerId;
 

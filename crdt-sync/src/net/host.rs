@@ -51,21 +51,6 @@ pub struct Host {
     running: Arc<Running>,
 }
 
-/// The rights of a peer for a document, from the rule of [`HostBuilder::access`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum Access {
-    /// The peer gets neither the document nor its name.
-    None,
-    /// The peer gets the document. This host refuses its writes.
-    Read,
-    /// The peer exchanges the document with this host.
-    Write,
-}
-
-/// Returns the rights of a peer for a document. Both are given by name.
-pub(super) type Rule = Box<dyn Fn(&str, &str) -> Access + Send + Sync>;
-
 /// Ends the host when its last handle is gone.
 pub(super) struct Running(pub(super) Arc<Hub>);
 
@@ -104,6 +89,9 @@ impl Host {
     ///
     /// Names have 1 to 255 bytes. All hosts must open a document with the same type.
     ///
+    /// If the name begins with `volatile/`, no host writes the document to its store. Use this for presence and cursors.
+    /// The content is lost when all hosts that have it have stopped.
+    ///
     /// # Errors
     /// If the name is not possible, the document is open with another type, or the host was shut down.
     pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
@@ -137,6 +125,18 @@ impl Host {
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         self.hub().read(Machine::members)
+    }
+
+    /// Returns whether this host has a document, in memory or at rest.
+    #[must_use]
+    pub fn contains(&self, name: &str) -> bool {
+        self.hub().documents.contains(&self.hub().key_of(name))
+    }
+
+    /// Returns the number of named documents, in memory or at rest.
+    #[must_use]
+    pub fn document_count(&self) -> usize {
+        self.hub().documents.len()
     }
 
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.

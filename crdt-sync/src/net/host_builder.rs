@@ -3,13 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::awake::SharedMachine;
+use super::SharedMachine;
+use super::access::Access;
 use super::builder::Builder;
 use super::certs::Identity;
 use super::config::NetConfig;
 use super::error::StartError;
-use super::host::{Access, Host, Running};
-use super::tasks;
+use super::host::{Host, Running};
+use super::hub::spawn;
+use super::typed::keep_time;
 use super::world;
 use crate::proto::{Config, Machine, Now};
 use crate::store::Store;
@@ -115,7 +117,7 @@ impl HostBuilder {
         let engine = Machine::without_document(config, world::random(), Now::default())?;
         let hub = self.node.settings.start(Arc::new(SharedMachine::new(engine)), false).await?;
         let (root, timer) = (Arc::downgrade(&hub.root), hub.root.timer());
-        tasks::spawn(&hub, tasks::keep_time(hub.clone(), root, timer));
+        spawn(&hub, keep_time(hub.clone(), root, timer));
         Ok(Host::new(Arc::new(Running(hub))))
     }
 }

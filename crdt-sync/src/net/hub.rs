@@ -10,24 +10,26 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use tracing::Instrument;
 
+use super::SharedMachine;
+use super::access::{Access, Rule};
 use super::admission::Admission;
 use super::allow::{Door, Network};
 use super::archive::Archive;
-use super::awake::{Awake, SharedMachine};
+use super::awake::Awake;
 use super::clock::ClockWatch;
 use super::config::NetConfig;
 use super::documents::{Documents, Use};
 use super::error::NodeError;
-use super::fault::LinkError;
+use super::fault::{Close, LinkError};
 use super::health::StoreHealth;
-use super::host::{Access, Rule};
 use super::inbound::Inbound;
-use super::link::{Close, Link};
+use super::link::Link;
+use super::notice::Notice;
 use super::peer_table::PeerTable;
 use super::saver::Unstored;
 use super::status::{Connections, Traffic};
-use super::subscribe::Notice;
 use super::trust::Trust;
 use super::validity::Validity;
 use super::world;
@@ -71,6 +73,8 @@ pub(super) struct Hub {
     pub(super) documents_changed: Notify,
     pub(super) unstored: Unstored,
     pub(super) archive: Arc<Archive>,
+    /// The place where volatile documents rest.
+    pub(super) memory: Arc<Archive>,
     /// Whether the host also keeps documents that it never opened.
     pub(super) keeps_all: bool,
     /// Whether the node links to its neighbours only.
@@ -185,6 +189,7 @@ impl Hub {
             documents_changed: Notify::new(),
             unstored: Unstored::default(),
             archive,
+            memory: Archive::in_memory(),
             has_root,
             keeps_all,
             few_links,
@@ -440,4 +445,19 @@ impl Hub {
         let there = |link: &Arc<Link>| Some(link.connection.remote_address()) == address;
         name.is_some_and(|name| links.live.contains_key(name)) || links.live.values().any(there)
     }
+}
+
+/// Runs a task until the node ends. A task that slept longer would keep the node's port in use.
+///
+/// The task runs on the runtime that started the node, because users call from any thread. Its log messages
+/// name the node.
+pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'static) {
+    let mut ended = hub.ended();
+    let until_end = async move {
+        tokio::select! {
+            () = task => {}
+            _ = ended.wait_for(|ended| *ended) => {}
+        }
+    };
+    hub.runtime.spawn(until_end.instrument(hub.span()));
 }

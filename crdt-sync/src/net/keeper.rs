@@ -3,7 +3,6 @@
 //! The store writes one batch at a time. All updates that the node applies during a write go into the next
 //! batch.
 
-use std::io::ErrorKind;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,18 +10,15 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::awake::SharedMachine;
+use super::SharedMachine;
+use super::archive::panicked;
 use super::error::StartError;
-use super::health::Health;
 use super::hub::Hub;
 use super::saver;
-use super::subscribe::Notice;
+use super::saver::{PAUSES, note};
 use super::world::{self, spread_below};
 use crate::proto::{Batch, Machine, Now};
-use crate::store::{Store, StoreError, StoreFault, inherit};
-
-/// The shortest and the longest pause between attempts to write to a failing store.
-pub(super) const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+use crate::store::{Store, StoreError, inherit};
 
 /// How long closing a store may take after the time limit of a shutdown.
 const CLOSING: Duration = Duration::from_secs(1);
@@ -128,12 +124,6 @@ async fn write_root(hub: &Arc<Hub>) {
     }
 }
 
-/// Returns the error of a store that can no longer be used.
-pub(super) fn panicked(place: &str) -> StoreError {
-    let (kind, reason) = (ErrorKind::Other, "the store panicked".to_owned());
-    StoreError::new(place, StoreFault::Disk { kind, reason })
-}
-
 /// Lets updates gather until this time, until their batch is full, or until a caller waits for them.
 async fn gather(hub: &Hub, until: Instant) {
     let mut progress = hub.root.progress();
@@ -207,19 +197,4 @@ fn commit(hub: &Hub, store: &mut dyn Store, batch: &Batch) -> Result<(), StoreEr
         Err(_) => engine.persist_failed(now),
     });
     written
-}
-
-/// Logs and reports a change: the store works again, or fails with another error.
-pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
-    if !hub.store.set(failure) {
-        return;
-    }
-    let health = hub.store.health();
-    match &health {
-        Health::StoreFailing { error, .. } => {
-            tracing::error!(%error, "store failing, writes are not durable");
-        }
-        Health::Healthy => tracing::info!("the store works again"),
-    }
-    hub.notify(&Notice::Health(health));
 }

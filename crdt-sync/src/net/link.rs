@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quinn::{Connection, VarInt};
+use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::awake::Outlet;
-use super::fault::LinkError;
+use super::fault::{Close, LinkError};
 use super::hub::Hub;
+use super::socket::canonical;
 use super::status::{LinkStatus, Traffic};
 use super::talks::Talks;
 use super::transport::DATAGRAM_BUFFER;
@@ -59,77 +60,6 @@ struct Heard {
     at: Instant,
     /// The number of received packets at that time.
     packets: u64,
-}
-
-/// The reason for closing a connection, sent as its error code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Close {
-    /// The node has sent everything and stops.
-    Bye = 0,
-    /// The peer broke a rule of the protocol.
-    Refused = 1,
-    /// There are two connections to this peer, and the other one stays.
-    Redundant = 2,
-    /// Another live process has the same name.
-    DuplicateName = 3,
-    /// The link is cut for a test.
-    Cut = 4,
-    /// The connection leads back to the node that dialled it.
-    Own = 5,
-    /// The certificate names another node than the dialler expects.
-    WrongName = 6,
-    /// The peer's certificate is not accepted any more.
-    Untrusted = 7,
-}
-
-impl Close {
-    const ALL: [Self; 8] = [
-        Self::Bye,
-        Self::Refused,
-        Self::Redundant,
-        Self::DuplicateName,
-        Self::Cut,
-        Self::Own,
-        Self::WrongName,
-        Self::Untrusted,
-    ];
-
-    pub(super) fn code(self) -> VarInt {
-        VarInt::from_u32(self as u32)
-    }
-
-    /// Returns the reason that the peer gave for closing the connection, if any.
-    pub(super) fn of(error: &quinn::ConnectionError) -> Option<Self> {
-        let quinn::ConnectionError::ApplicationClosed(close) = error else { return None };
-        if is_dropped(error) {
-            return None;
-        }
-        Self::ALL.into_iter().find(|reason| reason.code() == close.error_code)
-    }
-
-    /// Returns the error to report for a connection that has ended, if there is one. `own` is the name of
-    /// this node.
-    pub(super) fn explain(error: &quinn::ConnectionError, own: &str) -> Option<LinkError> {
-        if is_dropped(error) {
-            return Some(LinkError::Lost { reason: "the peer dropped the connection".to_owned() });
-        }
-        LinkError::of(error, own)
-    }
-}
-
-/// Returns whether the peer's transport closed the connection because the program dropped it. The code is
-/// that of [`Close::Bye`], but a node that stops always gives a reason.
-fn is_dropped(error: &quinn::ConnectionError) -> bool {
-    let quinn::ConnectionError::ApplicationClosed(close) = error else { return false };
-    close.error_code == Close::Bye.code() && close.reason.is_empty()
-}
-
-/// Returns an IPv4 address in its usual form. A socket that takes both families shows it as an IPv6 address.
-pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
-    match address.ip().to_canonical() {
-        ip if ip.is_ipv4() => SocketAddr::new(ip, address.port()),
-        _ => address,
-    }
 }
 
 /// The link is a peer of the document of the empty name.

@@ -24,7 +24,11 @@
 //! - No lock is held across an await, and a panic in a user's closure does not damage the node.
 
 use crdt_core::codec::Wire;
+use parking_lot::RwLock;
 
+use crate::proto::{Document, Machine};
+
+mod access;
 mod admission;
 mod allow;
 mod archive;
@@ -56,8 +60,10 @@ mod mesh;
 mod metrics;
 mod names;
 mod node;
+mod notice;
 mod operate;
 mod peer_table;
+mod picture;
 mod pipe;
 mod ready;
 mod reset;
@@ -73,12 +79,14 @@ mod tasks;
 mod tls;
 mod transport;
 mod trust;
+mod typed;
 mod undo;
 mod user;
 mod validity;
 mod watch;
 mod world;
 
+pub use access::Access;
 pub use builder::Builder;
 pub use certs::Identity;
 pub use config::NetConfig;
@@ -86,14 +94,15 @@ pub use conflicts::{ConflictCounts, ConflictKind, ConflictRecord};
 pub use error::{NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
 pub use fault::LinkError;
 pub use health::Health;
-pub use host::{Access, Host};
+pub use host::Host;
 pub use host_builder::HostBuilder;
 pub use inbound::InboundStatus;
 pub use node::Node;
+pub use notice::Notice;
 pub use pipe::{Pipe, PipeError};
 pub use ready::{Readiness, Reason};
 pub use status::{Connections, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic};
-pub use subscribe::{Notice, Subscription};
+pub use subscribe::Subscription;
 
 /// A type that a node can replicate: any type that can be encoded and shared between threads.
 ///
@@ -101,3 +110,7 @@ pub use subscribe::{Notice, Subscription};
 pub trait Replicated: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync {}
 
 impl<T: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync> Replicated for T {}
+
+/// The engine of a document of any type. All tasks share it. A panic in a user's closure does not damage it,
+/// because edits happen in a scratch.
+type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;

@@ -9,10 +9,9 @@ use tokio::time::sleep_until;
 
 use super::dial::dial;
 use super::fault::LinkError;
-use super::hub::Hub;
-use super::link::canonical;
+use super::hub::{Hub, spawn};
 use super::peer_table::Phase;
-use super::tasks::spawn;
+use super::socket::canonical;
 use super::world::{self, spread_below};
 
 /// Looks up the host of a target again and again, and dials each address.

@@ -9,15 +9,15 @@ use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
 
 use super::Replicated;
-use super::awake::{Awake, SharedMachine};
+use super::awake::Awake;
 use super::builder::Builder;
-use super::conflicts::{self, ConflictRecord, Journal};
+use super::conflicts::ConflictRecord;
 use super::documents::Use;
 use super::error::{NodeError, TryError, WaitError};
 use super::host::{Host, Running};
 use super::hub::Hub;
 use super::subscribe::Subscription;
-use super::tasks;
+use super::typed::Document;
 use super::user::Inside;
 use crate::proto::{Machine, Now, Token, Typed, Written};
 
@@ -60,15 +60,6 @@ struct Inner<T: Replicated> {
     running: Arc<Running>,
 }
 
-/// A document in memory, with its type.
-pub(super) struct Document<T: Replicated> {
-    pub(super) awake: Arc<Awake>,
-    /// The same engine as that of `awake`.
-    pub(super) engine: Arc<SharedMachine<Typed<T>>>,
-    /// The last conflicts.
-    pub(super) journal: Journal<T>,
-}
-
 impl<T: Replicated> Clone for Node<T> {
     fn clone(&self) -> Self {
         Self { inner: self.inner.clone() }
@@ -86,17 +77,6 @@ impl<T: Replicated> fmt::Debug for Node<T> {
 impl<T: Replicated> Drop for Inner<T> {
     fn drop(&mut self) {
         self.in_use.dropped();
-    }
-}
-
-impl<T: Replicated> Document<T> {
-    /// Starts the tasks of a document that is in memory from now on.
-    pub(super) fn new(hub: &Arc<Hub>, awake: Arc<Awake>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
-        let document = Arc::new(Self { awake, engine, journal: Journal::default() });
-        let (awake, this) = (Arc::downgrade(&document.awake), Arc::downgrade(&document));
-        tasks::spawn(hub, tasks::keep_time(hub.clone(), awake, document.awake.timer()));
-        tasks::spawn(hub, conflicts::watch(document.awake.conflicts.clone(), this));
-        document
     }
 }
 

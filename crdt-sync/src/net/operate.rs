@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::Replicated;
 use super::certs::Identity;
+use super::dial::{call, dial_too};
 use super::error::{NodeError, ReloadError};
-use super::hub::Hub;
-use super::link::Close;
+use super::fault::Close;
+use super::hub::{Hub, spawn};
 use super::node::Node;
 use super::peer_table::DialTarget;
 use super::ready::Readiness;
 use super::status::NodeStatus;
-use super::tasks;
 use super::trust::explain;
 
 impl<T: Replicated> Node<T> {
@@ -190,7 +190,7 @@ impl Hub {
         if !target.is_address() {
             return Err(NodeError::PeerAddress { address: target.host });
         }
-        Ok(tasks::dial_too(self, target))
+        Ok(dial_too(self, target))
     }
 
     pub(super) fn remove_peer(&self, address: &str) -> bool {
@@ -233,7 +233,7 @@ impl Hub {
         tracing::info!("healed");
         self.hurry();
         for (name, address) in cut_off {
-            tasks::spawn(self, tasks::call(self.clone(), name, address));
+            spawn(self, call(self.clone(), name, address));
         }
     }
 

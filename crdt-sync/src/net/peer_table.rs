@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::fault::LinkError;
-use super::link::{Link, canonical};
+use super::socket::canonical;
 use super::world;
 use crate::proto::PeerError;
 
@@ -374,9 +374,9 @@ impl PeerTable {
     }
 
     /// Records the end of a connection.
-    pub(super) fn unlinked(&mut self, link: &Link) {
-        if let Some(met) = self.met.get_mut(&link.name) {
-            met.heard = Some(link.heard());
+    pub(super) fn unlinked(&mut self, name: &str, heard: Instant) {
+        if let Some(met) = self.met.get_mut(name) {
+            met.heard = Some(heard);
             met.touched = world::instant();
         }
     }

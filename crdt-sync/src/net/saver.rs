@@ -10,15 +10,19 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout_at};
 
+use super::archive::{Archive, is_volatile, panicked};
 use super::awake::Awake;
 use super::documents::Use;
+use super::health::Health;
 use super::hub::Hub;
-use super::keeper::{PAUSES, note, panicked};
 use super::link::Link;
+use super::notice::Notice;
 use super::world::{self, spread_below};
 use crate::proto::{Batch, Machine, Shut};
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
+/// The shortest and the longest pause between attempts to write to a failing store.
+pub(super) const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 /// Documents in one batch, and the bytes after which no further one is added.
 const DOCUMENTS: usize = 4_096;
 const BYTES: usize = 4 << 20;
@@ -98,11 +102,11 @@ pub(super) async fn keep(hub: &Arc<Hub>) {
     }
 }
 
-/// Writes the waiting documents. Returns how many.
+/// Writes the waiting documents. Returns how many of them are not volatile.
 async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut written = 0;
     loop {
-        let (mut documents, mut batches, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
         for name in hub.unstored.take() {
             let Some(document) = hub.find(&name) else { continue };
             if bytes > BYTES {
@@ -112,32 +116,45 @@ async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
             document.is_unstored.store(false, Ordering::Release);
             let Some((batch, state)) = next_batch(hub, &document).await else { continue };
             bytes += size(&batch);
-            batches.push(NamedBatch::new(name, DocumentInfo::new(state, document.is_struct), batch));
-            documents.push(document);
+            let batches = if is_volatile(&name) { &mut volatile } else { &mut durable };
+            batches
+                .push((NamedBatch::new(name, DocumentInfo::new(state, document.is_struct), batch), document));
         }
-        if documents.is_empty() {
+        if durable.is_empty() && volatile.is_empty() {
             return Ok(written);
         }
-        written += documents.len();
-        let (here, given) = (hub.clone(), documents.clone());
-        let commit = move |store: &mut dyn Store| {
-            // A document that was forgotten meanwhile must not return to the store.
-            let is_current = |document: &Use| here.find(&document.name).is_some_and(|now| now.is(document));
-            let pairs = batches.into_iter().zip(&given).filter(|(_, document)| is_current(document));
-            let batches: Vec<NamedBatch> = pairs.map(|(batch, _)| batch).collect();
-            store.commit_documents(&batches)
-        };
-        let result = hub.archive.with(commit).await;
-        let result = result.unwrap_or_else(|| Err(panicked(&hub.archive.place)));
-        for document in documents {
-            document.input(hub, |engine, now| match &result {
-                Ok(()) => engine.persisted(now),
-                Err(_) => engine.persist_failed(now),
-            });
-        }
-        result?;
+        written += durable.len();
+        let in_memory = commit(hub, &hub.memory, volatile).await;
+        commit(hub, &hub.archive, durable).await.and(in_memory)?;
         tokio::task::yield_now().await;
     }
+}
+
+/// Writes batches in one transaction, and tells their documents the result.
+async fn commit(
+    hub: &Arc<Hub>,
+    archive: &Arc<Archive>,
+    batches: Vec<(NamedBatch, Use)>,
+) -> Result<(), StoreError> {
+    if batches.is_empty() {
+        return Ok(());
+    }
+    let documents: Vec<Use> = batches.iter().map(|(_, document)| document.clone()).collect();
+    let here = hub.clone();
+    let commit = move |store: &mut dyn Store| {
+        // A document that was forgotten meanwhile must not return to the store.
+        let is_current = |document: &Use| here.find(&document.name).is_some_and(|now| now.is(document));
+        let current = batches.into_iter().filter(|(_, document)| is_current(document));
+        store.commit_documents(&current.map(|(batch, _)| batch).collect::<Vec<_>>())
+    };
+    let result = archive.with(commit).await.unwrap_or_else(|| Err(panicked(&archive.place)));
+    for document in documents {
+        document.input(hub, |engine, now| match &result {
+            Ok(()) => engine.persisted(now),
+            Err(_) => engine.persist_failed(now),
+        });
+    }
+    result
 }
 
 /// Returns the next batch of a document, and its state hash if the store then has everything, or 0.
@@ -153,6 +170,21 @@ async fn next_batch(hub: &Hub, document: &Awake) -> Option<(Batch, u64)> {
         tokio::task::coop::consume_budget().await;
     }
     Some((batch, state))
+}
+
+/// Logs and reports a change: the store works again, or fails with another error.
+pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
+    if !hub.store.set(failure) {
+        return;
+    }
+    let health = hub.store.health();
+    match &health {
+        Health::StoreFailing { error, .. } => {
+            tracing::error!(%error, "store failing, writes are not durable");
+        }
+        Health::Healthy => tracing::info!("the store works again"),
+    }
+    hub.notify(&Notice::Health(health));
 }
 
 fn size(batch: &Batch) -> usize {
@@ -199,7 +231,7 @@ impl Hub {
         // A document that no program has used was only compared.
         let is_recent = document.visits() > 0 && !is_idle;
         // Without a store, this process has the only copy of an update that no peer has.
-        let is_alone = self.archive.is_volatile && !document.is_shared();
+        let is_alone = self.archive_of(&document.name).is_volatile && !document.is_shared();
         let is_needed = document.has_handles() || document.has_peers() || is_recent || is_alone;
         let key = self.key_of(&document.name);
         drop(document);

@@ -14,9 +14,10 @@ use quinn::{Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
 use super::certs::node_of;
-use super::fault::LinkError;
+use super::fault::{Close, LinkError};
 use super::hub::Hub;
-use super::link::{Close, Link, PROBE, canonical};
+use super::link::{Link, PROBE};
+use super::socket::canonical;
 use super::trust::chain_of;
 
 const PREFACE: usize = 17;
@@ -151,7 +152,7 @@ impl Drop for Kept {
         self.link.close(reason, "over");
         let mut links = self.hub.links();
         links.past += self.link.traffic();
-        links.peers.unlinked(&self.link);
+        links.peers.unlinked(&self.link.name, self.link.heard());
         if links.live.get(&self.link.name).is_some_and(|live| Arc::ptr_eq(live, &self.link)) {
             links.live.remove(&self.link.name);
         }

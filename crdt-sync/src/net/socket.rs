@@ -259,6 +259,14 @@ impl UdpPoller for Writable {
     }
 }
 
+/// Returns an IPv4 address in its usual form. A socket that takes both families shows it as an IPv6 address.
+pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
+    match address.ip().to_canonical() {
+        ip if ip.is_ipv4() => SocketAddr::new(ip, address.port()),
+        _ => address,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -9,9 +9,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
-use super::fault::LinkError;
+use super::fault::{Close, LinkError};
 use super::hub::Hub;
-use super::link::{Close, Link};
+use super::link::Link;
 use super::transport::SEND_WINDOW;
 use super::world;
 use crate::proto::{FrameError, Machine, Now};

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use tokio::sync::broadcast::Receiver;
@@ -11,40 +10,9 @@ use tokio::sync::watch;
 
 use super::Replicated;
 use super::awake::Awake;
-use super::fault::LinkError;
-use super::health::Health;
 use super::hub::Hub;
-use crate::proto::{Event, Machine, Token};
-
-/// A message to a subscriber.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub enum Notice {
-    /// An event of the protocol.
-    Event(Event),
-    /// A member is refused, or refuses this node. Two live processes have one name, an unexpected node
-    /// answers, or a node breaks the protocol. A person should look. The notice comes again with each
-    /// attempt. [`NodeStatus::peers`](crate::NodeStatus::peers) keeps the last error of each peer.
-    Refused {
-        /// The peer's name, from its certificate.
-        name: String,
-        /// The address of the peer.
-        address: SocketAddr,
-        /// The reason.
-        error: LinkError,
-    },
-    /// The store began to fail, fails with another error than before, or works again.
-    Health(Health),
-    /// The subscriber was slower than the node, and older events are lost. If the subscriber builds its own
-    /// state from events, it should read the document now. The document contains at least the updates of
-    /// `resume`, and all later events will arrive.
-    Lagged {
-        /// The number of lost events.
-        missed: u64,
-        /// The updates that the node had applied when it sent this notice.
-        resume: Token,
-    },
-}
+use super::notice::Notice;
+use crate::proto::{Event, Machine};
 
 /// A bounded stream of a node's events, from [`Node::subscribe`](crate::Node::subscribe).
 pub struct Subscription<T: Replicated> {
@@ -143,12 +111,5 @@ impl<T: Replicated> Subscription<T> {
 impl<T: Replicated> fmt::Debug for Subscription<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Subscription").field("node", &self.node).finish_non_exhaustive()
-    }
-}
-
-impl Notice {
-    /// Returns whether the content of the document may have changed.
-    fn is_change(&self) -> bool {
-        matches!(self, Self::Event(Event::Applied { .. } | Event::WalkMerged { .. }) | Self::Lagged { .. })
     }
 }

@@ -13,14 +13,13 @@ use quinn::{RecvStream, SendStream};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::access::Access;
 use super::awake::Outlet;
 use super::documents::Use;
 use super::fault::{LinkError, readable};
-use super::host::Access;
-use super::hub::Hub;
+use super::hub::{Hub, spawn};
 use super::link::Link;
 use super::stream::{BATCH, FRAME, next_frame, put, write_all};
-use super::tasks;
 use super::world::spread_below;
 use crate::proto::{
     Key, Line, Machine, Next, Now, PeerError, PeerId, Range, Shut, Switch, Terms, Turn, compare, in_frame,
@@ -273,7 +272,7 @@ impl Hub {
                     // The peer waits for this document. Others need not.
                     let (hub, link) = (self.clone(), link.clone());
                     let take_part = async move { hub.take_part(&link, &name, theirs).await };
-                    tasks::spawn(self, take_part);
+                    spawn(self, take_part);
                 }
                 None
             }
@@ -423,7 +422,7 @@ impl Hub {
                         hub.open_talk(&link, &name);
                     }
                 };
-                tasks::spawn(self, retry);
+                spawn(self, retry);
             }
         }
     }
@@ -446,7 +445,7 @@ impl Hub {
                 link.talks.wake.notify_one();
             }
         };
-        tasks::spawn(self, resume);
+        spawn(self, resume);
     }
 
     /// Opens another conversation with the next change of the document after this state.

@@ -1,63 +1,17 @@
 //! The background tasks of a node: timers, accepting and dialling.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 
 use quinn::Incoming;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tracing::Instrument;
+use tokio::time::{sleep, timeout};
 
 use super::admission::{Answer, COOLING, Shaking};
-use super::awake::Awake;
-use super::fault::LinkError;
-use super::hub::Hub;
-use super::link::{Close, canonical};
-use super::mesh::link_members;
+use super::fault::{Close, LinkError};
+use super::hub::{Hub, spawn};
 use super::settle::{Greeted, Unmet, Whom, greet};
-use super::socket::Replacement;
+use super::socket::{Replacement, canonical};
 use super::status::Connections;
-
-pub(super) use super::dial::{call, dial_too};
-
-/// Runs a task until the node ends. A task that slept longer would keep the node's port in use.
-///
-/// The task runs on the runtime that started the node, because users call from any thread. Its log messages
-/// name the node.
-pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'static) {
-    let mut ended = hub.ended();
-    let until_end = async move {
-        tokio::select! {
-            () = task => {}
-            _ = ended.wait_for(|ended| *ended) => {}
-        }
-    };
-    hub.runtime.spawn(until_end.instrument(hub.span()));
-}
-
-/// Calls the engine of a document when its timer is due, until the document leaves memory.
-pub(super) async fn keep_time(
-    hub: Arc<Hub>,
-    document: Weak<Awake>,
-    mut timer: watch::Receiver<Option<Instant>>,
-) {
-    loop {
-        let due = *timer.borrow_and_update();
-        let wait = async {
-            match due {
-                Some(due) => sleep_until(due).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            () = wait => match document.upgrade() {
-                Some(document) => document.timeout(&hub),
-                None => return,
-            },
-            changed = timer.changed() => if changed.is_err() { return },
-        }
-    }
-}
 
 /// Checks the certificates of linked peers again and again. A certificate can expire during a connection.
 pub(super) async fn expire(hub: Arc<Hub>) {
@@ -79,9 +33,8 @@ pub(super) async fn guard(hub: Arc<Hub>, socket: Replacement) {
     socket.run(&hub.endpoint, is_without).await;
 }
 
-/// Accepts connections from members of the cluster, and dials members without a link.
+/// Accepts connections from members of the cluster.
 pub(super) async fn accept(hub: Arc<Hub>) {
-    spawn(&hub, link_members(hub.clone()));
     while let Some(incoming) = hub.endpoint.accept().await {
         let (address, validated) = (incoming.remote_address().ip(), incoming.remote_address_validated());
         let answer = hub.admission.ask(address, validated);
