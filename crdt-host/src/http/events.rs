@@ -58,7 +58,14 @@ pub(super) async fn follow(call: Call) -> Result<Response, Problem> {
         Some((Ok::<_, Infallible>(event), follower))
     });
     let events = Sse::new(events).keep_alive(KeepAlive::new().interval(SIGN_OF_LIFE));
-    Ok(([("x-accel-buffering", "no")], events).into_response())
+    // Without a charset, `requests` for Python reads Latin-1.
+    let headers = [("content-type", "text/event-stream; charset=utf-8"), ("x-accel-buffering", "no")];
+    Ok((headers, events).into_response())
+}
+
+/// Escapes the characters of JSON strings that some clients take for the end of a line.
+fn one_line(json: &str) -> String {
+    json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
 }
 
 /// Returns when the host stops or the user may no longer read the document.
@@ -130,7 +137,7 @@ impl Follower {
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             self.pause = PAUSE.max(SHARE * begun.elapsed()).max(bytes * BYTE);
             if let Some((name, data)) = event {
-                return Some(Event::default().event(name).data(data));
+                return Some(Event::default().event(name).data(one_line(&data)));
             }
         }
     }

@@ -1,0 +1,55 @@
+"""Runs the examples of docs/http.md with curl and requests: `python3 crdt-host/tests/clients.py PATH/crdt-host`."""
+
+import ast
+import json
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+import requests
+
+
+@contextmanager
+def output_of(*command):
+    """Runs a program until the end of the block, and yields its lines."""
+    with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as program:
+        try:
+            yield program.stdout
+        finally:
+            program.kill()
+
+
+def check(address):
+    guide = (Path(__file__).parents[2] / "docs/http.md").read_text().replace("http://127.0.0.1:8080", address)
+    shell = next(block for block in re.findall(r"```sh\n(.*?)```", guide, re.S) if block.startswith("url="))
+    write, follow = re.findall(r"```python\n(.*?)```", guide, re.S)
+    changes, events = shell.strip().rsplit("\n", 1)
+
+    assert '"dig"' in subprocess.run(["sh", "-ec", changes], capture_output=True, text=True, check=True).stdout
+    board = {"cards": [{"id": 1, "name": "dig"}], "open": True, "visits": 1, "note": "Hello"}
+    with output_of(*shlex.split(events), "--silent") as lines:
+        assert json.loads(next(line for line in lines if line.startswith("data: "))[6:]) == board
+
+    with output_of(sys.executable, "-u", "-X", "utf8", "-c", follow) as values:
+        assert ast.literal_eval(next(values)) == board
+        board["title"] = "Garden"
+        assert ast.literal_eval(subprocess.check_output([sys.executable, "-c", write], text=True)) == board
+        assert ast.literal_eval(next(values)) == board
+        for typed in [" wörld 🌱", "\n\ndata: x", "\u2028\x85!"]:
+            operations = [{"op": "text", "at": "/note", "insert": typed}]
+            requests.post(f"{address}/documents/boards/42", json=operations).raise_for_status()
+            board["note"] += typed
+            assert ast.literal_eval(next(values)) == board, typed
+
+
+signal.signal(signal.SIGALRM, lambda *_: sys.exit("the clients did not finish in two minutes"))
+signal.alarm(120)
+with tempfile.TemporaryDirectory() as data:
+    with output_of(sys.argv[1], "--data", data, "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0") as host:
+        check(re.search(r"http://\S+", next(host))[0])
+print("curl and requests read, changed and followed a document")
