@@ -1,8 +1,6 @@
 //! The documents of a host, by name.
 
-use std::collections::HashSet;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crdt_core::Json;
 use crdt_sync::{Host, Node, OpenError};
@@ -15,8 +13,6 @@ pub struct Documents {
     host: Host,
     /// The maximum number of documents that requests can create.
     most: usize,
-    /// Names that the host had at some time, so that most requests need no list of all names.
-    known: Mutex<HashSet<String>>,
 }
 
 /// The reason why a request cannot open a document.
@@ -46,7 +42,7 @@ impl Documents {
     /// Creates the documents of a host.
     #[must_use]
     pub fn new(host: Host, most: usize) -> Self {
-        Self { host, most, known: Mutex::default() }
+        Self { host, most }
     }
 
     /// Returns the node of a document, which can be empty. If the document is new, the host keeps it from now on.
@@ -57,7 +53,7 @@ impl Documents {
         if name.chars().any(char::is_control) {
             return Err(Refused::Name);
         }
-        if !self.has(name) && self.known().len() >= self.most {
+        if !self.host.contains(name) && self.host.document_count() >= self.most {
             return Err(Refused::Full(self.most));
         }
         self.host.open(name).await.map_err(Refused::Host)
@@ -68,7 +64,7 @@ impl Documents {
     /// # Errors
     /// As [`open`](Documents::open).
     pub async fn find(&self, name: &str) -> Result<Option<Node<Json>>, Refused> {
-        if self.has(name) { self.open(name).await.map(Some) } else { Ok(None) }
+        if self.host.contains(name) { self.open(name).await.map(Some) } else { Ok(None) }
     }
 
     /// Returns the node of a document that a user with this right follows. Only a writer creates documents.
@@ -83,23 +79,9 @@ impl Documents {
         }
     }
 
-    fn has(&self, name: &str) -> bool {
-        if self.known().contains(name) {
-            return true;
-        }
-        let names = self.host.documents().into_iter().collect();
-        let mut known = self.known();
-        *known = names;
-        known.contains(name)
-    }
-
     /// Returns the host, with the state of its links and its store.
     #[must_use]
     pub fn host(&self) -> &Host {
         &self.host
-    }
-
-    fn known(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -48,7 +48,7 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     caller.check_operator()?;
     let host = app.documents.host();
     let mut status = health::status(&host.status(), &host.readiness());
-    status["documents"] = host.documents().len().into();
+    status["documents"] = host.document_count().into();
     status["documents_resting"] = host.resting().into();
     Ok(json_response(StatusCode::OK, &status))
 }
