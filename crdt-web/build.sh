@@ -14,6 +14,12 @@ rustup target add "$TARGET" 2>/dev/null || true
 RUSTFLAGS="${RUSTFLAGS:-} --cfg crdt_guest" cargo rustc --locked --package crdt-web --lib --crate-type cdylib --profile web --target "$TARGET"
 cargo run --locked --quiet --manifest-path bindgen/Cargo.toml -- "$module" npm/wasm
 
-# Servers can send this file to browsers.
+# Servers can send these files to browsers.
 gzip -9 --keep --force --no-name npm/wasm/crdt_web_bg.wasm
 echo "crdt-web: the module takes $(wc -c <npm/wasm/crdt_web_bg.wasm.gz) bytes with gzip"
+rm -f npm/wasm/crdt_web_bg.wasm.br
+if command -v node >/dev/null; then
+    node -e 'fs.writeFileSync(process.argv[1] + ".br", zlib.brotliCompressSync(fs.readFileSync(process.argv[1])))' \
+        npm/wasm/crdt_web_bg.wasm
+    echo "crdt-web: the module takes $(wc -c <npm/wasm/crdt_web_bg.wasm.br) bytes with Brotli"
+fi

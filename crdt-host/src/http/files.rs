@@ -53,19 +53,10 @@ pub(super) async fn send(
     file(folder, &path, &headers).await
 }
 
-/// Sends a file, or `FILE.gz` if there is one and the browser can read it.
+/// Sends a file with its content type.
 async fn file(folder: &Path, path: &str, request: &HeaderMap) -> Response {
     let accepted = request.get(header::ACCEPT_ENCODING).and_then(|accepted| accepted.to_str().ok());
-    let packed = match accepted {
-        Some(accepted) if accepted.contains("gzip") => read(folder, &format!("{path}.gz")).await,
-        _ => None,
-    };
-    let is_packed = packed.is_some();
-    let bytes = match packed {
-        Some(bytes) => Some(bytes),
-        None => read(folder, path).await,
-    };
-    let Some(bytes) = bytes else {
+    let Some((bytes, encoding)) = smallest(folder, path, accepted.unwrap_or_default()).await else {
         return (StatusCode::NOT_FOUND, format!("there is no page {path:?}\n")).into_response();
     };
     let ending = path.rsplit_once('.').map_or("", |(_, ending)| ending);
@@ -77,10 +68,26 @@ async fn file(folder: &Path, path: &str, request: &HeaderMap) -> Response {
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
-    if is_packed {
-        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    if let Some(encoding) = encoding {
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(encoding));
     }
     response
+}
+
+/// Reads `FILE.br` or `FILE.gz` if it exists and the browser accepts it, or else the file. Returns its encoding, too.
+async fn smallest(folder: &Path, path: &str, accepted: &str) -> Option<(Vec<u8>, Option<&'static str>)> {
+    for (encoding, ending) in [("br", "br"), ("gzip", "gz")] {
+        let accepts = |offer: &str| {
+            let (name, weight) = offer.split_once(';').unwrap_or((offer, ""));
+            name.trim() == encoding && weight.trim().trim_start_matches("q=").parse() != Ok(0.0)
+        };
+        if accepted.split(',').any(accepts)
+            && let Some(bytes) = read(folder, &format!("{path}.{ending}")).await
+        {
+            return Some((bytes, Some(encoding)));
+        }
+    }
+    Some((read(folder, path).await?, None))
 }
 
 /// Reads a file below the folder. Hidden files, and links that lead out of the folder, look as if they did not exist.

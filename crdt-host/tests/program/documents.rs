@@ -102,6 +102,7 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
         ("pages/.env", "no"),
         ("pages/sub/ä b.js", "1"),
         ("pages/sub/ä b.js.gz", "packed"),
+        ("pages/index.html.br", "small"),
     ] {
         std::fs::write(dir.0.join(file), text).unwrap();
     }
@@ -114,6 +115,9 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
     assert!(head.contains("content-type: text/javascript") && body == "1", "{head}");
     let (head, body) = host.exchange("GET /sub/%C3%A4%20b.js", "Accept-Encoding: br, gzip\r\n", "");
     assert!(head.contains("content-encoding: gzip") && body == "packed", "{head}");
+    let (head, body) = host.exchange("GET /", "Accept-Encoding: gzip, br\r\n", "");
+    assert!(head.contains("content-encoding: br") && body == "small", "{head}");
+    assert_eq!(host.exchange("GET /", "Accept-Encoding: gzip, br;q=0\r\n", "").1, "<p>home");
     for path in [
         "/../secret.txt",
         "/%2e%2e/secret.txt",
