@@ -1,6 +1,6 @@
 //! Decodes sets of dots from any bytes, and compares them with simple sets of ranges.
 
-use crdt_core::clock::{CausalContext, VersionVector};
+use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, OrSet, ReplicaId};
 use crdt_sync::proto::Token;
 
@@ -45,8 +45,6 @@ fn edges(a: &CausalContext, b: &CausalContext) {
         }
         assert_eq!(a.max(id), runs.iter().last().map_or(0, |(_, last)| last));
     }
-    let (left, right) = (VersionVector::from(a), VersionVector::from(b));
-    assert!(!a.is_superset(b) || left.covers(&right));
 }
 
 /// Runs a state transfer to a receiver with any context. It must send exactly the live entries that the

@@ -4,6 +4,7 @@ mod bits;
 mod context;
 mod hlc;
 mod intervals;
+#[expect(deprecated, reason = "programs of the first release can use these types")]
 mod vector;
 
 pub(crate) use bits::{BLOCK, Bits};
@@ -12,6 +13,7 @@ pub use context::CausalContext;
 pub use hlc::SystemClock;
 pub use hlc::{Clock, Hlc, Stamp};
 pub use intervals::Intervals;
+#[expect(deprecated, reason = "programs of the first release can use these types")]
 pub use vector::{Causality, VersionVector};
 
 #[cfg(test)]

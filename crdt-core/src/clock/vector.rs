@@ -8,6 +8,7 @@ use crate::dot::ReplicaId;
 
 /// The relation of two histories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[deprecated(note = "use `CausalContext`, which can have gaps, and compare with `is_superset`")]
 pub enum Causality {
     /// Both contain the same events.
     Equal,
@@ -38,6 +39,7 @@ pub enum Causality {
 /// assert_eq!(vector([5, 5, 0]).compare(&vector([5, 5, 0])), Causality::Equal);
 /// ```
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[deprecated(note = "use `CausalContext`, which can have gaps, and compare with `is_superset`")]
 pub struct VersionVector(BTreeMap<ReplicaId, u64>);
 
 impl VersionVector {
