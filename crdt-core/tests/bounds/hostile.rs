@@ -78,4 +78,5 @@ fn survive<T: Wire + Debug>(name: &str, bytes: &[u8]) {
 fn bytes_that_lie_are_refused_or_harmless_for_every_type() {
     let _turn = turn();
     each(&mut Hostile);
+    crate::text::samples::each(&mut Hostile);
 }

@@ -32,7 +32,7 @@ pub(crate) struct Shop {
     by_id: OrMap<u8, LwwMap<String, Vec<Vec<u8>>>>,
 }
 
-fn one<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
+pub(crate) fn one<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
     Doc::<T>::default().update(&mut Replica::new(ReplicaId::from_u128(7)), edit)
 }
 

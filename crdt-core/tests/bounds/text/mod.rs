@@ -2,7 +2,6 @@
 //! The growth of the time shows its order.
 
 mod paths;
-mod samples;
+pub(crate) mod samples;
 
 use super::heap::{held, requested, turn};
-use super::hostile;

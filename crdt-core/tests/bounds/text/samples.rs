@@ -1,28 +1,18 @@
 //! One entry of every kind that texts and lists have.
 
-use std::fmt::Debug;
-
 use crdt_core::codec::Wire;
 use crdt_core::json::Value;
 use crdt_core::{
     Crdt, Delta, Doc, EwFlag, Json, JsonEditor, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, Text,
 };
 
-/// Something to ask of every type.
-pub(crate) trait Visit {
-    /// `one` has one entry, with the number 1.
-    fn visit<T: Wire + Debug>(&mut self, name: &str, one: &Delta<T>);
-}
+use crate::samples::{Visit, one};
 
 #[derive(Crdt, Debug)]
 pub(crate) struct Note {
     body: Text,
     tasks: List<Text>,
     done: EwFlag,
-}
-
-fn one<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
-    Doc::<T>::default().update(&mut Replica::new(ReplicaId::from_u128(7)), edit)
 }
 
 /// The last entry that two edits make by different replicas, as if it were the first of replica 7.
