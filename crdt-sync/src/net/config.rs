@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::proto::ConfigError;
+use crate::proto::{ConfigError, check};
 
 /// Limits and intervals of the connections of one node. Those of the protocol are in
 /// [`proto::Config`](crate::proto::Config).
@@ -113,8 +113,4 @@ impl NetConfig {
         check("handshakes_per_ip", self.handshakes_per_ip >= 1, "takes at least 1")?;
         check("subscriber_events", (1..=1 << 20).contains(&self.subscriber_events), "takes 1 to 1,048,576")
     }
-}
-
-fn check(field: &'static str, holds: bool, rule: &'static str) -> Result<(), ConfigError> {
-    if holds { Ok(()) } else { Err(ConfigError::new(field, rule)) }
 }

@@ -379,6 +379,6 @@ impl Config {
 /// Space in a frame for everything except the update or the vectors: names, limits, counts.
 const FRAME_HEAD: u64 = 1024;
 
-fn check(field: &'static str, holds: bool, rule: &'static str) -> Result<(), ConfigError> {
+pub(crate) fn check(field: &'static str, holds: bool, rule: &'static str) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError::new(field, rule)) }
 }

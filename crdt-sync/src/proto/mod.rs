@@ -95,6 +95,8 @@ mod wire;
 
 pub use config::Config;
 #[cfg(feature = "quic")]
+pub(crate) use config::check;
+#[cfg(feature = "quic")]
 pub(crate) use directory::Key;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use directory::{Line, Range, compare, key_of, plan};
