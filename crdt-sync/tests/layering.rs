@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 /// The rows of `proto`, top first.
 const ROWS: &[&str] = &[
     "id",
+    "by_peer",
     "time",
     "token",
     "error",

@@ -54,6 +54,7 @@
 
 mod absent;
 mod agreement;
+mod by_peer;
 mod clones;
 mod compaction;
 mod comparison;

@@ -14,6 +14,7 @@ use crdt_core::ReplicaId;
 use siphasher::sip::SipHasher24;
 
 use self::sets::{read_ids, read_names, write_ids, write_names};
+use super::by_peer::ByPeer;
 use super::clones::Clones;
 use super::comparison::Comparison;
 use super::config::{CAN_BE_MEMBER, Config};
@@ -86,7 +87,7 @@ pub(super) struct Roll {
     /// Other names under which this node's store ran, until a peer has accepted them.
     former: BTreeSet<String>,
     pub(super) clones: Clones,
-    links: BTreeMap<PeerId, Link>,
+    links: ByPeer<Link>,
     /// The sum of the hashes of all lines.
     sum: u64,
     /// Whether the store lacks a change. It may be writing an earlier one.
@@ -360,7 +361,7 @@ impl Roll {
 
     /// Returns whether this peer keeps a roll.
     pub(super) fn speaks(&self, peer: PeerId) -> bool {
-        self.links.contains_key(&peer)
+        self.links.get(&peer).is_some()
     }
 
     /// Returns whether the peer has the same roll. If not, asks it.

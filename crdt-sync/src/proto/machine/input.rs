@@ -278,7 +278,7 @@ impl Machine {
         let origin = update.replica;
         let now = self.now;
         let insists = self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
-        for (id, peer) in &mut self.peers {
+        for (id, peer) in self.peers.iter_mut() {
             let is_sender = *id == from;
             let stops = if insists { !is_sender && peer.holdings.known().has(update) } else { is_sender };
             if stops {

@@ -35,6 +35,7 @@ use self::unreadable::Unreported;
 pub(crate) use self::write::Rested;
 use super::absent::Absent;
 use super::agreement::{Agreement, PAUSE};
+use super::by_peer::ByPeer;
 use super::config::{Config, Takes};
 use super::document::{Document, Form, Nothing, Typed};
 use super::error::{ConfigError, PeerError};
@@ -59,8 +60,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     rng: ChaCha12Rng,
     /// Random for each start. A node recognises a connection to itself by this value.
     nonce: [u8; 16],
-    /// A sorted map, so that equal inputs give equal outputs.
-    peers: BTreeMap<PeerId, Peer>,
+    peers: ByPeer<Peer>,
     absent: Absent,
     /// The limits of peers that refused those of this node, by peer name.
     strict: BTreeMap<String, Takes>,
@@ -189,7 +189,7 @@ impl<D> Machine<D> {
             config,
             rng,
             nonce,
-            peers: BTreeMap::new(),
+            peers: ByPeer::default(),
             absent: Absent::default(),
             strict: BTreeMap::new(),
             near_limits: BTreeSet::new(),

@@ -70,7 +70,7 @@ impl Machine {
             self.choose_partner();
             self.watch_limits();
         }
-        let ids: Vec<PeerId> = self.peers.keys().copied().collect();
+        let ids = self.peers.ids().to_vec();
         ids.into_iter().for_each(|id| self.offer(id));
         if CAN_BE_MEMBER {
             self.hand_on_rights(now);
