@@ -485,6 +485,8 @@ fn named(config: &Config) -> Config {
         name: String::new(),
         // The links belong to the host.
         few_links: false,
+        // Conversations lose no frames, and their ends compare the documents too. Thousands of them are open at once.
+        exchange_every: config.exchange_every.saturating_mul(4).min(config.exchange_every_idle),
         log_bytes,
         store_log_bytes: config.store_log_bytes.min(STORE_LOG_BYTES),
         ..config

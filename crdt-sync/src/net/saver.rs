@@ -29,7 +29,7 @@ const BYTES: usize = 4 << 20;
 /// The interval between two searches for idle documents.
 const SWEEP: Duration = Duration::from_millis(200);
 /// The same for each document in memory, if that is longer. The search then takes a small share of one core.
-const SWEEP_EACH: Duration = Duration::from_micros(100);
+const SWEEP_EACH: Duration = Duration::from_micros(30);
 /// A conversation about a document that no program uses ends after this time without changes.
 const MOMENT: Duration = Duration::from_secs(1);
 

@@ -28,6 +28,8 @@ use crate::proto::{
 
 /// The largest number of bytes that a conversation adds to a frame of its engine.
 const ENVELOPE: usize = 16;
+/// The bytes of frames that a document may send in its turn before the last one.
+const SMALL_FRAMES: usize = 1 << 10;
 /// After a fault, the hosts wait this long before they try the document again.
 const RETRY: Duration = Duration::from_secs(60);
 /// The same if one of them had no memory for the document, and no other conversation has ended.
@@ -205,14 +207,25 @@ impl Hub {
             }
             Some(Next::Engine(number, talk)) => (number, talk),
         };
-        let (datagram, frame) = talk.document.output(self, |engine: &mut Machine, now: Now| {
-            (engine.poll_datagram(talk.peer, now), engine.poll_transmit(talk.peer, FRAME, now))
-        });
         let mut add = |bytes: &[u8], is_datagram| {
             put(&in_frame(number, bytes, is_datagram), batch);
             link.frames_sent.fetch_add(1, Ordering::Relaxed);
         };
-        datagram.iter().for_each(|datagram| add(datagram, true));
+        // Small frames share a turn. The result is the frame that ends it.
+        let frame = talk.document.output(self, |engine: &mut Machine, now: Now| {
+            if let Some(datagram) = engine.poll_datagram(talk.peer, now) {
+                add(&datagram, true);
+            }
+            let mut bytes = 0;
+            loop {
+                let frame = engine.poll_transmit(talk.peer, FRAME, now)?;
+                bytes += frame.len();
+                if bytes > SMALL_FRAMES {
+                    return Some(frame);
+                }
+                add(&frame, false);
+            }
+        });
         let Some(frame) = frame else { return true };
         let mut switch = link.talks.switch();
         if let Some(frame) = switch.part(&talk.document.name, frame) {

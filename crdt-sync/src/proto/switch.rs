@@ -27,6 +27,7 @@
 mod frame;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use self::frame::Frame;
@@ -287,11 +288,10 @@ impl<P: Clone> Switch<P> {
 
     /// Notes that the engine may have something to send to the peer.
     pub(crate) fn wake(&mut self, name: &str) {
-        let Some((name, talk)) = self.talks.get_key_value(name) else { return };
-        if !talk.is_ready {
-            let name = name.clone();
-            self.ready.push_back(name.clone());
-            self.talks.entry(name).and_modify(|talk| talk.is_ready = true);
+        let mut from_name = self.talks.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
+        if let Some((key, talk)) = from_name.next().filter(|(key, talk)| ***key == *name && !talk.is_ready) {
+            talk.is_ready = true;
+            self.ready.push_back(key.clone());
         }
     }
 
