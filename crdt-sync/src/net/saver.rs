@@ -231,7 +231,7 @@ impl Hub {
         // A document that no program has used was only compared.
         let is_recent = document.visits() > 0 && !is_idle;
         // Without a store, this process has the only copy of an update that no peer has.
-        let is_alone = self.archive_of(&document.name).is_volatile && !document.is_shared();
+        let is_alone = self.archive.is_volatile && !is_volatile(&document.name) && !document.is_shared();
         let is_needed = document.has_handles() || document.has_peers() || is_recent || is_alone;
         let key = self.key_of(&document.name);
         drop(document);

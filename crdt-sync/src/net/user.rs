@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout_at;
 
+use super::archive::is_volatile;
 use super::awake::Awake;
 use super::error::{NodeError, WaitError};
 use super::few::Demand;
@@ -206,7 +207,8 @@ impl Hub {
     pub(super) async fn shutdown(&self) -> bool {
         self.stop();
         let documents = self.awake();
-        let are_kept = || documents.iter().all(|document| document.read(is_kept));
+        let are_kept =
+            || documents.iter().all(|document| is_volatile(&document.name) || document.read(is_kept));
         if self.is_orphaned() {
             // No task is left that could send or store anything. The caller may have no timer.
             self.end("shut down without its runtime");
