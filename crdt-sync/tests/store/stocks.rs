@@ -1,17 +1,21 @@
 //! Stocks in named documents of two hosts. One of them is killed while it sells.
 #![cfg(feature = "quic")]
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crdt_core::{BoundedCounter, Crdt, OrSet};
+use crdt_core::{BoundedCounter, Crdt, OrSet, ReplicaId};
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::{Config, Engine, Now};
-use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store, StoreFault};
-use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError};
+use crdt_sync::proto::{Batch, Config, Engine, Now, Stored};
+use crdt_sync::store::{
+    DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreError, StoreFault,
+};
+use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
 use crate::file::path;
 
@@ -269,4 +273,91 @@ async fn a_host_gives_its_rights_away_before_it_forgets_a_document() {
     until("they are linked", || !a.status().links.is_empty()).await;
     assert_eq!(a.forget("pens").await, Ok(true));
     assert!((0..10).all(|_| sell(&other)) && !sell(&other));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volatile_document_passes_through_a_server_and_reaches_no_store() {
+    let (ca, disks) = (Ca::generate("shop").unwrap(), [(); 2].map(|()| FaultyStore::default()));
+    let server = builder(&ca, "server", &[]).keep_all().store(disks[0].clone()).start().await.unwrap();
+    let ann = builder(&ca, "ann", &[server.local_addr()]).store(disks[1].clone()).start().await.unwrap();
+    for (name, durable) in [("volatile/room", Err(WaitError::Volatile)), ("room", Ok(()))] {
+        let room = ann.open::<OrSet<u64>>(name).await.unwrap();
+        let written = room.update(|room| room.insert(7)).unwrap();
+        room.replicated(&written.token, 1, LIMIT).await.unwrap();
+        assert_eq!(room.durable(&written.token, LIMIT).await, durable);
+    }
+    ann.shutdown().await;
+    until("both rest", || server.resting() == 2).await;
+    assert!(server.contains("volatile/room") && !server.contains("hall") && server.document_count() == 2);
+    let bob = builder(&ca, "bob", &[server.local_addr()]).start().await.unwrap();
+    let room = bob.open::<OrSet<u64>>("volatile/room").await.unwrap();
+    until("the server passes it on", || room.read(|room| room.contains(&7)).unwrap()).await;
+    assert!(bob.members().iter().any(|member| member.name == "server"));
+    bob.shutdown().await;
+    let _alone = server.open::<OrSet<u64>>("volatile/room").await.unwrap();
+    assert!(server.shutdown().await, "volatile data does not count as lost");
+    for mut disk in disks {
+        assert_eq!(disk.documents().unwrap().unwrap().into_keys().collect::<Vec<_>>(), ["room"]);
+    }
+}
+
+#[test]
+fn the_start_of_a_named_document_is_listed_with_the_next_transaction() {
+    let (file, [a, b, c]) = (path("listed.redb"), [1, 2, 3].map(ReplicaId::from_u128));
+    let mut store = RedbStore::open(&file).unwrap();
+    assert_eq!(store.begin_start("pens", &[a]), Ok(Some(vec![])));
+    assert_eq!(store.begin_start("pens", &[b]), Ok(Some(vec![a])));
+    store.commit_documents(&[]).unwrap();
+    assert_eq!(store.begin_start("pens", &[c]), Ok(Some(vec![a, b])));
+    drop(store);
+    assert_eq!(RedbStore::open(&file).unwrap().begin_start("pens", &[]), Ok(Some(vec![a, b])));
+    std::fs::remove_file(file).unwrap();
+}
+
+/// A store that keeps nothing. Its transactions for named documents wait for a lock.
+struct Slow(Arc<tokio::sync::Mutex<()>>);
+
+impl Store for Slow {
+    fn place(&self) -> String {
+        "slow".to_owned()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        Ok(Stored::default())
+    }
+
+    fn commit(&mut self, _: &Batch) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
+        Ok(Some(BTreeMap::new()))
+    }
+
+    fn begin_start(&mut self, _: &str, _: &[ReplicaId]) -> Result<Option<Vec<ReplicaId>>, StoreError> {
+        Ok(Some(Vec::new()))
+    }
+
+    fn commit_documents(&mut self, _: &[NamedBatch]) -> Result<(), StoreError> {
+        drop(self.0.blocking_lock());
+        Ok(())
+    }
+}
+
+/// After a crash, nobody could use rights of an id that the store has not listed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_gets_no_rights_before_its_store_lists_its_id() {
+    let (ca, disk) = (Ca::generate("shop").unwrap(), Arc::new(tokio::sync::Mutex::new(())));
+    let a = builder(&ca, "a", &[]).start().await.unwrap().open::<Shelf>("pens").await.unwrap();
+    let stocked = a.update(|shelf| shelf.stock.add(10)).unwrap();
+    let blocked = disk.lock().await;
+    let b = builder(&ca, "b", &[a.local_addr()]).store(Slow(disk.clone())).start().await.unwrap();
+    let b = b.open::<Shelf>("pens").await.unwrap();
+    b.wait_for(&stocked.token, LIMIT).await.unwrap();
+    for _ in 0..25 {
+        assert!(!sell(&b));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    drop(blocked);
+    until("it gets rights", || sell(&b)).await;
 }

@@ -252,8 +252,6 @@ impl Machine {
     pub(crate) fn persist_failed(&mut self, now: Now) {
         self.now = now.mono;
         self.state.stop_saving();
-        // A failing store does not stop the exchange. Updates that move rights still wait for it.
-        self.awaits_listing = false;
         self.roll.saved(false);
         if let Some(disk) = &mut self.disk {
             disk.failed();
