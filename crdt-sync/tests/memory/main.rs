@@ -87,6 +87,10 @@ fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
         pod.handle_frame(link, &back.expect("a hello"), now).expect("an honest hello");
         while let Some(frame) = pod.poll_transmit(link, 65_536, now) {
             node.handle_frame(link, &frame, now).expect("an honest frame");
+            if !node.doc().contains(&start) {
+                let vector = node.poll_transmit(link, 65_536, now).expect("the rest of a long vector");
+                pod.handle_frame(link, &vector, now).expect("an honest frame");
+            }
         }
         node.disconnected(link, now);
         while node.poll_event().is_some() {}

@@ -20,5 +20,6 @@ mod rights;
 mod saving;
 mod unreadable;
 mod upgrade;
+mod vectors;
 mod walks;
 mod writes;

@@ -20,6 +20,8 @@ RELEASED and CURRENT are two builds of gossip-node.
 ";
 
 const NAMES: [&str; 3] = ["tokyo", "london", "sao-paulo"];
+/// A version vector with this many replica ids does not fit into the hello of a current node.
+const STARTS: usize = 260;
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(PathBuf::from).collect();
@@ -72,7 +74,22 @@ impl Cluster {
             self.check(&format!("after the upgrade of {name}"))?;
         }
         self.replace(0, released)?;
-        self.check(&format!("after {} went back to the release", NAMES[0]))
+        self.check(&format!("after {} went back to the release", NAMES[0]))?;
+        self.restart_often(current)?;
+        self.check(&format!("after {STARTS} starts of {}", NAMES[2]))?;
+        self.replace(0, released)?;
+        self.check("after a start of the release with all these replica ids")
+    }
+
+    /// Starts the last node many times without its peers. Each start writes, and so adds a replica id.
+    fn restart_often(&mut self, program: &Path) -> Result<(), String> {
+        for start in 0..STARTS {
+            self.nodes.remove(2).quit()?;
+            self.nodes.push(Process::start(program, &self.dir, NAMES[2], &[])?);
+            self.nodes[2].order(&format!("add shop start-{start}"))?;
+            self.expected.insert(format!("cart shop: start-{start}"));
+        }
+        self.replace(2, program)
     }
 
     /// Stops a node and starts this program on its data, while the others go on writing.

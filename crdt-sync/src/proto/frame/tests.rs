@@ -126,16 +126,16 @@ fn the_bytes_of_a_hello_stay_as_they_are() {
 fn features_that_are_not_known_here_are_no_obstacle() {
     let mut bytes = hello().encode(&config());
     assert_eq!(bytes[3], 0, "the features");
-    bytes[3] = 0x14;
+    bytes[3] = 0x04;
     assert_eq!(Hello::decode(&bytes, "tokyo", &config().takes(), &config()), Ok(hello()));
     bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
-    let both = Hello { features: 0x7ceb, ..hello() };
+    let both = Hello { features: 0x7cfb, ..hello() };
     assert_eq!(
         Hello::decode(&bytes, "tokyo", &config().takes(), &config()),
         Ok(both.clone()),
         "all bits at once"
     );
-    assert_eq!(both.encode(&config())[3..5], [0xeb, 0xf9], "seven bits in each byte");
+    assert_eq!(both.encode(&config())[3..5], [0xfb, 0xf9], "seven bits in each byte");
 }
 
 #[test]
