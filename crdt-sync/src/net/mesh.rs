@@ -136,7 +136,9 @@ impl Calls {
         let (members, most) =
             hub.read(|engine| (engine.wanted_members(least), engine.config().most_dialled()));
         let links: Vec<String> = hub.links().live.keys().cloned().collect();
-        let room = most.saturating_sub(links.len());
+        // A node with few links wants only members that it needs. It dials them from its reserve, one at a time.
+        let has_reserve = hub.few_links && links.len() < hub.read(|engine| engine.config().max_peers);
+        let room = most.saturating_sub(links.len()).max(has_reserve.into());
         let is_linked = |name: &str| links.binary_search_by(|link| link.as_str().cmp(name)).is_ok();
         let is_barred = |name: &str| hub.links().peers.is_removed(name) || hub.is_barred(Some(name));
         let mut plan = self.choose(members, is_linked, is_barred, world::instant());

@@ -376,11 +376,6 @@ impl Roll {
         self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
     }
 
-    /// Returns whether the peer lacks replica ids of this node. It needs them before any update or transfer of rights.
-    pub(super) fn is_urgent(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_some_and(|link| link.lines.contains(&self.own))
-    }
-
     /// Returns the next frame body for the peer, of about `limit` bytes.
     pub(super) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
         if !self.waits(peer) {

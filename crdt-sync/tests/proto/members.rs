@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crdt_core::OrSet;
-use crdt_sync::proto::{Config, Event, Member, MemberState, PeerError};
+use crdt_sync::proto::{Config, Event, GoneForGood, Member, MemberState, PeerError};
 
 use crate::lab::{Lab, SetLab, config};
 
@@ -239,4 +239,27 @@ fn nodes_that_are_linked_to_all_members_forward_no_copies_of_new_writers() {
         assert_eq!(lab.shown(name), (0..40).collect::<Vec<u64>>(), "{name}");
         assert_eq!(lab.engine(name).status().counters.duplicates, 0, "{name}");
     }
+}
+
+/// An heir that has a sale of a retired member, but not its line of the roll, would sell the unit again.
+#[test]
+fn changes_of_a_large_roll_gather_but_no_update_overtakes_them() {
+    let mut lab = lab(&["seed", "heir", "new"]);
+    for number in 0..40 {
+        let name: &str = format!("member-{number}").leak();
+        lab.start(name, &named(name));
+        link(&mut lab, "seed", name);
+        lab.stop(name);
+    }
+    link(&mut lab, "seed", "heir");
+    let is_listed = |lab: &mut SetLab| {
+        let now = lab.now;
+        lab.engine("heir").retire("new", GoneForGood, now).is_ok()
+    };
+    link(&mut lab, "seed", "new");
+    assert!(!is_listed(&mut lab), "the line waits for further ones");
+    lab.insert("new", 1);
+    lab.until("new", "seed", |lab| lab.shows("seed", 1));
+    lab.until("seed", "heir", |lab| lab.shows("heir", 1));
+    assert!(is_listed(&mut lab));
 }

@@ -173,7 +173,7 @@ fn a_node_that_is_cut_off_from_the_writer_is_given_its_updates_by_others() {
 #[test]
 fn a_node_with_a_link_to_the_writer_stops_everybody_else() {
     let mut lab = mesh();
-    for element in 1..5 {
+    for element in 1..8 {
         lab.insert("a", element);
         lab.take("a", "c", 1);
         lab.one("a", "b");
@@ -182,7 +182,7 @@ fn a_node_with_a_link_to_the_writer_stops_everybody_else() {
         lab.run_for(MINUTE);
         assert_eq!(lab.shown("c"), (1..=element).collect::<Vec<u64>>());
     }
-    assert_eq!(lab.engine("c").status().counters.duplicates, 2, "a is told, and then b");
+    assert_eq!(lab.engine("c").status().counters.duplicates, 3, "a is told twice, and then b");
 }
 
 /// A node without a relay delay still reports duplicates to its peers.

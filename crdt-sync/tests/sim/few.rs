@@ -15,7 +15,12 @@ const MISSED: Duration = Duration::from_secs(10);
 
 /// Starts nodes that know only the first one, and lets them find each other.
 fn cluster<T: Wire>(nodes: usize, seed: u64) -> Cluster<T> {
+    limited(nodes, seed, 128)
+}
+
+fn limited<T: Wire>(nodes: usize, seed: u64, max_peers: usize) -> Cluster<T> {
     let mut config = SimConfig::quic(nodes);
+    config.engine.max_peers = max_peers;
     config.links = Links::Members { seeds: 1 };
     (config.engine.few_links, config.engine.missed_after) = (true, MISSED);
     let mut cluster = Cluster::new(config, seed).expect("a valid configuration");
@@ -106,10 +111,10 @@ fn parts_that_were_apart_for_long_meet_again() {
     }
 }
 
-/// An agreement of all members needs links to all. The node with the lowest name makes them for a while.
+/// An agreement of all members needs a link to each. The node with the lowest name visits them in turns.
 #[test]
 fn removed_keys_are_forgotten_although_not_all_members_are_linked() {
-    let mut cluster = cluster::<LwwMap<u8, u32>>(20, 4);
+    let mut cluster = limited::<LwwMap<u8, u32>>(20, 4, 12);
     cluster.write(5, |map| map.insert(1, 1)).expect("it is up");
     cluster.run_for(SECOND);
     cluster.write(9, |map| map.remove(&1)).expect("it is up");
@@ -137,4 +142,13 @@ fn a_node_finds_rights_at_a_member_without_a_link() {
         let sold = cluster.write(node, |stock| stock.sub(10)).expect("it is up").value;
         assert_eq!(sold, Ok(()), "node {node}");
     }
+}
+
+/// The seed has room for a third of them at a time.
+#[test]
+fn a_hundred_nodes_that_start_at_once_need_few_frames() {
+    let cluster = limited::<OrSet<u64>>(100, 6, 32);
+    check_tables(&cluster);
+    let traffic = cluster.traffic();
+    assert!(traffic.frames < 100 * 300 && traffic.frame_bytes < 100 * 40_000, "{traffic:?}");
 }

@@ -48,8 +48,10 @@ impl Machine {
     }
 
     /// Returns the hello's feature flags for the table of members.
-    pub(super) fn member_features(&self) -> u64 {
-        let few = if self.config.few_links { FEW_LINKS } else { 0 };
+    pub(super) fn member_features(&self, id: PeerId) -> u64 {
+        // A member that this node visits cannot know that the link is needed. Without the flag, it does not end it.
+        let is_visit = self.peers.get(&id).is_some_and(|peer| self.members.is_sought(&peer.name));
+        let few = if self.config.few_links && !is_visit { FEW_LINKS } else { 0 };
         if self.members.is_kept() { KEEPS_MEMBERS | few } else { 0 }
     }
 

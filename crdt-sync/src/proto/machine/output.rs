@@ -35,10 +35,7 @@ impl Machine {
         let (members, roll) = (&self.members, &self.roll);
         let ready = |(id, peer): (&PeerId, &mut Peer)| {
             peer.seal(sealed_from);
-            let has_lines = match peer.gathers_until {
-                Some(_) => roll.is_urgent(*id),
-                None => members.waits(*id) || roll.waits(*id),
-            };
+            let has_lines = peer.gathers_until.is_none() && (members.waits(*id) || roll.waits(*id));
             let waits = state.donation(*id).is_some() || peer.is_live() && has_lines;
             (peer.is_ready(log, claims, now.mono) || waits).then_some(*id)
         };
@@ -88,7 +85,7 @@ impl Machine {
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let hello = Hello {
             features: self.features()
-                | self.member_features()
+                | self.member_features(id)
                 | self.roll_features()
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
                 | self.content.feature()

@@ -126,12 +126,21 @@ impl Machine {
     }
 
     pub(super) fn roll_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
-        if !self.roll.waits(peer) || self.gathers_for(peer) && !self.roll.is_urgent(peer) {
+        if !self.roll.waits(peer) || self.gathers_for(peer) && !self.has_other_frames(peer) {
             return None;
         }
         let body = self.roll.next_body(peer, self.config.batch_bytes)?;
         self.gather_for(peer);
         Some(Frame::Roll(&body).encode())
+    }
+
+    /// Returns whether anything except the tables may go to the peer. The roll goes first then: an heir must know each id
+    /// of a retired member whose updates it has, or it takes over rights that are used.
+    fn has_other_frames(&mut self, id: PeerId) -> bool {
+        let sealed_from = self.sealed_from();
+        let Some(peer) = self.peers.get_mut(&id) else { return false };
+        peer.seal(sealed_from);
+        peer.is_ready(self.state.log(), self.state.claims(), self.now) || self.state.donation(id).is_some()
     }
 
     /// Ends the links to newly retired members, and reports them.
@@ -167,15 +176,20 @@ impl Machine {
         if self.waits_for_guests() {
             blockers.push(Blocker::Guests);
         }
+        // Both lists are sorted.
+        let mut here = self.members.here().peekable();
         for name in self.roll.others() {
-            let name = name.to_owned();
+            while here.next_if(|other| *other < name).is_some() {}
+            let is_here = here.next_if_eq(&name).is_some();
             let is_linked = |peer: &Peer| peer.is_live() && peer.is_member() && peer.name == name;
             let linked = self.peers.iter().find(|(_, peer)| is_linked(peer));
             match linked {
                 // A node with few links makes the others when it needs them.
-                None if self.config.few_links && self.members.is_here(&name) => {}
-                None => blockers.push(Blocker::Away { name }),
-                Some((id, _)) if !self.roll.speaks(*id) => blockers.push(Blocker::OldVersion { name }),
+                None if self.config.few_links && is_here => {}
+                None => blockers.push(Blocker::Away { name: name.to_owned() }),
+                Some((id, _)) if !self.roll.speaks(*id) => {
+                    blockers.push(Blocker::OldVersion { name: name.to_owned() })
+                }
                 Some(_) => {}
             }
             if blockers.len() >= MAX_BLOCKERS {

@@ -55,6 +55,10 @@ impl Members {
         self.sought.insert(name.to_owned(), now.saturating_add(SOUGHT));
     }
 
+    pub(in crate::proto) fn is_sought(&self, name: &str) -> bool {
+        self.sought.contains_key(name)
+    }
+
     /// Ends the need for a link that was sought.
     pub(in crate::proto) fn release(&mut self, name: &str) {
         self.sought.remove(name);
@@ -63,6 +67,11 @@ impl Members {
     /// Returns whether no member misses this one.
     pub(in crate::proto) fn is_here(&self, name: &str) -> bool {
         self.lines.get(name).is_some_and(|known| !known.line.missed)
+    }
+
+    /// Returns the members that nobody misses, in the order of their names.
+    pub(in crate::proto) fn here(&self) -> impl Iterator<Item = &str> {
+        self.lines.iter().filter(|(_, known)| !known.line.missed).map(|(name, _)| name.as_str())
     }
 
     fn near(&self, least: usize) -> BTreeSet<&str> {

@@ -16,13 +16,17 @@ fn names(count: usize, rng: &mut ChaCha12Rng) -> BTreeSet<String> {
     names
 }
 
-/// Returns the neighbours from the view of one node.
-fn view(own: &str, names: &BTreeSet<String>, gone: &BTreeSet<String>, least: usize) -> BTreeSet<String> {
+fn rings(own: &str, names: &BTreeSet<String>) -> Rings {
     let mut rings = Rings::default();
     for name in names.iter().filter(|name| *name != own) {
         rings.insert(own, name);
     }
-    rings.neighbours(least, |name| !gone.contains(name)).into_iter().map(str::to_owned).collect()
+    rings
+}
+
+/// Returns the neighbours from the view of one node.
+fn view(own: &str, names: &BTreeSet<String>, gone: &BTreeSet<String>, least: usize) -> BTreeSet<String> {
+    rings(own, names).neighbours(least, |name| !gone.contains(name)).into_iter().map(str::to_owned).collect()
 }
 
 fn graph(names: &BTreeSet<String>, gone: &BTreeSet<String>) -> Graph {
@@ -63,13 +67,9 @@ fn each_ring_alone_connects_all_members() {
     for ring in 0..RINGS {
         let (mut seen, mut at) = (BTreeSet::new(), first);
         while seen.insert(at) {
-            let others = names.iter().filter(|name| *name != at);
-            let others: Vec<_> = others.map(|name| Candidate { name, answers: true }).collect();
-            let next = places(ring, at, &others).into_iter().min().expect("there are others").name;
-            let others = names.iter().filter(|name| *name != next);
-            let others: Vec<_> = others.map(|name| Candidate { name, answers: true }).collect();
-            let last = places(ring, next, &others).into_iter().max().expect("there are others").name;
-            assert_eq!(last, at, "both ends agree");
+            let here = rings(at, &names);
+            let next = here.ring(ring).next().expect("there are others");
+            assert_eq!(rings(next, &names).ring(ring).next_back(), Some(at), "both ends agree");
             at = names.get(next).expect("a member");
         }
         assert_eq!((seen.len(), at), (names.len(), first), "ring {ring} has one circle");
