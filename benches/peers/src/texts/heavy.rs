@@ -1,7 +1,7 @@
 //! Texts of the crates that take long to build.
 
 use automerge::transaction::Transactable;
-use automerge::{AutoCommit, ObjId, ObjType, ROOT, ReadDoc};
+use automerge::{ActorId, AutoCommit, ObjId, ObjType, ROOT, ReadDoc};
 use diamond_types::list::ListCRDT;
 use diamond_types::list::encoding::{ENCODE_FULL, ENCODE_PATCH, EncodeOptions};
 use loro::{ExportMode, LoroDoc, LoroText};
@@ -24,9 +24,9 @@ pub fn columns() -> [Column; 4] {
 struct DiamondTypes(ListCRDT);
 
 impl Author for DiamondTypes {
-    fn new() -> Self {
+    fn new(writer: usize) -> Self {
         let mut list = ListCRDT::new();
-        list.get_or_create_agent_id("writer");
+        list.get_or_create_agent_id(&format!("user-{writer}"));
         Self(list)
     }
 
@@ -43,6 +43,10 @@ impl Author for DiamondTypes {
         let before = self.0.branch.local_version();
         self.edit(edit);
         self.0.oplog.encode_from(ENCODE_PATCH, &before)
+    }
+
+    fn receive(&mut self, bytes: &[u8]) {
+        self.0.merge_data_and_ff(bytes).expect("the bytes are its own");
     }
 
     /// The crate has no updates with several edits.
@@ -77,8 +81,9 @@ impl Yrs {
 }
 
 impl Author for Yrs {
-    fn new() -> Self {
-        let doc = Doc::new();
+    fn new(writer: usize) -> Self {
+        // Random ids have 32 bits.
+        let doc = Doc::with_client_id(0x8000_0000 + writer as u64);
         let text = doc.get_or_insert_text("text");
         Self(doc, text)
     }
@@ -93,6 +98,11 @@ impl Author for Yrs {
         transaction.encode_update_v1()
     }
 
+    fn receive(&mut self, bytes: &[u8]) {
+        let update = Update::decode_v1(bytes).expect("the bytes are its own");
+        self.0.transact_mut().apply_update(update).expect("the update is its own");
+    }
+
     fn edit_all(&mut self, edits: &[Edit]) {
         let mut transaction = self.0.transact_mut();
         edits.iter().for_each(|edit| self.apply(&mut transaction, edit));
@@ -103,9 +113,8 @@ impl Author for Yrs {
     }
 
     fn decode(bytes: &[u8]) -> Self {
-        let decoded = Self::new();
-        let update = Update::decode_v1(bytes).expect("the bytes are its own");
-        decoded.0.transact_mut().apply_update(update).expect("the update is its own");
+        let mut decoded = Self::new(0);
+        decoded.receive(bytes);
         decoded
     }
 
@@ -124,8 +133,9 @@ impl Loro {
 }
 
 impl Author for Loro {
-    fn new() -> Self {
+    fn new(writer: usize) -> Self {
         let doc = LoroDoc::new();
+        doc.set_peer_id(writer as u64).expect("a new document");
         let text = doc.get_text("text");
         Self(doc, text)
     }
@@ -141,6 +151,10 @@ impl Author for Loro {
         self.0.export(ExportMode::updates(&before)).expect("there is enough memory")
     }
 
+    fn receive(&mut self, bytes: &[u8]) {
+        self.0.import(bytes).expect("the bytes are its own");
+    }
+
     fn edit_all(&mut self, edits: &[Edit]) {
         edits.iter().for_each(|edit| self.apply(edit));
         self.0.commit();
@@ -152,7 +166,7 @@ impl Author for Loro {
 
     /// Reads the text too, because the crate decodes it at the first read.
     fn decode(bytes: &[u8]) -> Self {
-        let decoded = Self::new();
+        let decoded = Self::new(0);
         decoded.0.import(bytes).expect("the bytes are its own");
         std::hint::black_box(decoded.1.to_string());
         decoded
@@ -173,9 +187,12 @@ impl Automerge {
 }
 
 impl Author for Automerge {
-    fn new() -> Self {
-        let mut doc = AutoCommit::new();
+    fn new(writer: usize) -> Self {
+        // All replicas begin with the same change, so that they share the text.
+        let mut doc = AutoCommit::new().with_actor(ActorId::from([0; 16]));
         let text = doc.put_object(ROOT, "text", ObjType::Text).expect("the root is a map");
+        doc.commit();
+        doc.set_actor(ActorId::from((writer as u128 + 1).to_be_bytes()));
         Self(doc, text)
     }
 
@@ -187,6 +204,10 @@ impl Author for Automerge {
     fn publish(&mut self, edit: &Edit) -> Vec<u8> {
         self.edit(edit);
         self.0.get_last_local_change().map_or_else(Vec::new, |change| change.raw_bytes().to_vec())
+    }
+
+    fn receive(&mut self, bytes: &[u8]) {
+        self.0.load_incremental(bytes).expect("the bytes are its own");
     }
 
     fn edit_all(&mut self, edits: &[Edit]) {

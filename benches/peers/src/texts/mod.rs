@@ -2,31 +2,36 @@
 
 #[cfg(feature = "heavy")]
 mod heavy;
+mod together;
 mod trace;
 
 use std::error::Error;
 
 use crdt_core::codec::Limits;
-use crdt_core::{Doc, Replica, ReplicaId, Text, TextEditor};
+use crdt_core::{Delta, Doc, Replica, ReplicaId, Text, TextEditor};
 
 use crate::items::id;
 use crate::measure::{heap, median, nanos};
 use crate::report::digits;
 #[cfg(feature = "heavy")]
 use heavy::columns as others;
+use together::Together;
 use trace::Edit;
 pub use trace::Trace;
 
 /// A replicated text in the comparison.
 trait Author: Sized {
-    /// An empty text.
-    fn new() -> Self;
+    /// An empty text of the writer with this number.
+    fn new(writer: usize) -> Self;
 
     /// Makes one edit of a typing user.
     fn edit(&mut self, edit: &Edit);
 
     /// Makes an edit and returns the bytes for the other replicas.
     fn publish(&mut self, edit: &Edit) -> Vec<u8>;
+
+    /// Merges the result of `publish` of another replica.
+    fn receive(&mut self, bytes: &[u8]);
 
     /// Makes all edits in one update.
     fn edit_all(&mut self, edits: &[Edit]);
@@ -52,8 +57,8 @@ fn apply(text: &TextEditor<'_>, edit: &Edit) {
 }
 
 impl Author for Ours {
-    fn new() -> Self {
-        Self { doc: Doc::default(), me: Replica::new(ReplicaId::from_u128(id(1))) }
+    fn new(writer: usize) -> Self {
+        Self { doc: Doc::default(), me: Replica::new(ReplicaId::from_u128(id((writer + 1) as _))) }
     }
 
     fn edit(&mut self, edit: &Edit) {
@@ -62,6 +67,10 @@ impl Author for Ours {
 
     fn publish(&mut self, edit: &Edit) -> Vec<u8> {
         self.doc.update(&mut self.me, |text| apply(&text, edit)).encode().expect("text has bytes")
+    }
+
+    fn receive(&mut self, bytes: &[u8]) {
+        self.doc.merge(Delta::decode(bytes, &Limits::default()).expect("the bytes are its own"));
     }
 
     fn edit_all(&mut self, edits: &[Edit]) {
@@ -96,11 +105,14 @@ const ROWS: [(&str, &str); 8] = [
 
 /// Does the work once, and returns a number for each row.
 fn run<A: Author>(trace: &Trace) -> Result<[f64; ROWS.len()], String> {
+    if let Some(together) = &trace.together {
+        return run_together::<A>(trace, together);
+    }
     let (edits, characters) = (trace.edits.len() as f64, trace.end.chars().count() as f64);
     let same = |author: &A| if author.text() == trace.end { Ok(()) } else { Err("another text".to_owned()) };
     let (held, (edit, mut author)) = heap(|| {
         nanos(|| {
-            let mut author = A::new();
+            let mut author = A::new(0);
             trace.edits.iter().for_each(|edit| author.edit(edit));
             author
         })
@@ -111,13 +123,13 @@ fn run<A: Author>(trace: &Trace) -> Result<[f64; ROWS.len()], String> {
     let (decode, author) = nanos(|| A::decode(&bytes));
     same(&author)?;
     let (publish, (author, sent)) = nanos(|| {
-        let mut author = A::new();
+        let mut author = A::new(0);
         let sent: usize = trace.edits.iter().map(|edit| author.publish(edit).len()).sum();
         (author, sent)
     });
     same(&author)?;
     let (at_once, author) = nanos(|| {
-        let mut author = A::new();
+        let mut author = A::new(0);
         author.edit_all(&trace.edits);
         author
     });
@@ -132,6 +144,21 @@ fn run<A: Author>(trace: &Trace) -> Result<[f64; ROWS.len()], String> {
         encode / characters,
         decode / characters,
     ])
+}
+
+/// The same for several writers. An edit includes its merge on all other replicas. Two rows have no number.
+fn run_together<A: Author>(trace: &Trace, together: &Together) -> Result<[f64; ROWS.len()], String> {
+    let (edits, characters) = (trace.edits.len() as f64, trace.end.chars().count() as f64);
+    let (held, (publish, (mut authors, sent))) = heap(|| nanos(|| together.replay::<A>()));
+    let first = authors.first_mut().ok_or("no writer")?;
+    let (encode, bytes) = nanos(|| first.encode());
+    let (decode, loaded) = nanos(|| A::decode(&bytes));
+    if authors.iter().chain([&loaded]).any(|author| author.text() != trace.end) {
+        return Err("another text".to_owned());
+    }
+    let [held, state, encode, decode] =
+        [held / authors.len() as f64, bytes.len() as f64, encode, decode].map(|all| all / characters);
+    Ok([f64::NAN, publish / edits, sent as f64 / edits, f64::NAN, held, state, encode, decode])
 }
 
 /// A crate, its work, and how often that is done at most.
@@ -162,7 +189,7 @@ pub fn compare(traces: &[Trace], repetitions: usize) -> Result<(), Box<dyn Error
         print!("| {:27} | {:12} ", "", "unit");
         columns.iter().for_each(|(name, ..)| print!("| {name:>13} "));
         println!("|\n|:---|:---{}|", "|---:".repeat(columns.len()));
-        for (row, (name, unit)) in ROWS.iter().enumerate() {
+        for (row, (name, unit)) in ROWS.iter().enumerate().filter(|(row, _)| !runs[0][0][*row].is_nan()) {
             print!("| {name:27} | {unit:12} ");
             for runs in &runs {
                 print!("| {:>13} ", digits(median(runs.iter().map(|run| run[row]).collect())));

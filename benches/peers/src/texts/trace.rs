@@ -5,6 +5,8 @@ use std::fs;
 
 use serde_json::Value;
 
+use super::together::Together;
+
 /// A removal at an index, then an insertion there. Indices count characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {
@@ -24,6 +26,8 @@ pub struct Trace {
     pub edits: Vec<Edit>,
     /// The text after all edits.
     pub end: String,
+    /// The writers of the edits, if several typed at the same time.
+    pub together: Option<Together>,
 }
 
 impl Trace {
@@ -36,12 +40,11 @@ impl Trace {
     pub fn read(path: &str) -> Result<Self, Box<dyn Error>> {
         let trace: Value = serde_json::from_slice(&fs::read(path)?)?;
         let transactions = trace["txns"].as_array().ok_or("the file has no list `txns`")?;
-        let patches = transactions.iter().flat_map(|one| one["patches"].as_array().into_iter().flatten());
-        let edit = |patch: &Value| {
-            let number = |at: usize| usize::try_from(patch[at].as_u64()?).ok();
-            Some(Edit { at: number(0)?, removed: number(1)?, text: patch[2].as_str()?.to_owned() })
-        };
-        let edits = patches.map(edit).collect::<Option<_>>().ok_or("a patch is [index, removed, text]")?;
+        let edits = transactions.iter().map(edits_of).collect::<Result<Vec<_>, _>>()?.concat();
+        if trace["kind"] == "concurrent" {
+            let end = trace["endContent"].as_str().ok_or("the file has no text `endContent`")?.to_owned();
+            return Ok(Self { name: path.to_owned(), edits, end, together: Some(Together::read(&trace)?) });
+        }
         let trace = Self::new(path, edits)?;
         if trace.end.is_empty() { Err("the trace ends without text".into()) } else { Ok(trace) }
     }
@@ -54,8 +57,18 @@ impl Trace {
             }
             end.splice(*at..at + removed, text.chars());
         }
-        Ok(Self { name: name.to_owned(), edits, end: end.into_iter().collect() })
+        Ok(Self { name: name.to_owned(), edits, end: end.into_iter().collect(), together: None })
     }
+}
+
+/// Reads the edits of one transaction.
+pub fn edits_of(transaction: &Value) -> Result<Vec<Edit>, &'static str> {
+    let edit = |patch: &Value| {
+        let number = |at: usize| usize::try_from(patch[at].as_u64()?).ok();
+        Some(Edit { at: number(0)?, removed: number(1)?, text: patch[2].as_str()?.to_owned() })
+    };
+    let patches = transaction["patches"].as_array().into_iter().flatten();
+    patches.map(edit).collect::<Option<_>>().ok_or("a patch is [index, removed, text]")
 }
 
 /// Reads the form that the header of the own trace describes.
