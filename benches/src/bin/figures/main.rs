@@ -9,8 +9,10 @@
 mod alone;
 mod crowd;
 mod differences;
+mod documents;
 mod join;
 mod machine;
+mod overwritten;
 mod push;
 mod reconnect;
 mod seen;
@@ -26,7 +28,7 @@ use crdt_benches::report::{self, Figure};
 /// A function that measures one row. The argument selects a smaller, quick run.
 type Row = fn(bool) -> Result<Vec<Figure>, Failure>;
 
-const ROWS: [(&str, Row); 13] = [
+const ROWS: [(&str, Row); 16] = [
     ("visible", |quick| block_on(seen::visible(quick))),
     ("sustained", |quick| block_on(push::sustained(quick))),
     ("adds", |quick| block_on(push::adds(quick))),
@@ -34,6 +36,9 @@ const ROWS: [(&str, Row); 13] = [
     ("stored", |quick| block_on(stored::much(quick))),
     ("join", |quick| block_on(join::hundred_thousand(quick))),
     ("join-1m", |quick| block_on(join::million(quick))),
+    ("join-200mb", |quick| block_on(overwritten::join(quick))),
+    ("resting", |quick| block_on(documents::resting(quick))),
+    ("documents", |quick| block_on(documents::busy(quick))),
     ("alone", alone::run),
     ("reconnect", reconnect::run),
     ("differences", differences::run),

@@ -1,6 +1,6 @@
 //! A thousand nodes with few links, in virtual time.
 //!
-//! The nodes run without sockets on a simulated network, with 10 to 60 ms for each way. All times are virtual, so the
+//! The nodes run without sockets on a simulated network, with 10 to 48 ms for each way. All times are virtual, so the
 //! speed of this machine has no effect. The same program gives the same figures.
 
 use std::collections::BTreeMap;
@@ -24,6 +24,9 @@ pub(crate) fn run(quick: bool) -> Result<Vec<Figure>, Failure> {
     let mut figures = crowd.join()?;
     figures.extend(crowd.write()?);
     figures.extend(crowd.crash(nodes / 20)?);
+    figures
+        .push(Figure::new("time on one core until here", begun.elapsed().as_secs_f64(), "s").at_most(60.0));
+    figures.extend(crowd.restart()?);
     if let Some(refusal) = crowd.cluster.next_refusal() {
         return Err(refusal.into());
     }
@@ -40,8 +43,6 @@ struct Crowd {
 struct Spread {
     /// The time until each update was on all running nodes, sorted.
     times: Vec<Duration>,
-    /// Copies that a node received of an update that it had.
-    copies: f64,
 }
 
 impl Spread {
@@ -54,6 +55,7 @@ impl Crowd {
     fn new(nodes: usize) -> Result<Self, Failure> {
         let mut config = SimConfig::quic(nodes);
         config.links = Links::Members { seeds: 1 };
+        config.latency.1 = Duration::from_millis(48);
         config.engine.few_links = true;
         Ok(Self { cluster: Cluster::new(config, 1)?, next: 0 })
     }
@@ -68,6 +70,7 @@ impl Crowd {
             }
         }
         let took = self.cluster.now() - begun;
+        let joined = self.cluster.traffic().frame_bytes as f64 / nodes as f64;
         self.cluster.run_for(60 * SECOND);
         let links = (0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b)));
         let links = links.filter(|(a, b)| self.cluster.is_linked(*a, *b)).count();
@@ -79,7 +82,9 @@ impl Crowd {
                 format!("{nodes} nodes start at once with one seed: all know all"),
                 took.as_secs_f64(),
                 "s",
-            ),
+            )
+            .at_most(5.0),
+            Figure::new("frames of one node until then", joined / 1e3, "kB").at_most(200.0),
             Figure::new("links of one node, a minute later", links as f64 / nodes as f64, "").at_most(8.0),
             Figure::new("frames of one idle node", idle as f64 / nodes as f64 / 60.0, "B/s").at_most(150.0),
         ])
@@ -91,13 +96,20 @@ impl Crowd {
 
     fn write(&mut self) -> Result<Vec<Figure>, Failure> {
         let first = self.spread(20)?;
+        let early = self.received();
         let later = self.spread(100)?;
+        let all = self.received();
         Ok(vec![
             Figure::new("the first 20 updates: on all nodes, median", first.percentile(50), "s"),
-            Figure::new("copies of each, for each node", first.copies, ""),
+            Figure::new("copies of each, for each node", early.1 as f64 / early.0 as f64, ""),
             Figure::new("the next 100 updates: on all nodes, median", later.percentile(50), "s"),
             Figure::new("the same, 99th percentile", later.percentile(99), "s").at_most(0.5),
-            Figure::new("copies of each, for each node", later.copies, "").at_most(0.1),
+            Figure::new(
+                "copies of each, for each node",
+                (all.1 - early.1) as f64 / (all.0 - early.0) as f64,
+                "",
+            )
+            .at_most(0.1),
         ])
     }
 
@@ -123,6 +135,26 @@ impl Crowd {
         ])
     }
 
+    /// Restarts all nodes except the writers, ten at a time. The others write while these ten are down.
+    fn restart(&mut self) -> Result<Vec<Figure>, Failure> {
+        let nodes: Vec<usize> = (WRITERS..self.cluster.len()).collect();
+        let mut all = Spread { times: Vec::new() };
+        for ten in nodes.chunks(10) {
+            for node in ten {
+                self.cluster.crash(*node);
+            }
+            all.times.extend(self.spread(2)?.times);
+            for node in ten {
+                self.cluster.restart(*node)?;
+            }
+            self.cluster.run_for(3 * SECOND);
+            self.cluster.converge(60 * SECOND)?;
+        }
+        all.times.sort_unstable();
+        let name = "rolling restart: an update is on all running nodes, 99th percentile";
+        Ok(vec![Figure::new(name, all.percentile(99), "s").at_most(1.0)])
+    }
+
     /// Returns whether each running node misses exactly this many members.
     fn misses(&self, count: usize) -> bool {
         self.cluster.engines().all(|(_, engine)| {
@@ -135,7 +167,6 @@ impl Crowd {
     fn spread(&mut self, writes: usize) -> Result<Spread, Failure> {
         let up = self.cluster.engines().count();
         let (mut left, mut times) = (BTreeMap::<Dot, (Duration, usize)>::new(), Vec::new());
-        let before = self.received();
         for _ in 0..writes {
             let (writer, element) = (self.next as usize % WRITERS, self.next);
             self.next += 1;
@@ -156,8 +187,7 @@ impl Crowd {
             return Err(format!("{} updates did not reach all nodes", left.len()).into());
         }
         times.sort_unstable();
-        let after = self.received();
-        Ok(Spread { times, copies: (after.1 - before.1) as f64 / (after.0 - before.0) as f64 })
+        Ok(Spread { times })
     }
 
     /// Returns how many updates all nodes have received, and how many of them twice.

@@ -1,0 +1,147 @@
+//! Hosts with many documents: at rest, and all in use.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use crdt_benches::load::Failure;
+use crdt_benches::mesh::any;
+use crdt_benches::report::Figure;
+use crdt_core::LwwMap;
+use crdt_sync::certs::Ca;
+use crdt_sync::store::RedbStore;
+use crdt_sync::{Host, NetConfig, Node};
+use tokio::time::sleep;
+
+use crate::machine::{processor_seconds, resident};
+use crate::seen::Scratch;
+
+type Board = LwwMap<u64, u64>;
+
+const SECOND: Duration = Duration::from_secs(1);
+const LIMIT: Duration = Duration::from_secs(120);
+
+async fn open(host: &Host, number: u64) -> Result<Node<Board>, Failure> {
+    Ok(host.open(&format!("boards/{number}")).await?)
+}
+
+/// Starts a host whose unused documents rest after a second.
+async fn start(ca: &Ca, directory: &Path, name: &str) -> Result<Host, Failure> {
+    let mut net = NetConfig::default();
+    net.rest_after = SECOND;
+    let host = Host::builder().listen(any()).identity(ca.issue(name)?).net(net).keep_all();
+    Ok(host.store(RedbStore::open(directory.join(name))?).start().await?)
+}
+
+/// Waits until all documents of these hosts rest.
+async fn rest(hosts: &[&Host], documents: u64) -> Result<(), Failure> {
+    let begun = Instant::now();
+    while hosts.iter().any(|host| host.resting() as u64 != documents) {
+        if begun.elapsed() > LIMIT {
+            return Err("the documents do not come to rest".into());
+        }
+        sleep(SECOND / 20).await;
+    }
+    Ok(())
+}
+
+/// Links two hosts. Returns their UDP payload until both rest, with the handshake.
+async fn link(a: &Host, b: &Host, documents: u64) -> Result<f64, Failure> {
+    b.add_peer(a.local_addr())?;
+    sleep(SECOND).await;
+    rest(&[a, b], documents).await?;
+    let traffic = b.status().traffic;
+    Ok((traffic.bytes_sent + traffic.bytes_received) as f64 / 1e3)
+}
+
+/// One host has many documents. A second one copies them, and returns after each of two restarts.
+pub(crate) async fn resting(quick: bool) -> Result<Vec<Figure>, Failure> {
+    let documents = if quick { 10_000 } else { 100_000 };
+    let (ca, scratch) = (Ca::generate("boards")?, Scratch::new()?);
+    let a = start(&ca, scratch.path(), "a").await?;
+    for number in 0..documents {
+        open(&a, number).await?.update(|board| board.insert(0, number))?;
+    }
+    rest(&[&a], documents).await?;
+    let b = start(&ca, scratch.path(), "b").await?;
+    let begun = Instant::now();
+    link(&a, &b, documents).await?;
+    let copied = begun.elapsed().as_secs_f64();
+    b.shutdown().await;
+
+    let begun = Instant::now();
+    let b = start(&ca, scratch.path(), "b").await?;
+    let started = begun.elapsed().as_secs_f64();
+    let equal = link(&a, &b, documents).await?;
+    let before = processor_seconds()?;
+    sleep(10 * SECOND).await;
+    let idle = (processor_seconds()? - before) * 10.0;
+    b.shutdown().await;
+
+    for number in 0..100 {
+        open(&a, number).await?.update(|board| board.insert(1, 1))?;
+    }
+    rest(&[&a], documents).await?;
+    let b = start(&ca, scratch.path(), "b").await?;
+    let changed = link(&a, &b, documents).await?;
+    a.shutdown().await;
+    for number in 0..documents {
+        let shown =
+            open(&b, number).await?.read(|board| (board.get(&0).copied(), board.get(&1).is_some()))?;
+        if shown != (Some(number), number < 100) {
+            return Err(format!("document {number} has lost a value").into());
+        }
+    }
+    Ok(vec![
+        Figure::new(format!("{documents} resting documents: a new host has all"), copied, "s"),
+        Figure::new("the same: start of a host", started, "s").at_most(0.5),
+        Figure::new("the same: processor of two idle hosts", idle, "%"),
+        Figure::new("the same: a new link, with TLS", equal, "kB"),
+        Figure::new("the same: more for 100 changed documents", changed - equal, "kB").at_most(80.0),
+    ])
+}
+
+/// Three hosts have all documents open, and each document gets one write a second.
+pub(crate) async fn busy(quick: bool) -> Result<Vec<Figure>, Failure> {
+    const ROUNDS: u32 = 20;
+    let documents = if quick { 1_000 } else { 10_000 };
+    let (ca, before) = (Ca::generate("boards")?, resident()?);
+    let (mut hosts, mut boards) = (Vec::<Host>::new(), Vec::new());
+    for name in ["a", "b", "c"] {
+        let host = Host::builder().listen(any()).identity(ca.issue(name)?);
+        let host = host.peers(hosts.iter().map(Host::local_addr)).start().await?;
+        let mut opened = Vec::new();
+        for number in 0..documents {
+            opened.push(open(&host, number).await?);
+        }
+        boards.push(opened);
+        hosts.push(host);
+    }
+    sleep(2 * SECOND).await;
+    let (begun, used) = (Instant::now(), processor_seconds()?);
+    for round in 0..ROUNDS {
+        sleep((round * SECOND).saturating_sub(begun.elapsed())).await;
+        for number in 0..documents {
+            boards[number as usize % 3][number as usize]
+                .update(|board| board.insert(round.into(), number))?;
+        }
+    }
+    for (number, board) in boards.iter().flat_map(|opened| (0..).zip(opened)) {
+        board.wait_for(&boards[number as usize % 3][number as usize].token()?, LIMIT).await?;
+        if !board.read(|board| (0..ROUNDS.into()).all(|key: u64| board.get(&key) == Some(&number)))? {
+            return Err(format!("document {number} has lost a value").into());
+        }
+    }
+    let writes = documents as f64 * f64::from(ROUNDS);
+    let rate = writes / begun.elapsed().max(ROUNDS * SECOND).as_secs_f64();
+    let each = resident()?.saturating_sub(before) as f64 / 3e3 / documents as f64;
+    Ok(vec![
+        Figure::new(format!("{documents} documents on 3 hosts, a write a second each"), rate, "/s")
+            .at_least(0.8 * documents as f64),
+        Figure::new(
+            "the same: processor of all for a write",
+            (processor_seconds()? - used) / writes * 1e6,
+            "µs",
+        ),
+        Figure::new("the same: resident memory of a document with 20 keys", each, "kB").at_most(12.0),
+    ])
+}
