@@ -24,6 +24,9 @@ pub(super) const BATCH: usize = 32 << 10;
 /// there were no calls. If there are more calls, the application writes the data itself, and the link must
 /// keep up.
 const FEW: u64 = 32;
+/// The link pauses only if a batch has locked the engine for this long. Batches of few large entries take less, and
+/// pauses would make their transfer ten times slower.
+const LONG_HOLD: Duration = Duration::from_micros(150);
 /// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
 /// millisecond under its lock.
 pub(super) const FRAME: usize = 16 << 10;
@@ -59,7 +62,8 @@ impl Hub {
     async fn write(self: Arc<Self>, link: Arc<Link>, mut send: SendStream) {
         let (mut batch, mut pace) = (Vec::new(), Pace::new());
         loop {
-            if let Some(datagram) = self.fill(&link, &mut batch) {
+            let (datagram, held) = self.fill(&link, &mut batch);
+            if let Some(datagram) = datagram {
                 // Digests may be lost, so it is fine if a full buffer drops one.
                 let _ = link.connection.send_datagram(datagram.into());
             }
@@ -69,7 +73,7 @@ impl Hub {
             }
             if write_all(&link, &link.waiting, &mut send, &batch).await.is_err() {
                 return;
-            } else if pace.is_too_fast(batch.len(), self.root.visits()) {
+            } else if pace.is_too_fast(batch.len(), held, self.root.visits()) {
                 sleep(MOMENT).await;
             }
             batch.clear();
@@ -79,14 +83,18 @@ impl Hub {
     }
 
     /// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
-    /// between.
-    fn fill(&self, link: &Link, batch: &mut Vec<u8>) -> Option<Vec<u8>> {
+    /// between. Returns the next datagram, and how long the engine was locked.
+    fn fill(&self, link: &Link, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
+        let mut held = Duration::ZERO;
         let mut datagram = None;
         while self.root.output(self, |engine, now| {
             datagram = datagram.take().or_else(|| engine.poll_datagram(link.peer, now));
-            poll(engine, link, now, batch)
+            let begun = world::instant();
+            let has_more = poll(engine, link, (now, begun), batch);
+            held += begun.elapsed();
+            has_more
         }) {}
-        datagram
+        (datagram, held)
     }
 
     async fn read_frames(self: Arc<Self>, link: Arc<Link>, receive: RecvStream) {
@@ -136,8 +144,7 @@ impl Hub {
 }
 
 /// Takes frames for up to [`HOLD`]. Returns whether the batch has room and the engine may have more frames.
-fn poll(engine: &mut Machine, link: &Link, now: Now, batch: &mut Vec<u8>) -> bool {
-    let begun = world::instant();
+fn poll(engine: &mut Machine, link: &Link, (now, begun): (Now, Instant), batch: &mut Vec<u8>) -> bool {
     while batch.len() < BATCH {
         let Some(frame) = engine.poll_transmit(link.peer, FRAME, now) else { return false };
         put(&frame, batch);
@@ -167,12 +174,12 @@ impl Pace {
         Self { since: world::instant(), small: 0, visits: 0 }
     }
 
-    /// Counts a batch of this size, and the application's calls so far. Returns whether the link should pause
-    /// before the next batch.
-    fn is_too_fast(&mut self, bytes: usize, visits: u64) -> bool {
+    /// Counts a batch of this size, its time under the lock, and the application's calls so far. Returns whether the
+    /// link should pause before the next batch.
+    fn is_too_fast(&mut self, bytes: usize, held: Duration, visits: u64) -> bool {
         let came = visits.wrapping_sub(std::mem::replace(&mut self.visits, visits));
         if bytes >= BATCH / 2 {
-            return (1..FEW).contains(&came);
+            return held >= LONG_HOLD && (1..FEW).contains(&came);
         }
         if self.since.elapsed() > MOMENT {
             (self.since, self.small) = (world::instant(), 0);
@@ -255,23 +262,24 @@ async fn next_len(receive: &mut RecvStream, max: usize) -> Result<usize, LinkErr
 
 #[cfg(test)]
 mod tests {
-    use super::{BATCH, FEW, Pace, SMALL_BATCHES};
+    use super::{BATCH, FEW, HOLD, LONG_HOLD, Pace, SMALL_BATCHES};
 
     #[test]
     fn a_link_with_a_backlog_pauses_for_an_occasional_user() {
         let mut pace = Pace::new();
-        assert!(!pace.is_too_fast(BATCH, 0), "nobody came");
-        assert!(pace.is_too_fast(BATCH, 1), "somebody did");
-        assert!(!pace.is_too_fast(BATCH, 1), "nobody since");
-        assert!(pace.is_too_fast(BATCH, FEW), "not often enough to fill a batch");
-        assert!(!pace.is_too_fast(BATCH, 2 * FEW), "these want the link to follow");
+        assert!(!pace.is_too_fast(BATCH, LONG_HOLD, 0), "nobody came");
+        assert!(pace.is_too_fast(BATCH, LONG_HOLD, 1), "somebody did");
+        assert!(!pace.is_too_fast(BATCH, LONG_HOLD, 1), "nobody since");
+        assert!(pace.is_too_fast(BATCH, LONG_HOLD, FEW), "not often enough to fill a batch");
+        assert!(!pace.is_too_fast(BATCH, LONG_HOLD, 2 * FEW), "these want the link to follow");
+        assert!(!pace.is_too_fast(BATCH, HOLD, 2 * FEW + 1), "a short lock delays nobody");
     }
 
     #[test]
     fn small_batches_are_gathered_once_they_follow_each_other() {
         let mut pace = Pace::new();
         let waits: Vec<bool> =
-            (0..=SMALL_BATCHES).map(|visits| pace.is_too_fast(100, visits.into())).collect();
+            (0..=SMALL_BATCHES).map(|visits| pace.is_too_fast(100, HOLD, visits.into())).collect();
         let at_last: Vec<bool> = (0..=SMALL_BATCHES).map(|batch| batch == SMALL_BATCHES).collect();
         assert_eq!(waits, at_last);
     }
