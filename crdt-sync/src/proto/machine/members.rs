@@ -11,7 +11,7 @@ use crate::proto::members::Member;
 use crate::proto::time::Now;
 
 /// In a cluster with more members, changes of the tables gather after each frame.
-const MANY_MEMBERS: usize = 32;
+const MANY_MEMBERS: usize = 8;
 /// Without this pause, 1,000 members that start at once would cause 2,000 frames on each link.
 const GATHER: Duration = Duration::from_millis(100);
 
