@@ -236,6 +236,10 @@ impl Awake {
 
     /// Returns an error if all peers that answered let this host read only.
     pub(super) fn check_writable(&self) -> Result<(), NodeError> {
+        if self.is_root() {
+            // All members may write it.
+            return Ok(());
+        }
         let grants = self.grants.lock();
         let is_read_only = !grants.is_empty() && grants.values().all(|may_write| !may_write);
         if is_read_only { Err(NodeError::Update(UpdateError::ReadOnly)) } else { Ok(()) }

@@ -35,7 +35,8 @@ impl ClockWatch {
     /// Compares the two clocks. Slow corrections pass; a step is noted and returned, in milliseconds.
     pub(super) fn compare(&self, now: Now) -> Option<i64> {
         let (new, old) = (offset(now), self.offset.load(Ordering::Relaxed));
-        if new == old {
+        // Rounding changes the offset twice in each millisecond, and all threads read it.
+        if new.abs_diff(old) <= 1 {
             return None;
         }
         self.offset.store(new, Ordering::Relaxed);

@@ -122,7 +122,7 @@ pub(super) enum Phase {
 }
 
 /// Small messages that wait to be sent, at most one of each kind.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Waiting {
     pub(super) hello: bool,
     /// Whether to request the vector that did not fit into the peer's hello.
@@ -427,8 +427,33 @@ impl Peer {
 }
 
 impl Waiting {
+    /// Runs for each peer at each write, so it builds no default value to compare with.
     fn is_something(&self) -> bool {
-        *self != Self::default()
+        let Self {
+            hello,
+            buckets,
+            rest,
+            ask,
+            ask_all,
+            answer,
+            answer_all,
+            limits,
+            applied,
+            durable,
+            save,
+            prune,
+            digest,
+            request,
+            compared,
+            offer,
+            abort,
+            writer,
+            wants,
+        } = self;
+        let is_flagged = hello | buckets | ask | ask_all | limits | applied | durable | offer | writer;
+        let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
+        let has_message = digest.is_some() | request.is_some() | abort.is_some();
+        is_flagged | has_answer | has_message | !(save.is_empty() && prune.is_empty() && wants.is_empty())
     }
 }
 
