@@ -176,8 +176,10 @@ fn others() -> [Column; 0] {
 
 /// Prints a table of medians for each trace. The crates take turns.
 pub fn compare(traces: &[Trace], repetitions: usize) -> Result<(), Box<dyn Error>> {
-    let columns = columns();
     for trace in traces {
+        let mut columns = columns();
+        // It takes minutes to merge the edits of other writers one by one.
+        columns.retain(|(name, ..)| trace.together.is_none() || *name != "automerge");
         let mut runs: Vec<Vec<[f64; ROWS.len()]>> = columns.iter().map(|_| Vec::new()).collect();
         for repetition in 0..repetitions {
             let turns = columns.iter().zip(&mut runs);
