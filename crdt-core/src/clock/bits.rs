@@ -53,9 +53,10 @@ impl Bits {
     }
 
     /// Returns whether all set bits are below `bit`.
+    #[inline]
     pub(crate) fn ends_before(&self, bit: u64) -> bool {
         let word = (bit / 64) as usize;
-        self.0[word] >> (bit % 64) == 0 && self.0[word + 1..].iter().all(|word| *word == 0)
+        self.0[word] >> (bit % 64) == 0 && (1..4).all(|later| later <= word || self.0[later] == 0)
     }
 
     /// Returns the number of set bits below `bit`.

@@ -414,11 +414,15 @@ impl<S: Copy> ReplicaIndex<S> {
     /// Calls `dead` for each maximal range of `first..=last` without a live dot.
     pub(super) fn for_each_dead(&self, first: u64, last: u64, mut dead: impl FnMut(u64, u64)) {
         let mut next = first;
-        for seq in self.live_in(first, last) {
-            if seq > next {
-                dead(next, seq - 1);
+        for (base, live) in self.bits_in(first, last) {
+            let mut end = 0;
+            while let Some(begin) = live.first_from(end) {
+                if base + begin > next {
+                    dead(next, base + begin - 1);
+                }
+                end = (!live).first_from(begin).unwrap_or(BLOCK);
+                next = base + end;
             }
-            next = seq + 1;
         }
         if next <= last {
             dead(next, last);
