@@ -234,7 +234,7 @@ const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
 /// Whether the engines of this build can be members of a cluster. The flag `--cfg crdt_guest` leaves out the tables of
-/// members and the moves of rights. A guest uses neither, and its module for browsers gets a sixth smaller.
+/// members and the moves of rights. A guest uses neither, and its module for browsers is smaller without them.
 pub(super) const CAN_BE_MEMBER: bool = !cfg!(crdt_guest);
 
 impl Config {
