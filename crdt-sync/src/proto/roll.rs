@@ -121,14 +121,13 @@ impl Roll {
 
     /// Returns the members that are not retired, except this node.
     pub(super) fn others(&self) -> impl Iterator<Item = &str> {
-        let here = self.lines.iter().filter(|(name, line)| **name != self.own && line.estate.is_none());
-        here.map(|(name, _)| name.as_str())
+        self.ids_of_others().map(|(name, _)| name)
     }
 
-    /// Returns the member that has rights under this id.
-    pub(super) fn owner(&self, id: ReplicaId) -> Option<&str> {
-        let owner = self.lines.iter().find(|(_, line)| line.estate.is_none() && line.ids.contains(&id));
-        owner.map(|(name, _)| name.as_str())
+    /// Returns the same members, each with the ids under which it has rights.
+    pub(super) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
+        let here = self.lines.iter().filter(|(name, line)| **name != self.own && line.estate.is_none());
+        here.map(|(name, line)| (name.as_str(), &line.ids))
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

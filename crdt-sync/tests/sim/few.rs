@@ -15,12 +15,12 @@ const MISSED: Duration = Duration::from_secs(10);
 
 /// Starts nodes that know only the first one, and lets them find each other.
 fn cluster<T: Wire>(nodes: usize, seed: u64) -> Cluster<T> {
-    limited(nodes, seed, 128)
+    cluster_with(nodes, seed, |_| {})
 }
 
-fn limited<T: Wire>(nodes: usize, seed: u64, max_peers: usize) -> Cluster<T> {
+fn cluster_with<T: Wire>(nodes: usize, seed: u64, adjust: fn(&mut SimConfig)) -> Cluster<T> {
     let mut config = SimConfig::quic(nodes);
-    config.engine.max_peers = max_peers;
+    adjust(&mut config);
     config.links = Links::Members { seeds: 1 };
     (config.engine.few_links, config.engine.missed_after) = (true, MISSED);
     let mut cluster = Cluster::new(config, seed).expect("a valid configuration");
@@ -114,7 +114,7 @@ fn parts_that_were_apart_for_long_meet_again() {
 /// An agreement of all members needs a link to each. The node with the lowest name visits them in turns.
 #[test]
 fn removed_keys_are_forgotten_although_not_all_members_are_linked() {
-    let mut cluster = limited::<LwwMap<u8, u32>>(20, 4, 12);
+    let mut cluster = cluster_with::<LwwMap<u8, u32>>(20, 4, |config| config.engine.max_peers = 12);
     cluster.write(5, |map| map.insert(1, 1)).expect("it is up");
     cluster.run_for(SECOND);
     cluster.write(9, |map| map.remove(&1)).expect("it is up");
@@ -147,8 +147,30 @@ fn a_node_finds_rights_at_a_member_without_a_link() {
 /// The seed has room for a third of them at a time.
 #[test]
 fn a_hundred_nodes_that_start_at_once_need_few_frames() {
-    let cluster = limited::<OrSet<u64>>(100, 6, 32);
+    let cluster = cluster_with::<OrSet<u64>>(100, 6, |config| config.engine.max_peers = 32);
     check_tables(&cluster);
     let traffic = cluster.traffic();
     assert!(traffic.frames < 100 * 300 && traffic.frame_bytes < 100 * 40_000, "{traffic:?}");
+}
+
+/// After a restart, the old id of the first node still shows most rights. The last order needs those of all others.
+#[test]
+fn one_node_sells_the_stock_of_all_members_after_a_restart() {
+    let mut cluster =
+        cluster_with::<BoundedCounter>(16, 7, |config| config.disk = Some((SECOND / 100, SECOND / 50)));
+    for node in 0..16 {
+        cluster.write(node, |stock| stock.add(if node == 0 { 100 } else { 2 })).expect("it is up");
+    }
+    cluster.run_for(5 * SECOND);
+    cluster.crash(0);
+    cluster.restart(0).expect("it has a store");
+    for (node, units) in [(0, 100), (3, 30)] {
+        let is_sold = (0..30).any(|_| {
+            cluster.run_for(SECOND);
+            cluster.write(node, |stock| stock.sub(units)).expect("it is up").value.is_ok()
+        });
+        assert!(is_sold, "{units} units on node {node}");
+    }
+    cluster.converge(5 * SECOND).expect("all get the sales");
+    assert!(cluster.engines().all(|(_, engine)| engine.doc().value() == 0));
 }

@@ -290,6 +290,10 @@ impl Machine {
 /// This value marks a counter whose rights an edit transferred. Other values say how many rights were
 /// missing.
 const TRANSFER: u64 = u64::MAX;
+/// One look adds up the rights of at most this many members, because each sum reads the whole counter.
+const SUMMED: usize = 32;
+/// One look starts visits to at most this many members.
+const VISITED: usize = 4;
 
 /// Requests for rights.
 impl Machine {
@@ -331,19 +335,21 @@ impl Machine {
         }
         let Some(own) = self.state.replica().filter(|_| !looked.is_empty()) else { return };
         let (places, holders) = (looked.iter().map(|looked| &looked.place[..]).collect(), self.holders());
+        let may_visit = self.config.few_links && looked.iter().any(|looked| looked.lacking(0) > 0);
+        let unlinked = if may_visit { self.unlinked_members(&holders) } else { Vec::new() };
         let mut asked = Vec::new();
         // This edit only reads the rights.
         let _ = self.edit_rights(places, now, &mut |at, rights| {
             let held = held(&rights.holders(), own);
             let lacking = looked[at].lacking(held);
-            let far = best_unlinked(rights, own, &holders).filter(|_| lacking > 0);
+            let far = members_to_visit(rights, lacking, &holders, &unlinked);
             asked.push((at, (held, lacking), peers_to_ask(rights, (own, lacking), &holders), far));
         });
         let is_short = asked.iter().any(|(_, (_, lacking), ..)| *lacking > 0);
         self.rights.lacks_peers |= is_short && holders.is_empty();
         for (at, (held, lacking), asked, far) in asked {
             let place = &looked[at].place;
-            if let Some(name) = far.and_then(|id| self.roll.owner(id)) {
+            for name in far {
                 self.members.seek(name, now.mono);
             }
             if lacking == 0 {
@@ -358,6 +364,21 @@ impl Machine {
                 self.want(peer, Want { levels, place: place.clone() });
             }
         }
+    }
+
+    /// Returns the running members that cannot be asked for rights yet, with their ids. The list begins with a random
+    /// one, so that nodes visit different members. It is empty while enough visits are under way.
+    fn unlinked_members(&mut self, holders: &BTreeMap<ReplicaId, PeerId>) -> Vec<(String, Vec<ReplicaId>)> {
+        let running = self.roll.ids_of_others().filter(|(name, _)| self.members.is_here(name));
+        let unlinked = running.filter(|(_, ids)| !ids.iter().any(|id| holders.contains_key(id)));
+        let (sought, mut others): (Vec<_>, Vec<_>) =
+            unlinked.partition(|(name, _)| self.members.is_sought(name));
+        if sought.len() >= 2 * VISITED || others.is_empty() {
+            return Vec::new();
+        }
+        let first = self.rng.next_u32() as usize % others.len();
+        others.rotate_left(first);
+        others.into_iter().map(|(name, ids)| (name.to_owned(), ids.iter().copied().collect())).collect()
     }
 
     /// Adds a counter to the next request to a peer. Skips a peer that is so slow that its request is full.
@@ -501,15 +522,25 @@ fn peers_to_ask(
     plan(held(&holders, own), lacking, others.collect())
 }
 
-/// Returns the holder without a link that has more rights than all linked ones.
-fn best_unlinked(
+/// Returns some of these members that have rights, if the linked peers have fewer than this node lacks.
+///
+/// Ids of earlier starts still show the rights that were taken over. So only the sum of all ids of a member counts.
+fn members_to_visit<'a>(
     rights: &dyn Rights,
-    own: ReplicaId,
+    lacking: u64,
     peers: &BTreeMap<ReplicaId, PeerId>,
-) -> Option<ReplicaId> {
+    unlinked: &'a [(String, Vec<ReplicaId>)],
+) -> Vec<&'a String> {
+    if lacking == 0 || unlinked.is_empty() {
+        return Vec::new();
+    }
     let holders = rights.holders();
-    let best = holders.iter().filter(|(id, held)| *id != own && *held > 0).max_by_key(|(_, held)| *held);
-    best.map(|(id, _)| *id).filter(|id| !peers.contains_key(id))
+    if peers.keys().fold(0u128, |sum, id| sum.saturating_add(held(&holders, *id))) >= lacking.into() {
+        return Vec::new();
+    }
+    let possible = unlinked.iter().filter(|(_, ids)| ids.iter().any(|id| held(&holders, *id) > 0));
+    let certain = possible.take(SUMMED).filter(|(_, ids)| rights.together(ids) > 0);
+    certain.take(VISITED).map(|(name, _)| name).collect()
 }
 
 /// Returns how many rights a replica has, according to the list of all holders.
