@@ -17,3 +17,16 @@ impl Comparison {
         ours != theirs && last.is_none_or(|last| last == (ours, theirs))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_sent_at_first_and_when_a_difference_stays() {
+        let mut comparison = Comparison::default();
+        let hashes = [(1, 2), (3, 4), (5, 5), (5, 5), (6, 5), (6, 5)];
+        let sent = hashes.map(|(ours, theirs)| comparison.needs_all(ours, theirs));
+        assert_eq!(sent, [true, false, false, false, false, true]);
+    }
+}
