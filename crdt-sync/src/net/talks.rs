@@ -384,8 +384,9 @@ impl Hub {
             true => engine.connected_guest(talk.peer, &link.name, false, now),
             false => engine.connected(talk.peer, &link.name, now),
         });
-        if link.talks.switch().peer_keeps_all().is_none() {
-            // The link ended meanwhile.
+        let current = link.talks.switch().engine(&talk.document.name).map(|current| current.peer);
+        if current != Some(peer) {
+            // The conversation or the link ended before the engine was connected. The document could never rest.
             talk.document.detach(self, talk.peer);
         }
     }

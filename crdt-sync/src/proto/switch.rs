@@ -489,6 +489,11 @@ impl<P: Clone> Switch<P> {
         talks.filter_map(|(name, talk)| Some((name.clone(), talk.peer.clone()?))).collect()
     }
 
+    /// Returns the engine of the conversation about a document, until that conversation ends.
+    pub(crate) fn engine(&self, name: &str) -> Option<&P> {
+        self.talks.get(name)?.peer.as_ref()
+    }
+
     /// Returns whether this side has dialled.
     pub(crate) fn has_dialled(&self) -> bool {
         self.next.is_multiple_of(2)
