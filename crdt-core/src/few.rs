@@ -133,7 +133,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
     }
 
     /// Converts the list to a form with any number of items.
-    fn many(&mut self) -> &mut Vec<T> {
+    pub(crate) fn many(&mut self) -> &mut Vec<T> {
         if let Self::One(one) = self {
             let mut items = Vec::new();
             if let Some(item) = one.take() {

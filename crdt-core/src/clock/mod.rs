@@ -4,6 +4,7 @@ mod bits;
 mod context;
 mod hlc;
 mod intervals;
+mod packed;
 #[expect(deprecated, reason = "programs of the first release can use these types")]
 mod vector;
 

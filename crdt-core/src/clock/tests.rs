@@ -1,6 +1,7 @@
 //! Compares sets of numbers and dots with standard sets.
 
 use std::collections::BTreeSet;
+use std::hash::BuildHasher;
 
 use proptest::prelude::*;
 
@@ -27,7 +28,86 @@ fn members(set: &Intervals) -> BTreeSet<u64> {
     set.iter().flat_map(|(first, last)| first..=last).collect()
 }
 
+/// An operation on one of three contexts. The other operand is a dot, a replica or another context.
+#[derive(Clone, Debug)]
+enum Step {
+    Insert(Dot),
+    Extend(Vec<Dot>),
+    Pack { from: u128 },
+    Copy(usize),
+    Share(usize),
+    Union(usize),
+    Intersect(usize),
+}
+
+fn steps() -> impl Strategy<Value = Vec<(usize, Step)>> {
+    let dot = || (0u128..6, 1u64..5).prop_map(|(id, seq)| Dot::new(ReplicaId::from_u128(id), seq));
+    let step = prop_oneof![
+        3 => dot().prop_map(Step::Insert),
+        1 => prop::collection::vec(dot(), 0..5).prop_map(Step::Extend),
+        2 => (0u128..4).prop_map(|from| Step::Pack { from }),
+        1 => (0usize..3).prop_map(Step::Copy),
+        2 => (0usize..3).prop_map(Step::Share),
+        1 => (0usize..3).prop_map(Step::Union),
+        1 => (0usize..3).prop_map(Step::Intersect),
+    ];
+    prop::collection::vec((0usize..3, step), 0..40)
+}
+
+fn dots<'a>(sets: impl Iterator<Item = (ReplicaId, &'a Intervals)>) -> Vec<Dot> {
+    sets.flat_map(|(id, seen)| members(seen).into_iter().map(move |seq| Dot::new(id, seq))).collect()
+}
+
+/// A context, and the dots that it must have.
+type Modelled = (CausalContext, BTreeSet<Dot>);
+
+fn take_step((context, model): &mut Modelled, step: Step, all: &[Modelled]) {
+    match step {
+        Step::Insert(dot) => assert_eq!(context.insert(dot), model.insert(dot)),
+        Step::Extend(dots) => {
+            context.extend(dots.iter().map(|dot| (dot.replica, Intervals::from_run(dot.seq, dot.seq))));
+            model.extend(dots);
+        }
+        Step::Pack { from } => context.pack(&|id, _| id.as_u128() >= from),
+        Step::Copy(other) => (*context, *model) = all[other].clone(),
+        Step::Share(other) => context.share(&all[other].0),
+        Step::Union(other) => {
+            assert_eq!(context.union_with(&all[other].0), !model.is_superset(&all[other].1));
+            model.extend(&all[other].1);
+        }
+        Step::Intersect(other) => {
+            (*context, *model) = (context.intersection(&all[other].0), &*model & &all[other].1);
+        }
+    }
+}
+
+fn check((context, model): &Modelled, (other, other_model): &Modelled) {
+    let flat: CausalContext = model.iter().copied().collect();
+    assert_eq!(dots(context.iter()), Vec::from_iter(model.iter().copied()));
+    assert!(context.iter().rev().eq(flat.iter().rev()));
+    assert_eq!((context.len(), context.runs()), (model.len() as u64, flat.runs()));
+    assert_eq!((context.replicas(), context.iter().len()), (flat.replicas(), flat.replicas()));
+    let middle = ReplicaId::from_u128(2)..=ReplicaId::from_u128(4);
+    assert!(context.range(middle.clone()).eq(flat.range(middle)));
+    let hasher = std::hash::RandomState::new();
+    assert_eq!(hasher.hash_one(context), hasher.hash_one(&flat));
+    assert_eq!(dots(context.difference(other).iter()), Vec::from_iter(model - other_model));
+    assert_eq!(context.is_superset(other), model.is_superset(other_model));
+    assert_eq!(context == other, model == other_model);
+}
+
 proptest! {
+    #[test]
+    fn packed_and_shared_contexts_are_the_sets_of_their_dots(steps in steps()) {
+        let mut all: [Modelled; 3] = Default::default();
+        for (at, step) in steps {
+            let before = all.clone();
+            take_step(&mut all[at], step, &before);
+            check(&all[at], &all[(at + 1) % 3]);
+            check(&all[(at + 2) % 3], &all[at]);
+        }
+    }
+
     #[test]
     fn an_interval_set_is_the_set_of_its_numbers(ranges in ranges(), probe in 0u64..700) {
         let (set, model) = (set(&ranges), model(&ranges));

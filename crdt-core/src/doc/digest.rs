@@ -40,9 +40,15 @@ pub(super) struct Known {
 }
 
 impl Digest {
-    pub(super) fn new(mut replicas: Vec<(ReplicaId, Known)>) -> Self {
-        sort::by_key(&mut replicas, |(id, _)| *id);
-        Self { replicas }
+    /// Creates the digest of a state with these seen dots. `live` has the blocks of live dots of some replicas.
+    pub(super) fn new(seen: &CausalContext, mut live: Vec<(ReplicaId, Vec<(u64, Bits)>)>) -> Self {
+        sort::by_key(&mut live, |(id, _)| *id);
+        let mut live = live.into_iter().peekable();
+        let known = |(id, seen): (ReplicaId, &Intervals)| {
+            let blocks = live.next_if(|(other, _)| *other == id).map(|(_, blocks)| blocks);
+            (id, Known { context: seen.clone(), live: sort::map_of(blocks.unwrap_or_default().into_iter()) })
+        };
+        Self { replicas: seen.iter().map(known).collect() }
     }
 
     /// Returns every dot that the state has seen.
@@ -90,11 +96,6 @@ impl Digest {
 }
 
 impl Known {
-    /// Creates the record of a replica from its seen dots and its blocks of live dots.
-    pub(super) fn new(context: Intervals, live: Vec<(u64, Bits)>) -> Self {
-        Self { context, live: sort::map_of(live.into_iter()) }
-    }
-
     #[cfg(feature = "codec")]
     fn live_runs(&self) -> Intervals {
         let mut runs = Intervals::default();

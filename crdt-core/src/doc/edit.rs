@@ -220,7 +220,8 @@ impl<T: Crdt> Doc<T> {
     ) {
         let id = me.id();
         let place = self.ids.place(id).unwrap_or_else(|| self.ids.next());
-        let last = self.index.replica(place).map_or(0, |replica| replica.context.max());
+        let last =
+            self.index.replica(place).map_or_else(|| self.last_seen(id), |replica| replica.context.max());
         let next = me.next_seq(last);
 
         let mut scratch = T::Scratch::default();

@@ -7,8 +7,9 @@ use core::ops::RangeInclusive;
 use siphasher::sip128::SipHasher24;
 
 use super::blocks::{Block, Blocks};
-use super::digest::{Digest, Known};
-use crate::clock::{BLOCK, Bits, Intervals};
+use super::digest::Digest;
+use super::ended::Ended;
+use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::ReplicaId;
 use crate::few::{Few, push_tight};
 use crate::view::LocalDot;
@@ -16,11 +17,16 @@ use crate::view::LocalDot;
 /// A document that never had more live entries than this is not repacked, because it would free little
 /// memory.
 const THIN: usize = 1_024;
+/// Fewer replicas without entries than this stay in the id table, for the same reason.
+const IDLE: usize = 64;
 
 /// The causal state of a document. It has one replica index per replica, in the order of the id table.
 #[derive(Clone, Debug)]
 pub(super) struct Index<S> {
     replicas: Vec<ReplicaIndex<S>>,
+    ended: Ended,
+    /// The length of the id table at which the replicas without entries are counted again.
+    count_at: usize,
     live: usize,
     /// The largest number of live dots since the slots were last reassigned.
     peak: usize,
@@ -32,7 +38,7 @@ pub(super) struct Index<S> {
 pub(super) struct ReplicaIndex<S> {
     pub(super) id: ReplicaId,
     pub(super) context: Intervals,
-    /// `None` without live dots. Most replicas of an old document have ended, and their entries are superseded.
+    /// `None` without live dots.
     live: Option<Box<Live<S>>>,
 }
 
@@ -50,7 +56,7 @@ struct Live<S> {
 
 impl<S: Copy> Index<S> {
     pub(super) fn with_key(key: [u8; 16]) -> Self {
-        Self { replicas: Vec::new(), live: 0, peak: 0, key }
+        Self { replicas: Vec::new(), ended: Ended::default(), count_at: IDLE, live: 0, peak: 0, key }
     }
 
     pub(super) fn live(&self) -> usize {
@@ -69,9 +75,25 @@ impl<S: Copy> Index<S> {
         self.replicas.get(place as usize)
     }
 
+    pub(super) fn ended(&self) -> &Ended {
+        &self.ended
+    }
+
     /// Adds the replica index for the next position in the id table.
+    #[cold]
     pub(super) fn push_replica(&mut self, id: ReplicaId) {
-        push_tight(&mut self.replicas, ReplicaIndex { id, context: Intervals::default(), live: None });
+        push_tight(&mut self.replicas, ReplicaIndex::idle(id, self.ended.take(id, &self.key)));
+    }
+
+    /// Removes the replicas without live dots from the list. The others keep their order.
+    pub(super) fn end_idle_replicas(&mut self) {
+        let mut left = Vec::new();
+        for replica in self.replicas.extract_if(.., |replica| !replica.has_live()) {
+            left.push((replica.id, replica.context));
+        }
+        self.replicas.shrink_to_fit();
+        self.count_at = self.replicas.len() + IDLE;
+        self.ended.add(&left.into_iter().collect(), &self.key);
     }
 
     /// Marks dots as seen and returns whether any was new.
@@ -162,14 +184,26 @@ impl<S: Copy> Index<S> {
                 replica.live.as_ref().map_or(0, |live| size_of::<Live<S>>() + live.blocks.heap_bytes());
             replica.context.heap_bytes() + live
         });
-        self.replicas.capacity() * size_of::<ReplicaIndex<S>>() + replicas.sum::<usize>()
+        self.replicas.capacity() * size_of::<ReplicaIndex<S>>()
+            + replicas.sum::<usize>()
+            + self.ended.heap_bytes()
     }
 
-    /// Returns whether fewer than a quarter of the entries are left, so that the slots should be reassigned.
+    /// Returns whether a repack is worth its cost: fewer than a quarter of the entries are left, or many replicas
+    /// have none.
     ///
-    /// Reassigning them costs at most a third of the removals before it.
-    pub(super) fn is_thin(&self) -> bool {
-        self.peak > THIN && self.live < self.peak / 4
+    /// A repack takes time for each entry. This is at most a third of the removals before it, or eight entries for
+    /// each replica that leaves.
+    #[inline]
+    pub(super) fn wants_repack(&mut self) -> bool {
+        let is_thin = self.peak > THIN && self.live < self.peak / 4;
+        is_thin || self.replicas.len() >= self.count_at && self.has_many_idle()
+    }
+
+    fn has_many_idle(&mut self) -> bool {
+        let (len, many) = (self.replicas.len(), IDLE.max(self.live / 8));
+        self.count_at = len + 1 + len / 8;
+        self.replicas.iter().filter(|replica| !replica.has_live()).count() >= many
     }
 
     /// Replaces the slots of all live dots. Calls `slot` for runs of dots, with the first dot and their number.
@@ -183,15 +217,21 @@ impl<S: Copy> Index<S> {
 
     /// Returns the sum of the keyed hashes of every block of live dots and every run of seen dots.
     pub(super) fn fingerprint(&self) -> u128 {
-        self.replicas.iter().fold(0, |sum: u128, replica| sum.wrapping_add(replica.fingerprint(&self.key)))
+        let replicas = self.replicas.iter().map(|replica| replica.fingerprint(&self.key));
+        replicas.fold(self.ended.fingerprint(), u128::wrapping_add)
+    }
+
+    /// Returns every seen dot.
+    pub(super) fn context(&self) -> CausalContext {
+        let mut context = self.ended.dots().cloned().unwrap_or_default();
+        context.extend(self.replicas.iter().map(|replica| (replica.id, replica.context.clone())));
+        context
     }
 
     /// Returns the same data without slots, in the order of ids.
     pub(super) fn digest(&self) -> Digest {
-        let known = |replica: &ReplicaIndex<S>| {
-            (replica.id, Known::new(replica.context.clone(), replica.blocks().collect()))
-        };
-        Digest::new(self.replicas.iter().filter(|replica| !replica.context.is_empty()).map(known).collect())
+        let live = self.replicas.iter().filter(|replica| replica.has_live());
+        Digest::new(&self.context(), live.map(|replica| (replica.id, replica.blocks().collect())).collect())
     }
 }
 
@@ -302,6 +342,15 @@ impl<S: Copy> Live<S> {
 }
 
 impl<S: Copy> ReplicaIndex<S> {
+    /// Returns the index of a replica without live dots.
+    pub(super) fn idle(id: ReplicaId, context: Intervals) -> Self {
+        Self { id, context, live: None }
+    }
+
+    pub(super) fn has_live(&self) -> bool {
+        self.live.is_some()
+    }
+
     #[inline]
     fn live_mut(&mut self) -> &mut Live<S> {
         self.live.get_or_insert_with(|| Live::new(self.id))
@@ -335,8 +384,7 @@ impl<S: Copy> ReplicaIndex<S> {
     /// Returns the sum of the hashes of every block and every run of seen dots.
     fn fingerprint(&self, key: &[u8; 16]) -> u128 {
         let blocks = self.live.as_ref().map_or(0, |live| live.fingerprint(key));
-        let runs = self.context.iter().map(|(first, last)| hash(key, self.id, &[first, last]));
-        runs.fold(blocks, u128::wrapping_add)
+        blocks.wrapping_add(hash_runs(key, self.id, &self.context))
     }
 
     #[inline]
@@ -428,6 +476,11 @@ impl<S: Copy> ReplicaIndex<S> {
             dead(next, last);
         }
     }
+}
+
+/// Returns the sum of the hashes of every run of seen dots of one replica.
+pub(super) fn hash_runs(key: &[u8; 16], id: ReplicaId, seen: &Intervals) -> u128 {
+    seen.iter().map(|(first, last)| hash(key, id, &[first, last])).fold(0, u128::wrapping_add)
 }
 
 pub(super) fn hash_block(key: &[u8; 16], id: ReplicaId, number: u64, bits: Bits) -> u128 {

@@ -189,15 +189,16 @@ impl<T: Crdt> Doc<T> {
         let bytes = self.root.heap_bytes() + self.unknown.heap_bytes() + self.ids.heap_bytes();
         let bytes = bytes + self.index.heap_bytes() + self.unread.heap_bytes();
         let unreadable = self.unread.len();
-        let mut stats = Stats { live: self.live_len(), unreadable, bytes, ..Stats::default() };
-        for replica in self.index.replicas() {
-            stats.replicas += 1;
-            stats.seen = stats.seen.saturating_add(replica.context.len());
-            let runs = replica.context.iter().count();
-            let starts_at_one = replica.context.contains(1);
-            stats.gaps += runs - usize::from(starts_at_one && runs > 0);
+        let context = self.context();
+        let gaps = context.iter().map(|(_, seen)| seen.runs() - usize::from(seen.contains(1))).sum();
+        Stats {
+            replicas: context.replicas(),
+            live: self.live_len(),
+            unreadable,
+            seen: context.len(),
+            gaps,
+            bytes,
         }
-        stats
     }
 
     /// Returns a delta that removes tombstones that no replica needs any more. Merge and send it like any

@@ -10,7 +10,7 @@ use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
 use crate::sort;
-use crate::view::{At, Crdt, LocalDot, Look, Unknown};
+use crate::view::{At, Crdt, LocalDot, Look};
 
 impl<T: Crdt> Doc<T> {
     /// Merges a delta into the document and returns whether anything changed. Use
@@ -87,12 +87,15 @@ impl<T: Crdt> Doc<T> {
         let mut changed = false;
         // Go backwards, because views find the newest entries fastest.
         for (id, dead) in dead.iter().rev() {
+            if self.index.ended().get(id).is_some_and(|gone| gone.is_superset(dead)) {
+                continue;
+            }
             let place = self.place(id);
             for (first, last) in dead.iter().rev() {
                 changed |= self.remove_dots(place, first, last);
             }
         }
-        if self.index.is_thin() {
+        if self.index.wants_repack() {
             self.repack();
         }
         changed
@@ -105,27 +108,9 @@ impl<T: Crdt> Doc<T> {
             let place = self.place(id);
             seqs.iter().for_each(|(first, last)| _ = self.index.see(place, first, last));
         }
-    }
-
-    /// Rebuilds the view from its entries, in slots without holes. This frees the memory of removed entries.
-    fn repack(&mut self) {
-        let look = Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT };
-        let (mut root, mut unknown) = (T::default(), Unknown::default());
-        let mut run = Vec::new();
-        self.index.give_out(|first, count, slot| {
-            let mut at = At { ids: &self.ids, unknown: &mut unknown, holder: ROOT };
-            if count == 1 {
-                return root.take_in(&mut at, first, self.root.entry_at(look, first, slot));
-            }
-            run.clear();
-            self.root.run_at(look, first, count, slot, &mut |entry| run.push(entry));
-            root.take_in_run(&mut at, first, &mut run.iter())
-        });
-        for (dot, kept) in self.unread.iter() {
-            let mut at = At { ids: &self.ids, unknown: &mut unknown, holder: ROOT };
-            (kept.mark)(&mut root, &mut at, dot, &kept.bytes, true);
+        if self.index.wants_repack() {
+            self.repack();
         }
-        (self.root, self.unknown) = (root, unknown);
     }
 
     /// Merges another document into this one and returns whether anything changed.
@@ -168,7 +153,7 @@ impl<T: Crdt> Doc<T> {
 
     /// Returns the smallest delta that brings a state with this digest up to date with the document.
     pub fn delta_since(&self, since: &Digest) -> Delta<T> {
-        self.copy_of(self.news_for(|id| since.get(id), |_, _| false))
+        self.copy_of(self.news_for(|id| since.get(id), None, |_, _| false))
     }
 
     /// Returns the whole document as a delta.
@@ -190,6 +175,9 @@ impl<T: Crdt> Doc<T> {
                 });
                 live.insert_range(replica.id, next, last);
             }
+        }
+        if let Some(ended) = self.index.ended().dots() {
+            dead.union_with(ended);
         }
         (live, dead)
     }
@@ -224,15 +212,17 @@ impl<T: Crdt> Doc<T> {
         let is_comparable = self.index.key() == other.index.key();
         self.news_for(
             |id| other.replica_index(id),
+            other.index.ended().dots(),
             |replica, known| is_comparable && replica.agrees_with(known),
         )
     }
 
     /// Returns the dots and entries that another state lacks. `known` returns that state's knowledge of a
-    /// replica. Replicas for which `is_all` returns true are skipped.
+    /// replica. If it has none, `ended` can have dots of that replica. Replicas for which `is_all` returns true are skipped.
     fn news_for<'a, K: Knows + 'a>(
         &self,
         known: impl Fn(ReplicaId) -> Option<&'a K>,
+        ended: Option<&CausalContext>,
         is_all: impl Fn(&ReplicaIndex<T::Slot>, &K) -> bool,
     ) -> News {
         let replicas =
@@ -241,12 +231,25 @@ impl<T: Crdt> Doc<T> {
             |replica: &ReplicaIndex<_>, known: Option<&K>| known.is_none_or(|known| !is_all(replica, known));
         let mut replicas: Vec<_> = replicas.filter(|(_, replica, known)| is_news(replica, *known)).collect();
         sort::by_key(&mut replicas, |(_, replica, _)| replica.id);
+        let gather = |news: &mut News, place, replica: &ReplicaIndex<T::Slot>, known: Option<&K>| match known
+        {
+            Some(known) => news.gather(place, replica, known),
+            None => {
+                let gone = ended.and_then(|ended| ended.get(replica.id)).cloned().unwrap_or_default();
+                news.gather(place, replica, &Known { context: gone, ..Known::default() });
+            }
+        };
         let mut news = News::default();
         for (place, replica, known) in replicas {
-            match known {
-                Some(known) => news.gather(place, replica, known),
-                None => news.gather(place, replica, &Known::default()),
+            gather(&mut news, place, replica, known);
+        }
+        if let Some(own) = self.index.ended().dots() {
+            // These replicas have no live dots, so they need no position.
+            let mut gone = News::default();
+            for (id, seen) in own.iter() {
+                gather(&mut gone, u32::MAX, &ReplicaIndex::idle(id, seen.clone()), known(id));
             }
+            news.dead.union_with(&gone.dead);
         }
         news
     }

@@ -5,12 +5,14 @@ mod compare;
 mod delta;
 mod digest;
 mod edit;
+mod ended;
 #[cfg(feature = "codec")]
 mod fill;
 mod index;
 mod inspect;
 mod merge;
 mod news;
+mod repack;
 mod todo;
 mod unread;
 mod walk;
@@ -29,7 +31,7 @@ pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
 pub(crate) use unread::{Mixed, UnreadEntries};
 pub use walk::{Walk, WalkOverflow};
 
-use crate::clock::CausalContext;
+use crate::clock::{CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::replica::Replica;
@@ -121,13 +123,14 @@ impl<T: Crdt> Doc<T> {
     /// Returns every dot that the document has seen.
     #[must_use]
     pub fn context(&self) -> CausalContext {
-        self.index.replicas().iter().map(|replica| (replica.id, replica.context.clone())).collect()
+        self.index.context()
     }
 
     /// Returns the largest sequence number of this replica that the document has seen, or 0.
     #[must_use]
     pub fn last_seen(&self, replica: ReplicaId) -> u64 {
-        self.replica_index(replica).map_or(0, |replica| replica.context.max())
+        let in_table = self.replica_index(replica).map(|replica| &replica.context);
+        in_table.or_else(|| self.index.ended().get(replica)).map_or(0, Intervals::max)
     }
 
     /// Returns whether this replica has written something that the document has not seen. The write went into
@@ -163,8 +166,8 @@ impl<T: Crdt> Doc<T> {
     /// Returns a 128-bit hash of the live dots and the context.
     ///
     /// Under one key, equal states have equal fingerprints. Different states have different ones, except by
-    /// chance. The cost is one hash per run of the context and per recently changed block. The number of
-    /// entries does not matter.
+    /// chance. The cost is one hash per recently changed block, and per run of each replica with entries. The number
+    /// of entries does not matter.
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
         self.index.fingerprint()
@@ -186,7 +189,7 @@ impl<T: Crdt> Doc<T> {
         self.replica_index(dot.replica)?.slot(dot.seq)
     }
 
-    /// Returns the index of one replica's dots.
+    /// Returns the index of one replica's dots, if the replica is in the id table.
     fn replica_index(&self, replica: ReplicaId) -> Option<&ReplicaIndex<T::Slot>> {
         self.index.replica(self.ids.place(replica)?)
     }

@@ -79,6 +79,13 @@ impl Unread {
         known.filter(move |(dot, _)| dots.contains(dot.seq() - base))
     }
 
+    /// Gives each entry the dot that `moved` returns.
+    pub(super) fn move_dots(&mut self, moved: &dyn Fn(LocalDot) -> LocalDot) {
+        for (dot, kept) in mem::take(&mut self.entries) {
+            self.entries.insert(moved(dot), kept);
+        }
+    }
+
     fn insert(&mut self, dot: LocalDot, kept: Kept) {
         self.latest = self.latest.max(kept.stamp);
         self.entries.insert(dot, kept);

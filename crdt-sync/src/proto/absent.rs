@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crdt_core::clock::CausalContext;
+
 use super::log::Position;
 use super::peer::Peer;
-use super::vector::{Layers, Turn};
 
 /// The last report of each disconnected peer, by name.
 #[derive(Debug, Default)]
@@ -17,7 +18,7 @@ pub(super) struct Absent {
 #[derive(Debug)]
 pub(super) struct Report {
     /// The updates that the peer had reported.
-    pub(super) applied: Layers,
+    pub(super) applied: CausalContext,
     /// The peer had all updates of the log before this position.
     pub(super) reported: Position,
     left: Duration,
@@ -34,9 +35,9 @@ impl Absent {
         self.peers.insert(peer.name, report);
     }
 
-    /// Moves the update ids of quiet replicas to a base that all peers share.
-    pub(super) fn share(&mut self, turn: &Turn) {
-        self.peers.values_mut().for_each(|report| report.applied.share(turn));
+    /// Lets the reports share memory with the vector of this node.
+    pub(super) fn share(&mut self, own: &CausalContext) {
+        self.peers.values_mut().for_each(|report| report.applied.share(own));
     }
 
     /// Returns all reports. A peer that has connected again is still among them.

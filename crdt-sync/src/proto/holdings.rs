@@ -2,7 +2,7 @@
 
 use crdt_core::clock::CausalContext;
 
-use super::vector::{self, Layers, Run, Tiers, Turn};
+use super::vector::{self, Run};
 
 /// The updates that one peer has reported, and those that were sent to it on this connection.
 ///
@@ -13,12 +13,12 @@ pub(super) struct Holdings {
     /// Whether the peer has no durable store. Its reports of applied updates then count instead.
     volatile: bool,
     /// The updates in the peer's store, according to its reports.
-    durable: Layers,
+    durable: CausalContext,
     /// The updates that the peer has applied, according to its reports.
-    applied: Layers,
+    applied: CausalContext,
     /// The same updates, and those sent since. The stream delivers them, or the connection is lost and this
     /// value with it.
-    known: Layers,
+    known: CausalContext,
     /// The open question. Updates sent after it are in transit and may be missing from the answer.
     open: Option<Question>,
     last_id: u64,
@@ -48,17 +48,17 @@ pub(super) enum Answer {
 
 impl Holdings {
     /// Returns the updates that the peer has applied, according to its reports.
-    pub(super) fn applied(&self) -> &Layers {
+    pub(super) fn applied(&self) -> &CausalContext {
         &self.applied
     }
 
     /// Returns the updates that do not have to be sent to the peer.
-    pub(super) fn known(&self) -> &Layers {
+    pub(super) fn known(&self) -> &CausalContext {
         &self.known
     }
 
     /// Returns the most durable updates of the peer: those in its store, or those applied if it has no store.
-    pub(super) fn kept(&self) -> &Layers {
+    pub(super) fn kept(&self) -> &CausalContext {
         if self.volatile { &self.applied } else { &self.durable }
     }
 
@@ -69,34 +69,35 @@ impl Holdings {
 
     /// Adds updates that the peer has stored.
     pub(super) fn stored(&mut self, updates: &CausalContext) {
-        self.durable.add(updates);
+        self.durable.union_with(updates);
     }
 
     /// Adds updates that the peer has applied. It may have applied others too.
     pub(super) fn reported(&mut self, updates: &CausalContext) {
-        self.applied.add(updates);
-        self.known.add(updates);
+        self.applied.union_with(updates);
+        self.known.union_with(updates);
     }
 
     /// Limits the stored reports to a small multiple of `own`, the updates of this node, or to `most` runs.
     pub(super) fn limit(&mut self, own: &CausalContext, most: usize) {
         let most = most.max(2 * own.replicas());
         for all in [&mut self.durable, &mut self.applied, &mut self.known] {
-            self.cut = self.cut.max(all.limit(own, most));
+            self.cut = self.cut.max(vector::limit(all, own, most));
         }
     }
 
-    /// Moves a peer that missed the last change of the shared base to the current base.
-    pub(super) fn share_with(&mut self, tiers: &Tiers) {
-        let all = [&mut self.durable, &mut self.applied, &mut self.known];
-        all.into_iter().for_each(|all| all.share_with(tiers));
+    /// Lets the vectors share memory with the vector of this node.
+    pub(super) fn share(&mut self, own: &CausalContext) {
+        for all in [&mut self.durable, &mut self.applied, &mut self.known] {
+            all.share(own);
+        }
     }
 
     /// Returns how many updates the peer has and this node, which has `own`, lacks. If reports were dropped,
     /// each dropped replica counts as at least one update.
     pub(super) fn beyond(&self, own: &CausalContext) -> u64 {
         let forgotten = if self.is_cut(own) { self.cut - own.replicas() } else { 0 };
-        self.applied.beyond(own).max(forgotten as u64)
+        self.applied.difference(own).len().max(forgotten as u64)
     }
 
     /// Returns whether many reports of the peer were dropped. This happens while this node is almost empty.
@@ -104,20 +105,15 @@ impl Holdings {
         own.replicas() < self.cut / 2
     }
 
-    /// Moves the update ids of quiet replicas to a base that all peers share.
-    pub(super) fn share(&mut self, turn: &Turn) {
-        [&mut self.durable, &mut self.applied, &mut self.known].into_iter().for_each(|all| all.share(turn));
-    }
-
     /// Adds updates that the peer sent, so it has applied them.
     pub(super) fn received(&mut self, run: Run) {
-        self.applied.add_run(run);
-        self.known.add_run(run);
+        run.add_to(&mut self.applied);
+        run.add_to(&mut self.known);
     }
 
     /// Adds a run of updates that were sent to the peer.
     pub(super) fn sent(&mut self, run: Run) {
-        self.known.add_run(run);
+        run.add_to(&mut self.known);
         if let Some(question) = &mut self.open {
             run.add_to(&mut question.sent_since);
         }
@@ -125,7 +121,7 @@ impl Holdings {
 
     /// Adds a set of updates that were sent to the peer.
     pub(super) fn sent_all(&mut self, updates: &CausalContext) {
-        self.known.add(updates);
+        self.known.union_with(updates);
         if let Some(question) = &mut self.open {
             question.sent_since.union_with(updates);
         }
@@ -152,9 +148,9 @@ impl Holdings {
     /// question may be missing from it.
     ///
     /// An answer to an earlier question is ignored, because it is old.
-    pub(super) fn answered(&mut self, id: u64, updates: CausalContext, tiers: &Tiers) -> Answer {
+    pub(super) fn answered(&mut self, id: u64, updates: CausalContext) -> Answer {
         let Some(question) = self.open.take_if(|question| question.id == id) else { return Answer::Expected };
-        self.applied = tiers.shared(updates);
+        self.applied = updates;
         self.cut = 0;
         self.close(&question)
     }
@@ -169,7 +165,7 @@ impl Holdings {
     ) -> Answer {
         self.reported(news);
         let Some(question) = self.open.take_if(|question| question.id == id) else { return Answer::Expected };
-        if vector::hash(&self.applied.to_vector()) != hash {
+        if vector::hash(&self.applied) != hash {
             // An almost empty node cannot store the whole report. It compares again when it has the same
             // updates.
             return if self.is_cut(own) { Answer::Expected } else { Answer::Unclear };
@@ -182,8 +178,8 @@ impl Holdings {
     fn close(&mut self, question: &Question) -> Answer {
         self.answered = question.id;
         let mut known = self.applied.clone();
-        known.add(&question.sent_since);
-        let lost = !known.has_layers(&self.known);
+        known.union_with(&question.sent_since);
+        let lost = !known.is_superset(&self.known);
         self.known = known;
         if lost { Answer::Lost } else { Answer::Expected }
     }
@@ -208,7 +204,7 @@ mod tests {
     }
 
     fn answered(holdings: &mut Holdings, id: u64, seqs: &[u64]) -> Answer {
-        holdings.answered(id, numbers(seqs), &Tiers::default())
+        holdings.answered(id, numbers(seqs))
     }
 
     #[test]
@@ -223,11 +219,11 @@ mod tests {
             Answer::Lost,
             "2 was lost"
         );
-        assert_eq!(holdings.known().to_vector(), numbers(&[1, 3]));
+        assert_eq!(*holdings.known(), numbers(&[1, 3]));
         let id = holdings.ask();
         let answer = holdings.answered_news(id, &numbers(&[4]), hash(&[1, 2, 3, 4]), &numbers(&[]));
         assert_eq!(answer, Answer::Unclear, "the peer had told 2, and that was lost");
-        assert_eq!(holdings.applied().to_vector(), numbers(&[1, 3, 4]));
+        assert_eq!(*holdings.applied(), numbers(&[1, 3, 4]));
     }
 
     #[test]
@@ -237,7 +233,7 @@ mod tests {
         holdings.sent(run(2));
         let id = holdings.ask();
         assert_eq!(answered(&mut holdings, id, &[1]), Answer::Lost, "2 was lost");
-        assert_eq!(holdings.known().to_vector(), numbers(&[1]));
+        assert_eq!(*holdings.known(), numbers(&[1]));
     }
 
     #[test]
@@ -246,8 +242,8 @@ mod tests {
         let id = holdings.ask();
         holdings.sent(run(1));
         assert_eq!(answered(&mut holdings, id, &[]), Answer::Expected);
-        assert_eq!(holdings.known().to_vector(), numbers(&[1]));
-        assert_eq!(holdings.applied().to_vector(), numbers(&[]));
+        assert_eq!(*holdings.known(), numbers(&[1]));
+        assert_eq!(*holdings.applied(), numbers(&[]));
     }
 
     #[test]
@@ -259,6 +255,6 @@ mod tests {
         assert_eq!(answered(&mut holdings, old, &[]), Answer::Expected);
         assert_eq!(answered(&mut holdings, new, &[1]), Answer::Expected);
         assert_eq!(answered(&mut holdings, new, &[]), Answer::Expected, "answered twice");
-        assert_eq!(holdings.known().to_vector(), numbers(&[1]));
+        assert_eq!(*holdings.known(), numbers(&[1]));
     }
 }

@@ -10,7 +10,6 @@ use crdt_core::clock::CausalContext;
 
 pub(super) use self::groups::Group;
 use self::groups::Groups;
-use super::vector::Numbers;
 
 /// One update, or a group of merged updates. Its bytes never change. If a node forwarded only a part of them,
 /// a peer could have the update id without its content.
@@ -97,8 +96,8 @@ impl<'a> Update<'a> {
     }
 
     /// Returns whether the version vector includes all its update ids.
-    pub(super) fn is_in(&self, vector: &impl Numbers) -> bool {
-        self.group.map_or_else(|| vector.has(self.number), |numbers| vector.has_all(numbers))
+    pub(super) fn is_in(&self, vector: &CausalContext) -> bool {
+        self.group.map_or_else(|| vector.contains(self.number), |numbers| vector.is_superset(numbers))
     }
 
     pub(super) fn add_to(&self, vector: &mut CausalContext) {

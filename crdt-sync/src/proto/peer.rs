@@ -15,7 +15,7 @@ use super::log::{Log, Position, Update};
 use super::meter::Meter;
 use super::relay::Relay;
 use super::rights::Want;
-use super::vector::{Buckets, Layers, Numbers, Run, Tiers, Turn};
+use super::vector::{Buckets, Run};
 
 /// One connection. A slow peer costs a cursor instead of a queue. Data that waits to be sent is only a flag
 /// or a position in the log. It is encoded when the stream can accept it.
@@ -61,9 +61,9 @@ pub(super) struct Peer {
     /// The updates that the peer has.
     pub(super) holdings: Holdings,
     /// The updates that the peer knows to be on this node, from a report or because this node sent them.
-    pub(super) told: Layers,
+    pub(super) told: CausalContext,
     /// The updates that this node has reported as durable to the peer.
-    pub(super) told_durable: Layers,
+    pub(super) told_durable: CausalContext,
     /// The peer has every update in the log before this position.
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
@@ -226,8 +226,8 @@ impl Peer {
             hashed: None,
             parts: Parts::default(),
             holdings: Holdings::default(),
-            told: Layers::default(),
-            told_durable: Layers::default(),
+            told: CausalContext::default(),
+            told_durable: CausalContext::default(),
             cursor,
             relay,
             sealed_from: Position::MAX,
@@ -270,18 +270,11 @@ impl Peer {
         (update.group.is_none() || self.takes_groups) && self.max_update.is_none_or(|most| size <= most)
     }
 
-    /// Adopts a new shared base for the vectors of this peer.
-    pub(super) fn share(&mut self, turn: &Turn) {
-        self.holdings.share(turn);
-        self.told.share(turn);
-        self.told_durable.share(turn);
-    }
-
-    /// Adopts the current shared base, if the peer lacked some of its updates when the base changed.
-    pub(super) fn share_with(&mut self, tiers: &Tiers) {
-        self.holdings.share_with(tiers);
-        self.told.share_with(tiers);
-        self.told_durable.share_with(tiers);
+    /// Lets the vectors of this peer share memory with the vector of this node, if they have its packed updates.
+    pub(super) fn share(&mut self, own: &CausalContext) {
+        self.holdings.share(own);
+        self.told.share(own);
+        self.told_durable.share(own);
     }
 
     /// Returns whether this node needs a state transfer from the peer. `applied` is the set of updates that
@@ -308,7 +301,7 @@ impl Peer {
         if !(self.gap || overtaken || self.claims_seen != Some(claims)) {
             return;
         }
-        self.gap = !self.holdings.known().has_all(lost);
+        self.gap = !self.holdings.known().is_superset(lost);
         if !self.gap {
             self.cursor = self.cursor.max(log.start());
             self.claims_seen = Some(claims);
@@ -387,13 +380,13 @@ impl Peer {
     /// Notes that these updates were sent to the peer.
     pub(super) fn sent(&mut self, run: Run) {
         self.holdings.sent(run);
-        self.told.add_run(run);
+        run.add_to(&mut self.told);
     }
 
     /// Notes that updates merged into one were sent to the peer.
     pub(super) fn sent_group(&mut self, numbers: &CausalContext) {
         self.holdings.sent_all(numbers);
-        self.told.add(numbers);
+        self.told.union_with(numbers);
     }
 
     /// Returns when to send the waiting update at the cursor.

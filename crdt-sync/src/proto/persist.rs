@@ -284,6 +284,11 @@ impl Disk {
         self.cursor
     }
 
+    /// Lets the durable updates share memory with the vector of this node.
+    pub(super) fn share(&mut self, own: &CausalContext) {
+        Arc::make_mut(&mut self.durable).share(own);
+    }
+
     pub(super) fn set_volatile(&mut self) {
         self.volatile = true;
     }

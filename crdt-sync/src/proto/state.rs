@@ -22,7 +22,7 @@ use super::peer::Peer;
 use super::persist::{Head, Record, Stored};
 use super::saving::{Saved, Saving};
 use super::time::{Now, Steps};
-use super::vector::{self, Layers, Tiers, Turn};
+use super::vector::{self, Packing};
 
 /// The state of one node.
 ///
@@ -34,8 +34,7 @@ use super::vector::{self, Layers, Tiers, Turn};
 /// - Deferred updates are the end of `log`.
 pub(super) struct State<D: ?Sized = dyn Document> {
     applied: Arc<CausalContext>,
-    /// The updates that this node has. Most of this set is shared with the vectors of peers.
-    tiers: Tiers,
+    packing: Packing,
     /// The hash of `applied`. A change of `applied` clears it.
     hash: Option<u64>,
     log: Log,
@@ -90,7 +89,7 @@ impl<D> State<D> {
     pub(super) fn new(doc: D) -> Self {
         Self {
             applied: Arc::default(),
-            tiers: Tiers::default(),
+            packing: Packing::default(),
             hash: None,
             log: Log::default(),
             compaction: Compaction::default(),
@@ -265,7 +264,6 @@ impl State {
     fn commit(&mut self, update: Update<'_>) {
         self.doc.merge();
         update.add_to(Arc::make_mut(&mut self.applied));
-        self.tiers.grow(|newer| update.add_to(newer));
         self.log.push(update);
         self.grown();
     }
@@ -289,7 +287,6 @@ impl State {
         }
         Arc::make_mut(&mut self.applied).union_with(&news);
         self.lost.union_with(&news);
-        self.tiers.grow(|newer| _ = newer.union_with(&news));
         self.claims += 1;
         self.grown();
     }
@@ -446,23 +443,19 @@ impl State {
     }
 
     /// Returns the updates that this node has and a peer lacks.
-    pub(super) fn missing(&self, theirs: &Layers) -> CausalContext {
-        self.tiers.missing(self.held(), theirs)
+    pub(super) fn missing(&self, theirs: &CausalContext) -> CausalContext {
+        self.held().difference(theirs)
     }
 
-    /// Returns all updates that this node has, as a record of its reports to a peer.
-    pub(super) fn layers(&self) -> Layers {
-        self.tiers.layers(self.held())
-    }
-
-    pub(super) fn tiers(&self) -> &Tiers {
-        &self.tiers
-    }
-
-    /// Occasionally moves the updates of quiet replicas to the base that all peers share.
-    pub(super) fn turn(&mut self) -> Option<Turn> {
-        let all = self.held().clone();
-        self.tiers.turn(&all)
+    /// Occasionally packs the updates of quiet replicas. Returns whether it did.
+    pub(super) fn pack(&mut self) -> bool {
+        let is_due = self.packing.is_due(&self.applied);
+        if is_due {
+            self.packing.turn(Arc::make_mut(&mut self.applied));
+            self.lost.pack(&|_, _| true);
+            self.share_held();
+        }
+        is_due
     }
 
     pub(super) fn log(&self) -> &Log {

@@ -1,7 +1,7 @@
 //! Version vectors: their encoding and their hash.
 
 mod buckets;
-mod layers;
+mod packing;
 
 use std::hash::Hasher;
 
@@ -14,7 +14,7 @@ use super::error::{FrameError, PeerError};
 use super::wire::{Reader, Writer};
 
 pub(super) use self::buckets::{Buckets, Rest};
-pub(super) use self::layers::{Layers, Numbers, Tiers, Turn};
+pub(super) use self::packing::{Packing, limit};
 
 /// Writes the replica ids in ascending order, each with its runs as pairs of gap and length. Each vector has
 /// exactly one encoding.

@@ -11,8 +11,6 @@
 use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;
 
-use crate::proto::vector::Layers;
-
 /// The first bytes of a replica id.
 pub(super) type Short = [u8; 2];
 
@@ -29,9 +27,8 @@ pub(super) fn resolve(short: Short, ids: &CausalContext) -> Option<ReplicaId> {
 
 /// Returns whether the short form of `id` is unique for a peer that has reported `theirs`, as far as a node
 /// with `ours` knows.
-pub(crate) fn is_told_by_short(id: ReplicaId, theirs: &Layers, ours: &CausalContext) -> bool {
-    let (from, to) = bounds(short(id));
-    theirs.has_id(id) && like(short(id), ours).chain(theirs.ids(from, to)).all(|like| like == id)
+pub(crate) fn is_told_by_short(id: ReplicaId, theirs: &CausalContext, ours: &CausalContext) -> bool {
+    theirs.get(id).is_some() && like(short(id), ours).chain(like(short(id), theirs)).all(|like| like == id)
 }
 
 /// Returns the ids with these first bytes.

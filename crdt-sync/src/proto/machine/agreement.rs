@@ -10,7 +10,6 @@ use crate::proto::id::PeerId;
 use crate::proto::peer::Peer;
 use crate::proto::status::Blocker;
 use crate::proto::time::Now;
-use crate::proto::vector::Numbers;
 
 /// After a look at a document, a node waits this long for each live entry. A look then takes less than a
 /// thousandth of the time.
@@ -150,7 +149,7 @@ impl Machine {
         if peer.has_no_document {
             return true;
         }
-        if !peer.holdings.kept().has_all(&round.updates) {
+        if !peer.holdings.kept().is_superset(&round.updates) {
             return false;
         }
         let question = *round.asked.entry(id).or_insert_with(|| {

@@ -13,7 +13,7 @@ use crate::proto::id::PeerId;
 use crate::proto::log::Update;
 use crate::proto::peer::{Phase, Role};
 use crate::proto::time::Now;
-use crate::proto::vector::{Numbers, Run};
+use crate::proto::vector::Run;
 use crate::proto::wire::Reader;
 
 /// The maximum number of replica ids that are kept from an offer.
@@ -280,7 +280,8 @@ impl Machine {
         let insists = self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
         for (id, peer) in self.peers.iter_mut() {
             let is_sender = *id == from;
-            let stops = if insists { !is_sender && peer.holdings.known().has(update) } else { is_sender };
+            let stops =
+                if insists { !is_sender && peer.holdings.known().contains(update) } else { is_sender };
             if stops {
                 peer.waiting.prune.insert(origin);
             }
@@ -339,7 +340,7 @@ impl Machine {
             Frame::Ask { id } => peer.waiting.answer = Some(id).filter(|_| !self.state.is_full()),
             Frame::All { id } => peer.waiting.answer_all = Some(id).filter(|_| !self.state.is_full()),
             Frame::Vector { id: question, updates } => {
-                let answer = peer.holdings.answered(question, updates, self.state.tiers());
+                let answer = peer.holdings.answered(question, updates);
                 self.handle_answer(id, answer);
             }
             Frame::News { id: question, hash, updates } => {
@@ -382,7 +383,7 @@ impl Machine {
             Answer::Lost => peer.rewind(self.state.log().start()),
             Answer::Unclear => peer.waiting.ask_all = true,
         }
-        peer.share_with(self.state.tiers());
+        peer.share(self.state.applied());
         peer.advance_reported(self.state.log());
     }
 
@@ -428,7 +429,7 @@ impl Machine {
             if digest.durable {
                 peer.holdings.stored(self.state.applied());
             }
-            peer.share_with(self.state.tiers());
+            peer.share(self.state.applied());
             self.compare_states(id, digest.fingerprint, digest.partial);
         } else {
             peer.waiting.ask = true;

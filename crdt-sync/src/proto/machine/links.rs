@@ -112,7 +112,7 @@ impl Machine {
         peer.holdings.set_volatile(hello.volatile);
         peer.holdings.reported(&hello.updates);
         peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.share_with(self.state.tiers());
+        peer.share(self.state.applied());
         peer.waiting.durable = true;
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());

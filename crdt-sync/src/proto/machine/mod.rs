@@ -228,12 +228,21 @@ impl Machine {
         self.exchange.changed(&self.config, now.mono, &mut self.rng);
         self.report_at.get_or_insert(now.mono.saturating_add(self.config.ack_delay));
         self.rights.grown = true;
-        if let Some(turn) = self.state.turn() {
-            self.peers.values_mut().for_each(|peer| peer.share(&turn));
-            self.absent.share(&turn);
+        if self.state.pack() {
+            self.share_vector();
             self.watch_limits();
         }
         self.trim();
+    }
+
+    /// Lets all other vectors share memory with that of the applied updates.
+    fn share_vector(&mut self) {
+        let own = self.state.applied();
+        self.peers.values_mut().for_each(|peer| peer.share(own));
+        self.absent.share(own);
+        if let Some(disk) = &mut self.disk {
+            disk.share(own);
+        }
     }
 }
 

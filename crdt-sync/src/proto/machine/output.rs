@@ -14,7 +14,7 @@ use crate::proto::id::PeerId;
 use crate::proto::peer::{Peer, Phase, Role};
 use crate::proto::rights::Want;
 use crate::proto::time::Now;
-use crate::proto::vector::{self, Layers, Run};
+use crate::proto::vector::{self, Run};
 
 /// The maximum number of runs in an offer. It only has to show the peer that updates are missing, not which
 /// ones.
@@ -80,7 +80,7 @@ impl Machine {
         peer.owes_vector = follows;
         // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
         peer.waiting.applied = follows || self.state.is_frozen();
-        peer.told = if follows { Layers::default() } else { self.state.tiers().shared(updates.clone()) };
+        peer.told = if follows { CausalContext::default() } else { updates.clone() };
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let hello = Hello {
@@ -113,12 +113,12 @@ impl Machine {
         }
         let all = waiting.answer_all.take().or_else(|| waiting.answer.take_if(|_| !peer.limits_each_link));
         let frame = if let Some(id) = all {
-            peer.told = self.state.layers();
+            peer.told = self.state.held().as_ref().clone();
             (waiting.answer, waiting.applied) = (None, false);
             Frame::Vector { id, updates: self.state.held().as_ref().clone() }
         } else if let Some(id) = waiting.answer.take() {
             let updates = self.state.missing(&peer.told);
-            peer.told.add(&updates);
+            peer.told.union_with(&updates);
             waiting.applied = false;
             Frame::News { id, hash: self.state.held_hash(), updates }
         } else if std::mem::take(&mut waiting.limits) {
@@ -150,7 +150,7 @@ impl Machine {
         } else if !waiting.prune.is_empty() {
             Frame::Prune(std::mem::take(&mut waiting.prune))
         } else if std::mem::take(&mut waiting.offer) {
-            let lacking = peer.holdings.known().missing(&self.state.walked(peer));
+            let lacking = self.state.walked(peer).difference(peer.holdings.known());
             Frame::Offer(vector::shortened(lacking, OFFERED_RUNS, OFFERED_RUNS))
         } else {
             return self.report(id);
@@ -172,7 +172,7 @@ impl Machine {
         if news.is_empty() {
             return self.report_durable(id);
         }
-        peer.told.add(&news);
+        peer.told.union_with(&news);
         Some(Frame::Applied(news).encode())
     }
 
@@ -183,11 +183,11 @@ impl Machine {
             return None;
         }
         let durable = self.disk.as_ref()?.durable()?;
-        let news = peer.told_durable.missing(durable);
+        let news = durable.difference(&peer.told_durable);
         if news.is_empty() {
             return None;
         }
-        peer.told_durable.add(&news);
+        peer.told_durable.union_with(&news);
         Some(Frame::Durable(news).encode())
     }
 

@@ -114,7 +114,7 @@ impl Machine {
     pub(crate) fn ask_to_save(&mut self, token: &Token, now: Now) {
         self.now = now.mono;
         for peer in self.peers.values_mut().filter(|peer| peer.is_live() && peer.asks_to_save) {
-            let lacking = peer.holdings.kept().missing(token.updates());
+            let lacking = token.updates().difference(peer.holdings.kept());
             peer.waiting.save.union_with(&vector::shortened(lacking, SAVED_RUNS, SAVED_RUNS));
         }
     }

@@ -16,7 +16,7 @@ use crate::proto::peer::{Peer, Phase, Role};
 use crate::proto::status::{AbsentPeer, PeerState, PeerStatus, Status};
 use crate::proto::time::Now;
 use crate::proto::token::Token;
-use crate::proto::vector::{self, Layers, Numbers};
+use crate::proto::vector;
 
 /// The memory of a machine with a few peers and without data, in bytes.
 const ENGINE: usize = 8 << 10;
@@ -108,7 +108,7 @@ impl Machine {
 
     pub(crate) fn replicas_covering(&self, token: &Token) -> usize {
         let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
-        let covering = live.filter(|peer| peer.holdings.kept().has_all(token.updates()));
+        let covering = live.filter(|peer| peer.holdings.kept().is_superset(token.updates()));
         let mut names = BTreeSet::new();
         covering.filter(|peer| names.insert(peer.name.as_str())).count()
     }
@@ -166,7 +166,7 @@ impl Machine {
         let absent = self.absent.iter().filter(|(name, _)| !connected.contains(name) && is_away(name));
         let line = |(name, report): (&str, &Report)| {
             let (bytes, lag) = self.lag(&report.applied, report.reported, now);
-            let in_log = report.applied.has_all(self.state.lost());
+            let in_log = report.applied.is_superset(self.state.lost());
             AbsentPeer {
                 name: name.to_owned(),
                 lag_updates: self.state.missing(&report.applied).len(),
@@ -178,7 +178,7 @@ impl Machine {
     }
 
     /// Returns the bytes of all updates in the log that the peer lacks, and the age of the oldest one.
-    fn lag(&self, applied: &Layers, reported: Position, now: Duration) -> (u64, Option<Duration>) {
+    fn lag(&self, applied: &CausalContext, reported: Position, now: Duration) -> (u64, Option<Duration>) {
         let (mut bytes, mut oldest) = (0, None);
         for update in self.state.log().since(reported).filter(|update| !update.is_in(applied)) {
             bytes += update.bytes.len() as u64;

@@ -35,9 +35,9 @@ impl Machine {
         let buckets = peer.waiting.rest.take()?;
         let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
         peer.owes_vector = false;
-        peer.told = self.state.layers();
+        peer.told = CausalContext::clone(held);
         if let Some(durable) = durable {
-            peer.told_durable = self.state.tiers().shared(durable.clone());
+            peer.told_durable = durable.clone();
         }
         Some(Frame::Rest(buckets.answer(held, durable)).encode())
     }
@@ -53,7 +53,7 @@ impl Machine {
             peer.holdings.stored(&updates.difference(unstored));
         }
         peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.share_with(self.state.tiers());
+        peer.share(self.state.applied());
         peer.advance_reported(self.state.log());
         if updates == **self.state.applied() {
             // The fingerprint in the hello can be older than this vector.

@@ -60,7 +60,6 @@ impl State {
         frozen.bytes += update.cost();
         frozen.senders.push_back(from);
         update.add_to(Arc::make_mut(&mut frozen.held));
-        self.tiers.grow(|newer| update.add_to(newer));
         self.log.push(update);
         true
     }
@@ -94,6 +93,13 @@ impl State {
     /// Returns all updates that this node has, applied or deferred.
     pub(in crate::proto) fn held(&self) -> &Arc<CausalContext> {
         self.frozen.as_ref().map_or(&self.applied, |frozen| &frozen.held)
+    }
+
+    /// Lets the deferred updates share memory with the applied ones.
+    pub(super) fn share_held(&mut self) {
+        if let Some(frozen) = &mut self.frozen {
+            Arc::make_mut(&mut frozen.held).share(&self.applied);
+        }
     }
 
     /// Returns the number of deferred updates and their size in bytes.

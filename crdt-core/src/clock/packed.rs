@@ -1,0 +1,220 @@
+//! The part of a causal context that many contexts share.
+//!
+//! Every start of a writer adds a replica id, and almost all of these replicas never write again. Their sets are
+//! *packed*: stored once, in about 20 bytes each. The other sets of a context are *loose*. Two contexts with the same
+//! packed part can only differ in their loose sets, so a copy or a comparison takes time for these alone.
+
+use alloc::boxed::Box;
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
+use core::hash::BuildHasher;
+use core::ops::Range;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
+use super::Intervals;
+use crate::dot::ReplicaId;
+use crate::few::Carrier;
+
+/// The sequence numbers of one replica.
+pub(super) type Set = (ReplicaId, Intervals);
+
+/// The sets of many replicas. They never change.
+pub(super) struct Packed {
+    /// Ascending.
+    ids: Box<[ReplicaId]>,
+    /// For each id, the position of its set in `sets`. Many replicas have written equally often.
+    kinds: Box<[u32]>,
+    sets: Box<[Intervals]>,
+    pub(super) dots: u128,
+    pub(super) runs: usize,
+    /// The part from which this one was made. This one has all its dots.
+    before: Weak<Packed>,
+    /// The positions of the ids that have more dots than in `before`.
+    grown: Box<[u32]>,
+}
+
+/// The loose sets of a context, on top of its packed part.
+#[derive(Clone)]
+pub(super) struct Layers {
+    /// Ascending by id. A loose set replaces the packed set of its replica, and includes it.
+    loose: Vec<Set>,
+    pub(super) packed: Arc<Packed>,
+    /// The number of replicas in both parts together.
+    pub(super) replicas: usize,
+}
+
+/// The sets of a context, ascending by id.
+#[derive(Clone)]
+pub(super) struct Sets<'a> {
+    loose: &'a [Set],
+    /// The positions in a packed part that are still to come.
+    packed: Option<(&'a Packed, Range<usize>)>,
+}
+
+impl Packed {
+    /// Packs the sets of `before` and the sets in `more`, which replace those of their replicas.
+    pub(super) fn new(before: Option<&Arc<Self>>, more: &[Set]) -> Self {
+        let all = Sets::new(more, before.map(Arc::as_ref));
+        let len = all.len();
+        let (mut ids, mut kinds) = (Vec::with_capacity(len), Vec::with_capacity(len));
+        let (mut sets, mut grown) = (Vec::<Intervals>::new(), Vec::new());
+        let (mut known, hasher) = (HashTable::<u32>::new(), RandomState::default());
+        let (mut dots, mut runs) = (0, 0);
+        let mut more = more.iter().peekable();
+        for (place, (id, seen)) in (0u32..).zip(all) {
+            let hash = hasher.hash_one(seen);
+            let kind = known.find(hash, |kind| sets[*kind as usize] == *seen).copied().unwrap_or_else(|| {
+                let kind = sets.len() as u32;
+                sets.push(seen.clone());
+                known.insert_unique(hash, kind, |kind| hasher.hash_one(&sets[*kind as usize]));
+                kind
+            });
+            ids.push(id);
+            kinds.push(kind);
+            dots += u128::from(seen.len());
+            runs += seen.runs();
+            if before.is_some() && more.next_if(|(other, _)| *other == id).is_some() {
+                grown.push(place);
+            }
+        }
+        let before = before.map_or_else(Weak::new, Arc::downgrade);
+        Self {
+            ids: ids.into(),
+            kinds: kinds.into(),
+            sets: sets.into(),
+            dots,
+            runs,
+            before,
+            grown: grown.into(),
+        }
+    }
+
+    pub(super) fn replicas(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(super) fn get(&self, id: ReplicaId) -> Option<&Intervals> {
+        let place = self.ids.binary_search_by_key(&id.as_u128(), |id| id.as_u128()).ok()?;
+        Some(self.at(place).1)
+    }
+
+    /// Returns whether this part is `other`, or was made from it.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        core::ptr::eq(self, other) || core::ptr::eq(self.before.as_ptr(), other)
+    }
+
+    /// Returns the sets that have more dots than in the part from which this one was made.
+    pub(super) fn grown(&self) -> impl Iterator<Item = (ReplicaId, &Intervals)> {
+        self.grown.iter().map(|place| self.at(*place as usize))
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        let lists = size_of_val(&*self.ids) + size_of_val(&*self.kinds) + size_of_val(&*self.grown);
+        let sets = size_of_val(&*self.sets) + self.sets.iter().map(Intervals::heap_bytes).sum::<usize>();
+        size_of::<Self>() + lists + sets
+    }
+
+    fn at(&self, place: usize) -> (ReplicaId, &Intervals) {
+        (self.ids[place], &self.sets[self.kinds[place] as usize])
+    }
+}
+
+impl Layers {
+    /// Each loose set must include the packed set of its replica.
+    pub(super) fn new(loose: Vec<Set>, packed: Arc<Packed>) -> Box<Self> {
+        let replicas = Sets::new(&loose, Some(&packed)).len();
+        Box::new(Self { loose, packed, replicas })
+    }
+}
+
+impl Carrier<Set> for Box<Layers> {
+    fn items(&self) -> &[Set] {
+        &self.loose
+    }
+
+    fn items_mut(&mut self) -> &mut Vec<Set> {
+        &mut self.loose
+    }
+
+    fn into_items(self) -> Vec<Set> {
+        self.loose
+    }
+}
+
+impl<'a> Sets<'a> {
+    #[inline]
+    pub(super) fn new(loose: &'a [Set], packed: Option<&'a Packed>) -> Self {
+        Self { loose, packed: packed.map(|packed| (packed, 0..packed.replicas())) }
+    }
+
+    /// Leaves out the replicas before `first` and after `last`.
+    pub(super) fn within(self, first: ReplicaId, last: ReplicaId) -> Self {
+        let begin = self.loose.partition_point(|(id, _)| *id < first);
+        let end = self.loose.partition_point(|(id, _)| *id <= last);
+        let packed = self.packed.map(|(packed, _)| {
+            let begin = packed.ids.partition_point(|id| *id < first);
+            (packed, begin..packed.ids.partition_point(|id| *id <= last).max(begin))
+        });
+        Self { loose: self.loose.get(begin..end).unwrap_or_default(), packed }
+    }
+
+    /// Takes the first packed set, unless a loose one comes before it or replaces it.
+    fn first_packed(&mut self) -> Option<(ReplicaId, &'a Intervals)> {
+        let (packed, places) = self.packed.as_mut()?;
+        let (id, seen) = packed.at(places.clone().next()?);
+        let loose = self.loose.first().map(|(id, _)| *id);
+        if loose.is_none_or(|loose| id <= loose) {
+            places.next();
+        }
+        loose.is_none_or(|loose| id < loose).then_some((id, seen))
+    }
+
+    /// Takes the last packed set, unless a loose one comes after it or replaces it.
+    fn last_packed(&mut self) -> Option<(ReplicaId, &'a Intervals)> {
+        let (packed, places) = self.packed.as_mut()?;
+        let (id, seen) = packed.at(places.clone().next_back()?);
+        let loose = self.loose.last().map(|(id, _)| *id);
+        if loose.is_none_or(|loose| id >= loose) {
+            places.next_back();
+        }
+        loose.is_none_or(|loose| id > loose).then_some((id, seen))
+    }
+}
+
+impl<'a> Iterator for Sets<'a> {
+    type Item = (ReplicaId, &'a Intervals);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.packed.is_some()
+            && let Some(set) = self.first_packed()
+        {
+            return Some(set);
+        }
+        self.loose.split_off_first().map(|(id, seen)| (*id, seen))
+    }
+
+    #[inline]
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        let Some((packed, places)) = &self.packed else { return (self.loose.len(), Some(self.loose.len())) };
+        let ids = &packed.ids[places.clone()];
+        let len = ids.len() + self.loose.iter().filter(|(id, _)| ids.binary_search(id).is_err()).count();
+        (len, Some(len))
+    }
+}
+
+impl DoubleEndedIterator for Sets<'_> {
+    #[inline]
+    fn next_back(&mut self) -> Option<Self::Item> {
+        if self.packed.is_some()
+            && let Some(set) = self.last_packed()
+        {
+            return Some(set);
+        }
+        self.loose.split_off_last().map(|(id, seen)| (*id, seen))
+    }
+}
+
+impl ExactSizeIterator for Sets<'_> {}

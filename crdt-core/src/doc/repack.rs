@@ -1,0 +1,42 @@
+//! Frees the memory of removed entries, and of replicas without entries.
+
+use alloc::vec::Vec;
+
+use super::{Doc, ROOT};
+use crate::view::{At, Crdt, Ids, LocalDot, Look, Unknown};
+
+impl<T: Crdt> Doc<T> {
+    /// Rebuilds the view from its entries, in slots without holes. Replicas without entries leave the id table, and
+    /// the others get new positions in it.
+    #[cold]
+    pub(super) fn repack(&mut self) {
+        let mut ids = Ids::default();
+        let stay =
+            self.index.replicas().iter().map(|replica| replica.has_live().then(|| ids.intern(replica.id)));
+        let places: Vec<Option<u32>> = stay.collect();
+        let moved = |dot: LocalDot| {
+            let place = places[dot.replica() as usize].expect("the replica of a live dot stays");
+            LocalDot::new(place, dot.seq())
+        };
+
+        let look = Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT };
+        let (mut root, mut unknown) = (T::default(), Unknown::default());
+        let mut run = Vec::new();
+        self.index.give_out(|first, count, slot| {
+            let mut at = At { ids: &ids, unknown: &mut unknown, holder: ROOT };
+            if count == 1 {
+                return root.take_in(&mut at, moved(first), self.root.entry_at(look, first, slot));
+            }
+            run.clear();
+            self.root.run_at(look, first, count, slot, &mut |entry| run.push(entry));
+            root.take_in_run(&mut at, moved(first), &mut run.iter())
+        });
+        self.unread.move_dots(&moved);
+        for (dot, kept) in self.unread.iter() {
+            let mut at = At { ids: &ids, unknown: &mut unknown, holder: ROOT };
+            (kept.mark)(&mut root, &mut at, dot, &kept.bytes, true);
+        }
+        self.index.end_idle_replicas();
+        (self.root, self.unknown, self.ids) = (root, unknown, ids);
+    }
+}

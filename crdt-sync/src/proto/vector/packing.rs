@@ -1,0 +1,137 @@
+//! The times at which a node packs its version vector.
+//!
+//! Every start of a writing node adds a replica id, and most of these replicas never write again. The node packs their
+//! updates. Tokens, the record of the store and the vectors of all peers then share them, and cost memory and time only
+//! for the replicas that still write.
+
+use crdt_core::clock::CausalContext;
+
+/// A shorter vector is not packed, because that costs more than it saves.
+const MANY: usize = 256;
+
+/// Decides when a vector is packed, and which of its replicas.
+#[derive(Debug, Default)]
+pub(in crate::proto) struct Packing {
+    /// The vector after the last turn.
+    before: CausalContext,
+}
+
+impl Packing {
+    /// Returns whether enough replicas are new since the last turn. A turn takes time for all replicas.
+    pub(in crate::proto) fn is_due(&self, vector: &CausalContext) -> bool {
+        let new = vector.replicas().saturating_sub(self.before.replicas());
+        new >= MANY && new >= self.step()
+    }
+
+    /// Packs the replicas that wrote nothing since the last turn. Peers probably have all their updates.
+    pub(in crate::proto) fn turn(&mut self, vector: &mut CausalContext) {
+        // So many ids at once come from a store or a state transfer. They are old.
+        let are_old = vector.replicas() > self.before.replicas() + 2 * self.step();
+        vector.pack(&|id, seen| are_old || self.before.get(id) == Some(seen));
+        self.before = vector.clone();
+    }
+
+    fn step(&self) -> usize {
+        self.before.replicas().isqrt().max(MANY)
+    }
+}
+
+/// Forgets updates if a peer's vector has more than `most` runs that it does not share. Those that are not in `own` go
+/// first. This way, no peer can make this node store much more than its own vector. The peer may get forgotten updates
+/// again. Returns the previous number of replicas if something was forgotten, and 0 otherwise.
+pub(in crate::proto) fn limit(theirs: &mut CausalContext, own: &CausalContext, most: usize) -> usize {
+    if theirs.loose_runs() <= most {
+        return 0;
+    }
+    let replicas = theirs.replicas();
+    *theirs = theirs.intersection(own);
+    if theirs.loose_runs() > most.max(own.replicas()) {
+        let mut firsts = CausalContext::default();
+        for (id, seen) in theirs.iter() {
+            if let Some((first, last)) = seen.iter().next() {
+                firsts.insert_range(id, first, last);
+            }
+        }
+        *theirs = firsts;
+    }
+    replicas
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use crdt_core::{Dot, ReplicaId};
+
+    use super::*;
+
+    fn dot(start: u64, seq: u64) -> Dot {
+        // The ids are spread, so that new ones are not always last.
+        Dot::new(ReplicaId::from_u128(u128::from(start.wrapping_mul(0x9e37_79b9_7f4a_7c15)) << 64), seq)
+    }
+
+    /// Adds an update to the vector of a node, and lets the vector of a peer share the result of a turn.
+    fn grow(own: &mut CausalContext, update: Dot, packing: &mut Packing, theirs: &mut CausalContext) -> bool {
+        own.insert(update);
+        let is_due = packing.is_due(own);
+        if is_due {
+            packing.turn(own);
+            theirs.share(own);
+        }
+        is_due
+    }
+
+    /// A node that has often restarted, and a peer that has all its updates except the last few.
+    #[test]
+    fn the_vector_of_a_peer_costs_only_active_writers() {
+        let (mut own, mut packing) = (CausalContext::default(), Packing::default());
+        let (mut theirs, mut behind, mut turns) = (CausalContext::default(), VecDeque::new(), 0);
+        for start in 0..5_000 {
+            // One replica writes all the time, and each start adds another one.
+            for update in [dot(u64::MAX, start + 1), dot(start, 1)] {
+                turns += usize::from(grow(&mut own, update, &mut packing, &mut theirs));
+                behind.push_back(update);
+                if behind.len() > 10 {
+                    theirs.insert(behind.pop_front().expect("it is not empty"));
+                }
+            }
+            if start % 499 == 0 {
+                assert_eq!(own.difference(&theirs), behind.iter().copied().collect());
+                assert!(own.is_superset(&theirs) && !theirs.is_superset(&own));
+            }
+        }
+        assert_eq!(turns, 5_000 / MANY);
+        assert!(theirs.loose_replicas() <= 2 * MANY, "{} ids for itself", theirs.loose_replicas());
+    }
+
+    #[test]
+    fn a_peer_that_lacks_packed_updates_keeps_its_own_vector_until_it_has_all() {
+        let (mut own, mut packing) = (CausalContext::default(), Packing::default());
+        let mut late = CausalContext::from_iter([dot(7, 1)]);
+        for start in 0..2_000 {
+            grow(&mut own, dot(start, 1), &mut packing, &mut late);
+        }
+        assert_eq!(own.difference(&late).replicas(), 1_999);
+        late.union_with(&own);
+        for start in 2_000..3_000 {
+            grow(&mut own, dot(start, 1), &mut packing, &mut late);
+        }
+        assert!(late.loose_replicas() <= 2 * MANY, "it shares the older ones");
+        assert_eq!(own.difference(&late).replicas(), 1_000);
+    }
+
+    #[test]
+    fn the_memory_for_claims_of_a_peer_is_limited_by_the_own_vector() {
+        let own: CausalContext = (0..10).map(|start| dot(start, 1)).collect();
+        let mut claims: CausalContext = (0..100).map(|start| dot(start, 1)).collect();
+        limit(&mut claims, &own, 100);
+        assert_eq!(claims.replicas(), 100, "not too many yet");
+        limit(&mut claims, &own, 50);
+        assert_eq!(claims, own, "the others can be of no use");
+        // Every second update, which gives an unlimited number of runs.
+        let own: CausalContext = (1..=1_000).map(|seq| dot(1, seq)).collect();
+        claims.union_with(&(0..200).map(|step| dot(1, 2 * step + 1)).collect());
+        limit(&mut claims, &own, 50);
+        assert_eq!(claims, CausalContext::from_iter([dot(1, 1)]));
+    }
+}
