@@ -128,8 +128,8 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     let Ok(delta) = Delta::<T>::decode(bytes, &limits) else { return };
     assert!(bytes.len() <= limits.max_bytes && delta.entries().len() <= limits.max_entries);
     assert!(delta.context().replicas() <= limits.max_replicas);
-    if bytes[0] == 4 {
-        // The envelope of a document with texts is another one. The same delta has an envelope of version 1 or 2.
+    if bytes[0] >= 4 {
+        // A document with texts or with a shape has another envelope. The same delta has an envelope of version 1 or 2.
         let bytes = delta.encode().expect("what was decoded has bytes");
         return self::delta::<T>(&bytes, knobs.trusting());
     }

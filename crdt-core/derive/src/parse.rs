@@ -38,7 +38,7 @@ pub(crate) struct Tag {
     pub(crate) number: u32,
     span: Span,
     /// Whether the tag is the field's position and not an explicit number.
-    is_place: bool,
+    pub(crate) is_place: bool,
 }
 
 impl TryFrom<DeriveInput> for Struct {

@@ -19,7 +19,7 @@ pub(crate) fn wire(of: &Struct) -> TokenStream {
     }
     let generics = bounded(of, &quote!(#krate::codec::Wire));
     let (impls, types, bounds) = generics.split_for_impl();
-    let methods = [writing(of), reading(of), passing(of), texts(of)];
+    let methods = [shape(of), writing(of), reading(of), passing(of), texts(of)];
     quote! {
         #krate::__if_codec! {
             #[automatically_derived]
@@ -35,6 +35,18 @@ fn tags(of: &Struct) -> (Vec<u32>, Vec<TokenStream>) {
     let krate = &of.krate;
     let fields = of.fields.iter();
     fields.map(|Member { tag, ty, .. }| (tag.number, quote!(<#ty as #krate::codec::Wire>))).unzip()
+}
+
+/// Generates the method that lists the fields.
+fn shape(of: &Struct) -> TokenStream {
+    let (krate, (tags, calls)) = (&of.krate, tags(of));
+    let are_places = of.fields.iter().map(|field| field.tag.is_place);
+    let names = of.fields.iter().map(|field| shown(&field.name));
+    quote! {
+        fn shape() -> #krate::codec::Shape {
+            #krate::codec::Shape::of_fields(&[#((#tags, #are_places, #names, #calls::shape())),*])
+        }
+    }
 }
 
 /// Generates the methods that write entries and that group them.

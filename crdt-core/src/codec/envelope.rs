@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::front::{Folder, unfold};
 use super::grouped::{Groups, Order};
+use super::shape::named;
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, Filling, Mixed, UnreadEntries};
@@ -116,7 +117,10 @@ impl<T: Wire> Delta<T> {
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let (mut input, mut live, mut dead) =
             (Reader::new(bytes, limits), Few::default(), CausalContext::default());
-        let (version, count) = decode_head(&mut input, limits, &mut live, &mut dead)?;
+        let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
+            Ok(head) => head,
+            Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?, limits),
+        };
         if version == TEXTS {
             return Doc::<T>::decode_texts(input, limits, (&live, count), &dead).map(|doc| doc.to_delta());
         }
@@ -230,9 +234,11 @@ impl<T: Wire> Doc<T> {
     /// Programs of the first release cannot read version 4. They can read
     /// [`to_delta`](Doc::to_delta)`().encode()`.
     ///
+    /// The bytes do not name the type. For a file, prefer [`encode_named`](Doc::encode_named).
+    ///
     /// # Errors
     /// If a user's key or value cannot be serialised.
-    #[doc(alias("save", "to_bytes"))]
+    #[doc(alias = "to_bytes")]
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         if self.unreadable_len() > 0 {
             return self.to_delta().encode();
@@ -300,7 +306,7 @@ impl<T: Wire> Doc<T> {
     /// let path = std::env::temp_dir().join(format!("cart-{}.crdt", std::process::id()));
     /// let (mut me, mut cart) = (Replica::random(), Doc::<OrSet<String>>::default());
     /// let _ = cart.update(&mut me, |cart| cart.insert("apple".to_owned()));
-    /// std::fs::write(&path, cart.encode()?)?;
+    /// std::fs::write(&path, cart.encode_named()?)?;
     ///
     /// // The next start of the program. Whoever reads what others may have written takes
     /// // `Limits::default()`, or limits of its own.
@@ -312,12 +318,16 @@ impl<T: Wire> Doc<T> {
     ///
     /// # Errors
     /// As [`Delta::decode`]. If entries do not match the type, the error is [`DecodeError::OtherType`]. The
-    /// document then has another type, or an older version of the struct.
+    /// document then has another type, or an older version of the struct. Only the bytes of
+    /// [`encode_named`](Doc::encode_named) always show this.
     #[doc(alias("load", "from_bytes"))]
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let (mut input, mut live, mut dead) =
             (Reader::new(bytes, limits), Few::default(), CausalContext::default());
-        let (version, count) = decode_head(&mut input, limits, &mut live, &mut dead)?;
+        let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
+            Ok(head) => head,
+            Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?, limits),
+        };
         if version == TEXTS {
             return Self::decode_texts(input, limits, (&live, count), &dead)
                 .map_err(DecodeError::of_document);

@@ -57,6 +57,16 @@
 //! a [`List`](crate::List) is written as other entries are. If a build does not know the place of a text, it keeps
 //! each character as an entry in the form of version 1.
 //!
+//! # Format, version 5
+//! Version 5 names the type of a document. Only [`Doc::encode_named`](crate::Doc::encode_named) writes it.
+//! ```text
+//! version   1 byte, 0x05
+//! shape     its length, then the bytes of a `Shape`
+//! document  in one of the versions 1 to 4
+//! ```
+//! A [`Shape`] has the length of the type's name, the name, and the number of its parts. Each part has its tag, the
+//! length of the rest, the length of its name, the name, and its shape.
+//!
 //! # Digests
 //! A [`Digest`](crate::Digest) has the same envelope without entries, and begins with 0xd1.
 //!
@@ -93,6 +103,7 @@ mod front;
 mod group;
 mod grouped;
 mod path;
+mod shape;
 mod texts;
 mod trace;
 mod types;
@@ -103,6 +114,7 @@ pub use bytes::{Reader, Writer};
 pub use error::{DecodeError, EncodeError, Limits};
 pub use group::Group;
 pub(crate) use path::{decode_path, encode_path};
+pub use shape::Shape;
 pub use texts::{NewText, Texts};
 pub use trace::{Step, Trace};
 pub use unread::Unreadable;
@@ -129,6 +141,13 @@ pub trait Wire: Crdt {
     /// Whether the type is a derived struct. A program without the type can then keep its documents, because all
     /// entries look like those of unknown fields.
     const IS_STRUCT: bool = false;
+
+    /// Returns the name of the type, and those of its parts. Files with another shape are refused. The default fits
+    /// every shape.
+    #[must_use]
+    fn shape() -> Shape {
+        Shape::default()
+    }
 
     /// Writes an entry, with at least one byte.
     ///

@@ -157,7 +157,7 @@ fn every_truncation_is_refused() {
 
 #[test]
 fn another_version_is_refused_before_anything_is_read() {
-    assert_eq!(decode(&[5]), Err(DecodeError::Version { found: 5 }));
+    assert_eq!(decode(&[6]), Err(DecodeError::Version { found: 6 }));
     assert_eq!(decode(&[0]), Err(DecodeError::Version { found: 0 }));
     assert_eq!(decode(&[]), Err(DecodeError::Truncated));
 }

@@ -5,7 +5,7 @@ use core::hash::Hash;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{DecodeError, EncodeError, Group, NewText, Reader, Texts, Trace, Wire, WireOrder, Writer};
+use super::{DecodeError, EncodeError, Group, NewText, Reader, Shape, Texts, Trace, Wire, WireOrder, Writer};
 use crate::clock::Stamp;
 use crate::counter::{BoundedCounter, GCounter, PnCounter, RightsEntry, RunEntry, Tally};
 use crate::dot::{Dot, ReplicaId};
@@ -22,6 +22,10 @@ impl<K> Wire for OrSet<K>
 where
     K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static,
 {
+    fn shape() -> Shape {
+        Shape::named("OrSet")
+    }
+
     fn encode_entry(element: &K, out: &mut Writer) -> Result<(), EncodeError> {
         out.own_value(element)
     }
@@ -122,10 +126,15 @@ macro_rules! stamped_place {
 stamped_place!(Latest);
 stamped_place!(Highest, Ranked);
 
-/// Types that interpret another type have the bytes of that type.
+/// Types that interpret another type have the bytes of that type, and a name of their own. A resolver only changes
+/// reads, so a program can add one to an `MvRegister`.
 macro_rules! wire_through {
-    ($([$($params:tt)*] $outer:ty, $inner:ty);+ $(;)?) => {$(
+    ($([$($params:tt)*] $outer:ty, $inner:ty, $name:literal);+ $(;)?) => {$(
         impl<$($params)*> Wire for $outer {
+            fn shape() -> Shape {
+                Shape::named($name)
+            }
+
             fn encode_entry(entry: &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
                 <$inner as Wire>::encode_entry(entry, out)
             }
@@ -142,21 +151,26 @@ macro_rules! wire_through {
 }
 
 wire_through! {
-    [V: Clone + Serialize + DeserializeOwned + 'static] LwwRegister<V>, Place<Stamped<V>, Latest>;
+    [V: Clone + Serialize + DeserializeOwned + 'static]
+        LwwRegister<V>, Place<Stamped<V>, Latest>, "LwwRegister";
     [V: Ranked + Clone + Serialize + DeserializeOwned + 'static]
-        RankedRegister<V>, Place<Stamped<V>, Highest>;
-    [V: Clone + Serialize + DeserializeOwned + 'static] MvRegister<V>, Place<V, Listed>;
+        RankedRegister<V>, Place<Stamped<V>, Highest>, "RankedRegister";
+    [V: Clone + Serialize + DeserializeOwned + 'static] MvRegister<V>, Place<V, Listed>, "MvRegister";
     [V: Clone + Serialize + DeserializeOwned + 'static, R: Resolve<V>]
-        ResolvedRegister<V, R>, MvRegister<V>;
-    [V: Clone + Serialize + DeserializeOwned + 'static] Max<V>, MvRegister<V>;
-    [V: Clone + Serialize + DeserializeOwned + 'static] Min<V>, MvRegister<V>;
-    [] DwFlag, Place<bool, DisabledFirst>;
-    [K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static] GSet<K>, OrSet<K>;
-    [K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static] RwSet<K>, OrMap<K, DwFlag>;
+        ResolvedRegister<V, R>, MvRegister<V>, "MvRegister";
+    [V: Clone + Serialize + DeserializeOwned + 'static] Max<V>, MvRegister<V>, "Max";
+    [V: Clone + Serialize + DeserializeOwned + 'static] Min<V>, MvRegister<V>, "Min";
+    [] DwFlag, Place<bool, DisabledFirst>, "DwFlag";
+    [K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static] GSet<K>, OrSet<K>, "GSet";
+    [K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static] RwSet<K>, OrMap<K, DwFlag>, "RwSet";
 }
 
 /// An empty value. The existence of the entry enables the flag.
 impl Wire for EwFlag {
+    fn shape() -> Shape {
+        Shape::named("EwFlag")
+    }
+
     fn encode_entry(entry: &(), out: &mut Writer) -> Result<(), EncodeError> {
         out.value(entry)
     }
@@ -168,6 +182,10 @@ impl Wire for EwFlag {
 
 /// 0, the rights created and the rights used. Or 1, the receiver and the amount transferred.
 impl Wire for BoundedCounter {
+    fn shape() -> Shape {
+        Shape::named("BoundedCounter")
+    }
+
     fn encode_entry(entry: &RightsEntry, out: &mut Writer) -> Result<(), EncodeError> {
         match entry {
             RightsEntry::Account { made, used } => {
@@ -204,6 +222,10 @@ where
     K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static,
     V: Clone + Serialize + DeserializeOwned + 'static,
 {
+    fn shape() -> Shape {
+        Shape::named("LwwMap")
+    }
+
     fn encode_entry((key, written): &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
         encode_write(key, written, out)
     }
@@ -263,6 +285,10 @@ where
     const ENDS_WITH_FIELD: bool = V::ENDS_WITH_FIELD;
     const SHARES_PATHS: bool = V::SHARES_PATHS;
     const HAS_TEXTS: bool = V::HAS_TEXTS;
+
+    fn shape() -> Shape {
+        Shape::container("OrMap", V::shape())
+    }
 
     fn encode_entry((key, entry): &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
         out.own_value(key)?;
@@ -342,6 +368,10 @@ where
 }
 
 impl Wire for GCounter {
+    fn shape() -> Shape {
+        Shape::named("GCounter")
+    }
+
     fn encode_entry(entry: &RunEntry, out: &mut Writer) -> Result<(), EncodeError> {
         encode_run(entry, out);
         Ok(())
@@ -356,6 +386,10 @@ impl Wire for GCounter {
 }
 
 impl Wire for PnCounter {
+    fn shape() -> Shape {
+        Shape::named("PnCounter")
+    }
+
     fn encode_entry(entry: &RunEntry, out: &mut Writer) -> Result<(), EncodeError> {
         encode_run(entry, out);
         Ok(())

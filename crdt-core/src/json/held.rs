@@ -48,6 +48,10 @@ impl HeldEditor<'_> {
 
 #[cfg(feature = "codec")]
 impl Wire for Held {
+    fn shape() -> crate::codec::Shape {
+        crate::codec::Shape::named("JsonValue")
+    }
+
     fn encode_entry(entry: &Stamped<Atom>, out: &mut Writer) -> Result<(), EncodeError> {
         Written::encode_entry(entry, out)
     }

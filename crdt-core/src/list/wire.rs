@@ -13,7 +13,7 @@ use super::List;
 use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Place};
 use crate::clock::Stamp;
 use crate::codec::{
-    DecodeError, EncodeError, Group, Limits, Reader, Trace, Wire, Writer, decode_path, encode_path,
+    DecodeError, EncodeError, Group, Limits, Reader, Shape, Trace, Wire, Writer, decode_path, encode_path,
 };
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{At, LocalDot};
@@ -27,6 +27,10 @@ const OTHER: u8 = 3;
 impl<V: Wire> Wire for List<V> {
     const ENDS_WITH_FIELD: bool = V::ENDS_WITH_FIELD;
     const SHARES_PATHS: bool = true;
+
+    fn shape() -> Shape {
+        Shape::container("List", V::shape())
+    }
 
     fn encode_entry(ListEntry(entry): &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
         match entry {

@@ -4,12 +4,16 @@ use alloc::boxed::Box;
 
 use super::{Near, Text, TextEntry, TextSlot};
 use crate::codec::{
-    DecodeError, EncodeError, NewText, Reader, Texts, Wire, Writer, decode_path, encode_path,
+    DecodeError, EncodeError, NewText, Reader, Shape, Texts, Wire, Writer, decode_path, encode_path,
 };
 use crate::view::At;
 
 impl Wire for Text {
     const SHARES_PATHS: bool = true;
+
+    fn shape() -> Shape {
+        Shape::named("Text")
+    }
 
     fn encode_entry(entry: &TextEntry, out: &mut Writer) -> Result<(), EncodeError> {
         encode_path(&entry.path, entry.is_back, out);

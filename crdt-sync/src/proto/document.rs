@@ -8,7 +8,7 @@ mod nothing;
 use std::mem;
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Unreadable, Wire, Writer};
+use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Shape, Unreadable, Wire, Writer};
 use crdt_core::view::Rights;
 use crdt_core::{Delta, Doc, Dot, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
 
@@ -24,6 +24,8 @@ use super::rights::Place;
 ///
 /// The document has no information about update ids, peers or time.
 pub(crate) trait Document {
+    fn shape(&self) -> Shape;
+
     fn fingerprint(&self) -> u128;
 
     /// Returns every dot that the document has seen.
@@ -239,6 +241,10 @@ impl<T: Wire> Typed<T> {
 }
 
 impl<T: Wire> Document for Typed<T> {
+    fn shape(&self) -> Shape {
+        T::shape()
+    }
+
     fn fingerprint(&self) -> u128 {
         self.doc.fingerprint()
     }

@@ -49,6 +49,11 @@ pub enum RecoverError {
         /// The format version of the store.
         found: u8,
     },
+    /// The program that last wrote the document had another type for it, or a struct whose fields had other numbers.
+    OtherType {
+        /// The difference, and the remedy.
+        reason: String,
+    },
     /// The content of the store is damaged, or it is a document of another type.
     Corrupt {
         /// The details.
@@ -62,6 +67,7 @@ impl fmt::Display for RecoverError {
             Self::Config(error) => error.fmt(f),
             Self::OtherCluster { found } => write!(f, "the data belongs to another cluster, {found:?}"),
             Self::Version { found } => write!(f, "unsupported store format version {found}"),
+            Self::OtherType { reason } => f.write_str(reason),
             Self::Corrupt { reason } => {
                 write!(f, "the data is damaged, or the document has another type: {reason}")
             }

@@ -1,12 +1,15 @@
 //! The interface between the engine and a store, and the state of that store.
 
+mod head;
+
 use std::sync::Arc;
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
+pub(super) use self::head::Head;
 use super::config::Config;
-use super::error::{FrameError, RecoverError};
+use super::error::RecoverError;
 use super::frame::group;
 use super::log::{Log, Position, Update};
 use super::vector;
@@ -119,16 +122,6 @@ impl Stored {
     }
 }
 
-/// The metadata of a snapshot.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Head {
-    /// The number of updates that were applied before the snapshot.
-    pub(super) end: Position,
-    pub(super) updates: CausalContext,
-    /// Updates of which the document may have only parts.
-    pub(super) parts: CausalContext,
-}
-
 /// A state whose pieces have all been produced.
 #[derive(Debug)]
 pub(super) struct Whole {
@@ -137,41 +130,6 @@ pub(super) struct Whole {
     pub(super) claims: u64,
     /// The size of its pieces in bytes.
     pub(super) bytes: usize,
-}
-
-/// The format version of a state in pieces. It consists of the head and the deltas.
-const VERSION: u8 = 2;
-
-impl Head {
-    pub(super) fn encode(&self, config: &Config) -> Vec<u8> {
-        let mut to = Writer::default();
-        to.u8(VERSION);
-        to.bytes(config.cluster.as_bytes());
-        to.number(self.end);
-        vector::encode(&self.updates, &mut to);
-        vector::encode(&self.parts, &mut to);
-        to.finish()
-    }
-
-    pub(super) fn decode(bytes: &[u8], config: &Config) -> Result<Self, RecoverError> {
-        let corrupt = |error: FrameError| RecoverError::Corrupt { reason: error.to_string() };
-        let mut from = Reader::new(bytes);
-        let version = from.u8().map_err(corrupt)?;
-        if version != VERSION {
-            return Err(RecoverError::Version { found: version });
-        }
-        let cluster = from.str().map_err(corrupt)?;
-        if cluster != config.cluster {
-            return Err(RecoverError::OtherCluster { found: cluster.to_owned() });
-        }
-        let end = from.number().map_err(corrupt)?;
-        let refused = |error: super::error::PeerError| RecoverError::Corrupt { reason: error.to_string() };
-        let own = unlimited(config);
-        let updates = vector::decode(&mut from, &own).map_err(refused)?;
-        let parts = vector::decode(&mut from, &own).map_err(refused)?;
-        from.finish().map_err(corrupt)?;
-        Ok(Self { end, updates, parts })
-    }
 }
 
 /// Returns the configuration without limits on replicas and runs, for data that this node wrote itself.

@@ -93,6 +93,11 @@ pub(super) struct Roll {
     /// Whether the store lacks a change. It may be writing an earlier one.
     is_unsaved: bool,
     is_saving: bool,
+    /// The shape of the document's type at its last write on this node. It is stored with the roll, because the first
+    /// release refuses unknown data in a state.
+    shape: Box<[u8]>,
+    /// Whether the store lacks that shape. This does not make a batch urgent.
+    is_shape_unsaved: bool,
     /// Members that were retired since the last call of [`take_retired`](Self::take_retired).
     retired: Vec<String>,
 }

@@ -13,6 +13,8 @@ use super::persist::{Head, Whole};
 pub(super) struct Saving {
     walk: WalkId,
     whole: Whole,
+    /// The dots of the document at the start.
+    seen: CausalContext,
     /// Whether a part of the state cannot be encoded, because a value of the application refuses. The other
     /// parts alone would be a different state.
     is_unwritable: bool,
@@ -30,7 +32,7 @@ pub(super) enum Saved {
 impl Saving {
     pub(super) fn begin(doc: &mut dyn Document, head: Head, claims: u64, config: &Config) -> Self {
         let walk = doc.begin_walk(&CausalContext::default(), config.walk_stash);
-        Self { walk, whole: Whole { head, claims, bytes: 0 }, is_unwritable: false }
+        Self { walk, whole: Whole { head, claims, bytes: 0 }, seen: doc.context(), is_unwritable: false }
     }
 
     /// Returns the next piece, starting with the head. Returns `None` after the last piece, or if the saving
@@ -40,7 +42,7 @@ impl Saving {
             return None;
         }
         let piece = if self.whole.bytes == 0 {
-            self.whole.head.encode(config)
+            self.whole.head.encode(&std::mem::take(&mut self.seen), config)
         } else {
             match doc.next_chunk(self.walk, config.walk_entries, config.batch_bytes)? {
                 Ok(chunk) => chunk.bytes,

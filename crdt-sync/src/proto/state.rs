@@ -1,6 +1,7 @@
 //! The document and its version vector. Both change only in this module.
 
 mod hold;
+mod recover;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,15 +12,16 @@ use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Dot, Replica, ReplicaId, Span};
 
 use self::hold::Frozen;
+pub(super) use self::recover::Loaded;
 use super::compaction::Compaction;
 use super::config::Config;
 use super::document::Document;
 use super::donation::{Donation, MaxChunk, Start};
-use super::error::{RecoverError, UpdateError};
+use super::error::UpdateError;
 use super::id::PeerId;
 use super::log::{Log, Position, Update};
 use super::peer::Peer;
-use super::persist::{Head, Record, Stored};
+use super::persist::Head;
 use super::saving::{Saved, Saving};
 use super::time::{Now, Steps};
 use super::vector::{self, Packing};
@@ -123,67 +125,6 @@ impl<D: ?Sized> State<D> {
 }
 
 impl State {
-    /// Loads the content of a store into a new state. Afterwards exactly the stored updates are applied.
-    /// Returns the end of the snapshot.
-    pub(super) fn recover(
-        &mut self,
-        stored: &Stored,
-        now: Now,
-        config: &Config,
-    ) -> Result<Position, RecoverError> {
-        let start = stored.records.first().map(|record| record.index);
-        let Some((head, pieces)) = stored.state.split_first() else {
-            return if start.is_none() { Ok(0) } else { Err(corrupt("records without a state")) };
-        };
-        let head = Head::decode(head, config)?;
-        for piece in pieces {
-            self.doc.stage(piece, &Limits::TRUSTED).map_err(|error| corrupt(&error))?;
-            self.observe(now, config);
-            self.doc.merge();
-        }
-        self.log = Log::starting_at(start.unwrap_or(head.end));
-        (self.applied, self.parts) = (Arc::new(head.updates), head.parts);
-        for record in &stored.records {
-            self.replay(record, head.end, now, config)?;
-        }
-        if self.log.end() < head.end {
-            return Err(corrupt("records are missing at the end"));
-        }
-        let mut logged = CausalContext::default();
-        self.log.since(0).for_each(|update| update.add_to(&mut logged));
-        self.lost = self.applied.difference(&logged);
-        self.grown();
-        Ok(head.end)
-    }
-
-    /// Applies a record. If it is older than the snapshot, which ends at `end`, it only goes into the log for
-    /// peers.
-    fn replay(
-        &mut self,
-        record: &Record,
-        end: Position,
-        now: Now,
-        config: &Config,
-    ) -> Result<(), RecoverError> {
-        let group = record.group(config)?;
-        let (numbers, bytes) =
-            group.as_ref().map_or((None, &record.bytes[..]), |(all, bytes)| (Some(all), *bytes));
-        let update = Update { number: record.number, group: numbers, bytes, at: now.mono, own: false };
-        if record.index != self.log.end() {
-            return Err(corrupt("records are missing"));
-        }
-        if record.index >= end {
-            self.doc.stage(bytes, &Limits::TRUSTED).map_err(|error| corrupt(&error))?;
-            self.observe(now, config);
-            self.commit(update);
-        } else if update.is_in(&*self.applied) {
-            self.log.push(update);
-        } else {
-            return Err(corrupt("a record is older than the state and not in it"));
-        }
-        Ok(())
-    }
-
     /// Starts to save the current state to the store.
     pub(super) fn save(&mut self, config: &Config) {
         let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
@@ -452,10 +393,16 @@ impl State {
         let is_due = self.packing.is_due(&self.applied);
         if is_due {
             self.packing.turn(Arc::make_mut(&mut self.applied));
-            self.lost.pack(&|_, _| true);
+            self.pack_lost();
             self.share_held();
         }
         is_due
+    }
+
+    fn pack_lost(&mut self) {
+        if Packing::is_worthwhile(&self.lost) {
+            self.lost.pack(&|_, _| true);
+        }
     }
 
     pub(super) fn log(&self) -> &Log {
@@ -510,10 +457,6 @@ impl Writer {
     fn is_claimed(&self, doc: &dyn Document) -> bool {
         doc.last_seen(self.replica.id()) > self.replica.last().max(self.given)
     }
-}
-
-fn corrupt(reason: impl ToString) -> RecoverError {
-    RecoverError::Corrupt { reason: reason.to_string() }
 }
 
 /// Returns the staged edit as an update, or `None` if it changes nothing. It must be acceptable for every

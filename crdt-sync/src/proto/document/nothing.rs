@@ -1,7 +1,7 @@
 //! A document without content, for hosts that only have named documents.
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Unreadable};
+use crdt_core::codec::{DecodeError, EncodeError, Limits, Shape, Unreadable};
 use crdt_core::view::Rights;
 use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
 
@@ -12,6 +12,10 @@ use crate::proto::rights::Place;
 pub(crate) struct Nothing;
 
 impl Document for Nothing {
+    fn shape(&self) -> Shape {
+        Shape::default()
+    }
+
     fn fingerprint(&self) -> u128 {
         0
     }

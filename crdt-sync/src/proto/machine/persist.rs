@@ -1,12 +1,15 @@
 //! Batches for the store, and the record of its content.
 
+use std::borrow::Cow;
+
 use crdt_core::clock::CausalContext;
 
-use super::Machine;
+use super::{Content, Machine};
 use crate::proto::error::RecoverError;
 use crate::proto::log::Position;
-use crate::proto::persist::{Batch, Disk, Head, Record, Snapshot, Stored};
+use crate::proto::persist::{Batch, Disk, Record, Snapshot, Stored};
 use crate::proto::saving::Saved;
+use crate::proto::state::Loaded;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 use crate::proto::vector;
@@ -14,73 +17,48 @@ use crate::proto::vector;
 impl Machine {
     /// Loads the content of a store into a new machine.
     pub(crate) fn recover(&mut self, now: Now, stored: &Stored) -> Result<(), RecoverError> {
-        let end = self.state.recover(stored, now, &self.config)?;
-        self.go_on_from(sizes(stored, end));
-        self.assume_old_roll();
-        Ok(())
+        let pieces = &mut stored.state.iter().map(Cow::from);
+        self.load(Loaded { pieces, records: &mut stored.records.iter().cloned(), early: 0 }, now)
     }
 
-    /// Like `recover`, but frees each piece after reading it. The growing document can use this memory.
-    pub(crate) fn recover_from(&mut self, now: Now, mut stored: Stored) -> Result<(), RecoverError> {
-        let is_whole = stored.records.is_sorted_by(|a, b| a.index + 1 == b.index);
-        let Some(head) = stored.state.first().filter(|_| is_whole).cloned() else {
-            return self.recover(now, &stored);
-        };
-        let whole = Head::decode(&head, &self.config)?;
-        let sizes = sizes(&stored, whole.end);
-        let mut pieces = std::mem::take(&mut stored.state).into_iter().skip(1).peekable();
-        while pieces.peek().is_some() {
-            let state = std::iter::once(head.clone()).chain(pieces.by_ref().take(PIECES)).collect();
-            self.state.recover(&Stored { state, ..Stored::default() }, now, &self.config)?;
-        }
-        let head = self.recover_early(now, whole, &mut stored.records)?;
-        stored.state.push(head.encode(&self.config));
-        self.state.recover(&stored, now, &self.config)?;
-        self.go_on_from(sizes);
-        self.assume_old_roll();
-        Ok(())
-    }
-
-    /// Data without a roll is from a version that kept none. Members of that time may be missing.
-    fn assume_old_roll(&mut self) {
-        if !self.state.applied().is_empty() {
-            self.roll.assume_old();
-        }
-    }
-
-    /// Applies and removes the records for which the log has no room. Returns the head of a state with them.
-    fn recover_early(
-        &mut self,
-        now: Now,
-        mut head: Head,
-        records: &mut Vec<Record>,
-    ) -> Result<Head, RecoverError> {
+    /// Like `recover`, but with little more memory than the result takes.
+    pub(crate) fn recover_from(&mut self, now: Now, stored: Stored) -> Result<(), RecoverError> {
         let mut room = self.config.log_bytes;
         let fits = |record: &&Record| {
             room = room.saturating_sub(record.bytes.len());
             room > 0
         };
-        let early = records.len() - records.iter().rev().take_while(fits).count();
-        let late = records.split_off(early);
-        let early = std::mem::replace(records, late).into_iter();
-        // The state includes the earlier records.
-        let end = head.end;
-        let mut early = early.skip_while(|record| record.index < end).peekable();
-        while let Some(first) = early.peek() {
-            head.end = first.index;
-            let state = vec![head.encode(&self.config)];
-            let records = early.by_ref().take(RECORDS).collect();
-            self.state.recover(&Stored { state, records, ..Stored::default() }, now, &self.config)?;
-            (head.end, head.updates) = (self.state.log().end(), self.state.applied().as_ref().clone());
-        }
-        Ok(head)
+        let early = stored.records.len() - stored.records.iter().rev().take_while(fits).count();
+        let pieces = &mut stored.state.into_iter().map(Cow::from);
+        self.load(Loaded { pieces, records: &mut stored.records.into_iter(), early }, now)
     }
 
-    /// Records that the store has everything that this node has. `sizes` are the sizes of its state and its
-    /// records, or `None` if it is empty.
-    fn go_on_from(&mut self, sizes: Option<(usize, usize)>) {
+    fn load(&mut self, content: Loaded<'_>, now: Now) -> Result<(), RecoverError> {
+        let sizes = self.state.recover(content, now, &self.config)?;
         self.disk = Some(Disk::new(self.state.applied().as_ref().clone(), self.state.log().end(), sizes));
         self.trim();
+        // Data without a roll is from a version that kept none. Members of that time may be missing.
+        if !self.state.applied().is_empty() {
+            self.roll.assume_old();
+        }
+        Ok(())
+    }
+
+    /// Checks the type of a loaded document against that of its last write on this node.
+    pub(super) fn check_shape(&self) -> Result<(), RecoverError> {
+        let (doc, stored) = (self.state.doc(), self.roll.shape());
+        if self.content != Content::Readable || stored.is_empty() || doc.live_len() == 0 {
+            return Ok(());
+        }
+        doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })
+    }
+
+    /// Lets the store record the type of the document. Only a write does this, so a program that opens a document with a
+    /// wrong type and only reads it leaves no trace.
+    pub(super) fn keep_shape(&mut self) {
+        if self.content == Content::Readable && self.disk.is_some() && self.roll.is_kept() {
+            self.roll.keep_shape(&self.state.doc().shape().to_bytes());
+        }
     }
 
     pub(crate) fn assume_volatile(&mut self) {
@@ -261,17 +239,6 @@ impl Machine {
 
 /// The largest number of runs in a request to store updates. The others are stored a moment later.
 const SAVED_RUNS: u64 = 256;
-
-/// How many pieces of a stored state, and how many records, are read at once.
-const PIECES: usize = 16;
-const RECORDS: usize = 1_024;
-
-/// Returns the bytes of a stored state, which ends at `end`, and those of the later records.
-fn sizes(stored: &Stored, end: Position) -> Option<(usize, usize)> {
-    let behind = stored.records.iter().filter(|record| record.index >= end);
-    let state = stored.state.iter().map(Vec::len).sum();
-    (!stored.state.is_empty()).then(|| (state, behind.map(|record| record.bytes.len()).sum()))
-}
 
 /// Returns the bytes of the snapshot pieces in the batch.
 fn size(batch: &Batch) -> usize {

@@ -51,7 +51,11 @@ impl Machine {
         if is_blind {
             self.content = Content::Blind;
         }
-        if stored.is_empty() { Ok(()) } else { self.roll.recall(stored, &self.config) }
+        if stored.is_empty() {
+            return Ok(());
+        }
+        self.roll.recall(stored, &self.config)?;
+        self.check_shape()
     }
 
     /// Returns whether one of these members is retired, but not on the roll of this document.
@@ -102,7 +106,7 @@ impl Machine {
         self.roll.recall(bytes, &self.config)?;
         let gone = self.roll.retired();
         gone.iter().for_each(|name| self.members.retire(name));
-        Ok(())
+        self.check_shape()
     }
 
     /// Returns the hello's feature flags for the roll.

@@ -102,6 +102,9 @@ impl Machine {
     pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
         let written = self.state.commit_edit(now, &self.config);
         if let Ok(Some(update)) = written {
+            if self.counters.writes == 0 {
+                self.keep_shape();
+            }
             self.counters.writes += 1;
             self.note_size(self.state.log().last_size());
             self.tell(Event::Applied { update, from: None });

@@ -7,8 +7,8 @@ use crate::proto::config::Config;
 use crate::proto::error::{FrameError, RecoverError};
 use crate::proto::wire::{Reader, Writer};
 
-/// The format of the stored roll.
-const VERSION: u8 = 1;
+/// The format of the stored roll. Version 1 has no shape.
+const VERSION: u8 = 2;
 
 impl Roll {
     /// Returns whether the store lacks a change.
@@ -23,12 +23,13 @@ impl Roll {
 
     /// Returns the roll for the store, if the store lacks a change.
     pub(in crate::proto) fn save(&mut self) -> Option<Vec<u8>> {
-        if !self.is_unsaved() {
+        if !self.is_unsaved() && !self.is_shape_unsaved {
             return None;
         }
-        (self.is_unsaved, self.is_saving) = (false, true);
+        (self.is_unsaved, self.is_shape_unsaved, self.is_saving) = (false, false, true);
         let mut to = Writer::default();
         to.u8(VERSION);
+        to.bytes(&self.shape);
         to.bytes(self.own.as_bytes());
         to.u8(self.facts);
         write_names(&self.former, &mut to);
@@ -47,6 +48,18 @@ impl Roll {
         self.is_saving = false;
     }
 
+    /// Returns the stored shape of the document's type. It is empty if this node has never written.
+    pub(in crate::proto) fn shape(&self) -> &[u8] {
+        &self.shape
+    }
+
+    /// Stores the shape of the document's type with the next batch.
+    pub(in crate::proto) fn keep_shape(&mut self, shape: &[u8]) {
+        if *self.shape != *shape {
+            (self.shape, self.is_shape_unsaved) = (shape.into(), true);
+        }
+    }
+
     /// Notes that the store has data and no roll. Members of that time may be missing here.
     pub(in crate::proto) fn assume_old(&mut self) {
         self.learn(IS_OLD);
@@ -61,8 +74,10 @@ impl Roll {
     fn read(&mut self, bytes: &[u8], config: &Config) -> Result<(), FrameError> {
         let mut from = Reader::new(bytes);
         let version = from.u8()?;
-        if version != VERSION {
-            return Err(FrameError::Version(version));
+        match version {
+            1 => {}
+            VERSION => self.shape = from.bytes()?.into(),
+            _ => return Err(FrameError::Version(version)),
         }
         let name = from.str()?.to_owned();
         self.facts = from.u8()?;

@@ -31,6 +31,11 @@ impl Packing {
         self.before = vector.clone();
     }
 
+    /// Returns whether a vector has enough loose replicas to be packed.
+    pub(in crate::proto) fn is_worthwhile(vector: &CausalContext) -> bool {
+        vector.loose_replicas() >= MANY
+    }
+
     fn step(&self) -> usize {
         self.before.replicas().isqrt().max(MANY)
     }

@@ -1,0 +1,202 @@
+//! The shape of a type, and version 5 of the format, which stores it with a document.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer};
+use crate::doc::Doc;
+
+/// The first byte of version 5: a shape, then a document in another version.
+const NAMED: u8 = 5;
+
+const STRUCT: &str = "struct";
+
+/// The replicated types that make up a document, and the fields of its structs.
+///
+/// Different types can have entries with equal bytes, such as [`Max`](crate::Max) and [`Min`](crate::Min), or two fields
+/// of one type. The shape tells them apart. It does not include the types of keys and values.
+///
+/// ```
+/// use crdt_core::codec::Wire;
+/// use crdt_core::{Max, Min};
+///
+/// let stored = Max::<u8>::shape().to_bytes();
+/// assert!(Max::<u8>::shape().check(&stored).is_ok());
+/// assert!(Min::<u8>::shape().check(&stored).is_err());
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shape {
+    /// Empty if the type does not name itself. It then fits every shape.
+    name: &'static str,
+    parts: Vec<Part>,
+}
+
+/// A field of a struct, or the values of a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Part {
+    tag: u32,
+    /// Whether the tag is the position of a field. The insertion of another field changes such a tag.
+    is_position: bool,
+    name: &'static str,
+    shape: Shape,
+}
+
+impl Shape {
+    /// Returns the shape of a type without replicated parts. The name must never change.
+    #[must_use]
+    pub fn named(name: &'static str) -> Self {
+        Self { name, parts: Vec::new() }
+    }
+
+    /// Returns the shape of a container whose values have the shape `values`.
+    #[must_use]
+    pub fn container(name: &'static str, values: Self) -> Self {
+        Self { name, parts: Vec::from([Part { tag: 0, is_position: false, name: "", shape: values }]) }
+    }
+
+    /// Returns the shape of a struct, for the derive macro. Each field has its tag, whether this is its position,
+    /// its name, and its shape.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_fields(fields: &[(u32, bool, &'static str, Self)]) -> Self {
+        let parts = fields.iter().cloned().map(|(tag, is_position, name, shape)| Part {
+            tag,
+            is_position,
+            name,
+            shape,
+        });
+        Self { name: STRUCT, parts: parts.collect() }
+    }
+
+    /// Returns the bytes for [`check`](Shape::check).
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        write_bytes(self.name.as_bytes(), &mut out);
+        out.number(self.parts.len() as u64);
+        for part in &self.parts {
+            let mut rest = Writer::default();
+            write_bytes(part.name.as_bytes(), &mut rest);
+            rest.raw(&part.shape.to_bytes());
+            out.number(part.tag);
+            write_bytes(rest.bytes(), &mut out);
+        }
+        out.into_bytes()
+    }
+
+    /// Checks that this type can read the data of a type whose shape has these bytes. Fields may have been added,
+    /// removed or renamed.
+    ///
+    /// # Errors
+    /// [`DecodeError::OtherType`] if a part has another type, or if a field without `#[crdt(tag = N)]` has another
+    /// position. Another error if the bytes are not a shape.
+    pub fn check(&self, stored: &[u8]) -> Result<(), DecodeError> {
+        match self.mismatch(stored, "")? {
+            Some(reason) => Err(DecodeError::OtherType { reason }),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes the first difference from a stored shape. `path` has the names of the fields around both. The depth of
+    /// the recursion is that of `self`, whatever the bytes claim.
+    fn mismatch(&self, stored: &[u8], path: &str) -> Result<Option<String>, DecodeError> {
+        let mut input = Reader::new(stored, &Limits::TRUSTED);
+        let name = read_name(&mut input)?;
+        if name.is_empty() || self.name.is_empty() {
+            return Ok(None);
+        }
+        if name != self.name {
+            let place = if path.is_empty() { "the document".into() } else { format!("the field `{path}`") };
+            let name: String = name.chars().take(64).collect();
+            return Ok(Some(format!("{place} was written as {name:?}, and is read as {:?}", self.name)));
+        }
+        for _ in 0..input.count()? {
+            let (tag, mut rest) = input.field()?;
+            let (name, shape) = (read_name(&mut rest)?, rest.rest());
+            for part in &self.parts {
+                let has_moved = part.is_position && part.name == name && part.tag != tag;
+                if part.tag != tag && !has_moved {
+                    continue;
+                }
+                let dot = if path.is_empty() || part.name.is_empty() { "" } else { "." };
+                let path = format!("{path}{dot}{}", part.name);
+                match part.shape.mismatch(shape, &path)? {
+                    None if has_moved => {
+                        return Ok(Some(format!(
+                            "the field `{path}` had the number {tag}, and has {}",
+                            part.tag
+                        )));
+                    }
+                    Some(reason) if !has_moved => return Ok(Some(reason)),
+                    // A field with an old name and another type is a new field.
+                    _ => {}
+                }
+            }
+        }
+        input.finish().map(|()| None)
+    }
+}
+
+impl<T: Wire> Doc<T> {
+    /// Encodes the whole document together with its [`Shape`]. Use it for files.
+    ///
+    /// [`decode`](Doc::decode) refuses these bytes for another type, and for a struct whose fields have moved. It can
+    /// only guess this from the bytes of [`encode`](Doc::encode). Programs of the first release cannot read the result.
+    ///
+    /// ```
+    /// use crdt_core::codec::{DecodeError, Limits};
+    /// use crdt_core::{Doc, MvRegister, OrSet, Replica};
+    ///
+    /// let mut cart = Doc::<OrSet<String>>::default();
+    /// let _ = cart.update(&mut Replica::random(), |cart| cart.insert("apple".to_owned()));
+    /// let file = cart.encode_named()?;
+    ///
+    /// assert_eq!(Doc::decode(&file, &Limits::default()), Ok(cart));
+    /// let register = Doc::<MvRegister<String>>::decode(&file, &Limits::default());
+    /// assert!(matches!(register, Err(DecodeError::OtherType { .. })));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If a user's key or value cannot be serialised.
+    #[doc(alias = "save")]
+    pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
+        let mut out = Writer::default();
+        out.raw(&[NAMED]);
+        write_bytes(&T::shape().to_bytes(), &mut out);
+        out.raw(&self.encode()?);
+        Ok(out.into_bytes())
+    }
+}
+
+/// Handles bytes whose head was refused with `error`. If they have version 5 and this shape, returns the document in them.
+#[cold]
+pub(super) fn named<'a>(
+    error: DecodeError,
+    bytes: &'a [u8],
+    shape: fn() -> Shape,
+    limits: &Limits,
+) -> Result<&'a [u8], DecodeError> {
+    if error != (DecodeError::Version { found: NAMED }) {
+        return Err(error);
+    }
+    let mut input = Reader::new(bytes, limits);
+    input.raw(1)?;
+    let len = input.count()?;
+    shape().check(input.raw(len)?)?;
+    match input.rest() {
+        [NAMED, ..] => Err(DecodeError::Malformed { rule: "a document has one shape" }),
+        document => Ok(document),
+    }
+}
+
+fn write_bytes(bytes: &[u8], out: &mut Writer) {
+    out.number(bytes.len() as u64);
+    out.raw(bytes);
+}
+
+fn read_name<'a>(input: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
+    let len = input.count()?;
+    str::from_utf8(input.raw(len)?).map_err(|_| DecodeError::Malformed { rule: "text is UTF-8" })
+}

@@ -1,0 +1,137 @@
+//! The first piece of a stored state.
+//!
+//! ```text
+//! version   2 or 3
+//! cluster   its name
+//! end       the number of updates that were applied before the state
+//! counts    only in version 3: the number of replicas in the document, then for each of them, ascending by id, a
+//!           number n if exactly its updates 1 to n are applied, and 0 otherwise
+//! updates   the version vector of all other applied updates
+//! parts     the version vector of the updates of which the document may have only parts
+//! ```
+//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. The first release cannot read
+//! it. A node therefore writes it only above [`Config::max_replicas`], where that release would refuse the store anyway.
+
+use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
+
+use crate::proto::config::Config;
+use crate::proto::error::{FrameError, RecoverError};
+use crate::proto::log::Position;
+use crate::proto::vector;
+use crate::proto::wire::{Reader, Writer};
+
+const WITH_IDS: u8 = 2;
+const WITH_COUNTS: u8 = 3;
+
+/// The metadata of a snapshot.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::proto) struct Head {
+    /// The number of updates that were applied before the snapshot.
+    pub(in crate::proto) end: Position,
+    pub(in crate::proto) updates: CausalContext,
+    /// Updates of which the document may have only parts.
+    pub(in crate::proto) parts: CausalContext,
+}
+
+/// A head whose version and cluster are right. Its vectors can be read after the document.
+pub(in crate::proto) struct Opened<'a> {
+    version: u8,
+    rest: Reader<'a>,
+}
+
+impl Head {
+    /// Returns the bytes of the head. `seen` has the dots of the document in the snapshot.
+    pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
+        let has_counts = self.updates.replicas() > config.max_replicas;
+        let mut to = Writer::default();
+        to.u8(if has_counts { WITH_COUNTS } else { WITH_IDS });
+        to.bytes(config.cluster.as_bytes());
+        to.number(self.end);
+        let mut counted = CausalContext::default();
+        if has_counts {
+            to.count(seen.replicas());
+            for (id, _) in seen.iter() {
+                let whole = self.updates.get(id).filter(|numbers| numbers.runs() == 1);
+                let count = whole.map_or(0, |numbers| numbers.prefix());
+                to.number(count);
+                counted.insert_range(id, 1, count);
+            }
+        }
+        vector::encode(&self.updates.difference(&counted), &mut to);
+        vector::encode(&self.parts, &mut to);
+        to.finish()
+    }
+
+    pub(in crate::proto) fn open<'a>(bytes: &'a [u8], config: &Config) -> Result<Opened<'a>, RecoverError> {
+        let mut rest = Reader::new(bytes);
+        let version = rest.u8().map_err(corrupt)?;
+        if version != WITH_IDS && version != WITH_COUNTS {
+            return Err(RecoverError::Version { found: version });
+        }
+        let cluster = rest.str().map_err(corrupt)?;
+        if cluster != config.cluster {
+            return Err(RecoverError::OtherCluster { found: cluster.to_owned() });
+        }
+        Ok(Opened { version, rest })
+    }
+}
+
+impl Opened<'_> {
+    /// Reads the rest of the head. `seen` has the dots of the document in the snapshot.
+    pub(in crate::proto) fn read(mut self, seen: &CausalContext) -> Result<Head, RecoverError> {
+        let head = self.read_all(seen).map_err(corrupt)?;
+        self.rest.finish().map_err(corrupt)?;
+        Ok(head)
+    }
+
+    fn read_all(&mut self, seen: &CausalContext) -> Result<Head, FrameError> {
+        let from = &mut self.rest;
+        let end = from.number()?;
+        let mut updates = CausalContext::default();
+        if self.version == WITH_COUNTS {
+            if from.number()? != seen.replicas() as u64 {
+                return Err(FrameError::Value);
+            }
+            for (id, _) in seen.iter() {
+                let count = from.number()?;
+                if count > Dot::MAX_SEQ {
+                    return Err(FrameError::Order);
+                }
+                updates.insert_range(id, 1, count);
+            }
+        }
+        updates.union_with(&vector::read(from)?);
+        Ok(Head { end, updates, parts: vector::read(from)? })
+    }
+}
+
+fn corrupt(error: FrameError) -> RecoverError {
+    RecoverError::Corrupt { reason: error.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::ReplicaId;
+
+    use super::*;
+
+    fn dots(dots: &[(u128, u64)]) -> CausalContext {
+        dots.iter().map(|(id, seq)| Dot::new(ReplicaId::from_u128(*id), *seq)).collect()
+    }
+
+    /// Replica 2 has a gap, 3 only removed, 4 has dots from an incomplete state transfer, and 5 lacks its first update.
+    #[test]
+    fn a_head_comes_back_in_both_versions() {
+        let updates = dots(&[(1, 1), (1, 2), (2, 1), (2, 3), (3, 1), (5, 2)]);
+        let seen = dots(&[(1, 9), (2, 1), (4, 1), (5, 1)]);
+        let head = Head { end: 7, updates, parts: dots(&[(4, 1)]) };
+        for (max_replicas, version) in [(4, WITH_IDS), (3, WITH_COUNTS)] {
+            let config = Config { max_replicas, ..Config::new("c") };
+            let bytes = head.encode(&seen, &config);
+            let read = |seen| Head::open(&bytes, &config).and_then(|head| head.read(seen));
+            assert_eq!((bytes[0], read(&seen).as_ref()), (version, Ok(&head)));
+            assert_eq!(read(&head.parts).is_err(), version == WITH_COUNTS, "a document with other replicas");
+        }
+    }
+}
