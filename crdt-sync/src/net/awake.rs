@@ -72,8 +72,20 @@ pub(super) struct Awake {
     notices: OnceLock<broadcast::Sender<Notice>>,
 }
 
+/// The way in which an input releases the lock of the engine.
+#[derive(Clone, Copy)]
+pub(super) enum Unlock {
+    /// A waiting thread gets the lock next. Otherwise a busy link would take it again before that thread wakes up.
+    Fair,
+    /// The same thread can take the lock again at once. The application can then write in a loop without a pause.
+    Fast,
+}
+
+/// Returns an engine without the type of its document.
+type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
+
 /// The actions that an engine requests.
-pub(super) struct Wanted {
+struct Wanted {
     refused: Vec<(PeerId, PeerError)>,
     ready: Vec<PeerId>,
     due: Option<Duration>,
@@ -290,27 +302,38 @@ impl Awake {
         self.visits.load(Ordering::Relaxed)
     }
 
-    /// Passes an input to the engine, and performs the actions that it requests. A waiting thread gets the
-    /// lock next. Otherwise a busy link would take the lock again before that thread wakes up.
+    /// Passes an input of a task to the engine, and performs the actions that it requests.
     pub(super) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
-        let mut engine = match self.engine.try_write() {
-            Some(engine) => engine,
-            None => {
-                let _waits = hub.inbound.wait();
-                self.engine.write()
-            }
-        };
+        let engine = self.engine.try_write().unwrap_or_else(|| {
+            let _waits = hub.inbound.wait();
+            self.engine.write()
+        });
+        self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
+    }
+
+    /// Passes an input to the locked engine, releases the lock, and performs the actions that the engine requests.
+    /// `untyped` drops the type of the document.
+    pub(super) fn drive<D: ?Sized, R>(
+        &self,
+        hub: &Hub,
+        (mut engine, untyped): (RwLockWriteGuard<'_, Machine<D>>, Untyped<D>),
+        unlock: Unlock,
+        input: impl FnOnce(&mut Machine<D>, Now) -> R,
+    ) -> R {
         let now = hub.now();
-        let result = input(&mut *engine, now);
-        let wanted = self.wanted(hub, &mut *engine, now);
-        RwLockWriteGuard::unlock_fair(engine);
+        let result = input(&mut engine, now);
+        let wanted = self.wanted(hub, untyped(&mut engine), now);
+        match unlock {
+            Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
+            Unlock::Fast => drop(engine),
+        }
         self.fulfil(hub, &wanted);
         result
     }
 
     /// Returns the actions that the engine requests after an input at this time. Publishes its events under
     /// the lock, so that subscribers see them in the right order.
-    pub(super) fn wanted(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Wanted {
+    fn wanted(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Wanted {
         let is_changed = self.publish(hub, engine);
         let missing = engine.take_missing();
         let refused = std::iter::from_fn(|| engine.poll_refused()).collect();
@@ -328,7 +351,7 @@ impl Awake {
     }
 
     /// Performs the requested actions after the lock is released.
-    pub(super) fn fulfil(&self, hub: &Hub, wanted: &Wanted) {
+    fn fulfil(&self, hub: &Hub, wanted: &Wanted) {
         for (peer, error) in &wanted.refused {
             let outlet = self.outlets().get(peer).cloned();
             if let Some(outlet) = outlet {

@@ -9,7 +9,7 @@ use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
 
 use super::Replicated;
-use super::awake::Awake;
+use super::awake::{Awake, Unlock};
 use super::builder::Builder;
 use super::conflicts::ConflictRecord;
 use super::documents::Use;
@@ -262,8 +262,7 @@ impl<T: Replicated> Node<T> {
         Ok(())
     }
 
-    /// Runs a write on the engine. Unlike a link, it does not hand the lock to a waiting thread. The user can
-    /// write again before that thread wakes up.
+    /// Runs a write on the engine.
     pub(super) fn write<R>(
         &self,
         write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
@@ -279,13 +278,7 @@ impl<T: Replicated> Node<T> {
         hub.check_running()?;
         awake.check_open()?;
         awake.visited();
-        let mut engine = self.inner.document.engine.write();
-        let now = hub.now();
-        let result = write(&mut engine, now);
-        let wanted = awake.wanted(hub, engine.any_mut(), now);
-        drop(engine);
-        awake.fulfil(hub, &wanted);
-        Ok(result)
+        Ok(awake.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
     }
 
     fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
