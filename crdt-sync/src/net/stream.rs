@@ -14,7 +14,7 @@ use super::hub::Hub;
 use super::link::Link;
 use super::transport::SEND_WINDOW;
 use super::world;
-use crate::proto::{FrameError, Machine, Now};
+use crate::proto::{FrameError, Machine, Now, put_frame};
 
 /// Bytes that the node passes to the stream at once. The stream copies them. With twice as much, a new node
 /// receives a million entries in half the time, but a concurrent edit waits twice as long.
@@ -147,7 +147,7 @@ impl Hub {
 fn poll(engine: &mut Machine, link: &Link, (now, begun): (Now, Instant), batch: &mut Vec<u8>) -> bool {
     while batch.len() < BATCH {
         let Some(frame) = engine.poll_transmit(link.peer, FRAME, now) else { return false };
-        put(&frame, batch);
+        put_frame(&frame, batch);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
         if begun.elapsed() > HOLD {
             return batch.len() < BATCH;
@@ -187,18 +187,6 @@ impl Pace {
         self.small += 1;
         self.small > SMALL_BATCHES
     }
-}
-
-/// Appends the length of a frame and then the frame. Each byte of the length has seven bits, the lowest
-/// first. The top bit is set on all bytes except the last.
-pub(super) fn put(frame: &[u8], batch: &mut Vec<u8>) {
-    let mut len = frame.len();
-    while len >= 0x80 {
-        batch.push(len as u8 | 0x80);
-        len >>= 7;
-    }
-    batch.push(len as u8);
-    batch.extend_from_slice(frame);
 }
 
 /// Writes all bytes, and counts the remaining ones in `waiting`.

@@ -19,11 +19,11 @@ use super::documents::Use;
 use super::fault::{LinkError, readable};
 use super::hub::{Hub, spawn};
 use super::link::Link;
-use super::stream::{BATCH, FRAME, next_frame, put, write_all};
+use super::stream::{BATCH, FRAME, next_frame, write_all};
 use super::world::spread_below;
 use crate::proto::{
     Key, Line, Machine, Next, Now, PeerError, PeerId, Range, Shut, Switch, Terms, Turn, compare, in_frame,
-    plan,
+    plan, put_frame,
 };
 
 /// The largest number of bytes that a conversation adds to a frame of its engine.
@@ -202,13 +202,13 @@ impl Hub {
         let (number, talk) = match next {
             None => return false,
             Some(Next::Frame(frame)) => {
-                put(&frame, batch);
+                put_frame(&frame, batch);
                 return true;
             }
             Some(Next::Engine(number, talk)) => (number, talk),
         };
         let mut add = |bytes: &[u8], is_datagram| {
-            put(&in_frame(number, bytes, is_datagram), batch);
+            put_frame(&in_frame(number, bytes, is_datagram), batch);
             link.frames_sent.fetch_add(1, Ordering::Relaxed);
         };
         // Small frames share a turn. The result is the frame that ends it.

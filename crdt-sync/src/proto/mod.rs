@@ -122,3 +122,5 @@ pub(crate) use switch::MAX_NAME;
 pub(crate) use switch::{Next, Shut, Switch, Terms, Turn, in_frame};
 pub use time::Now;
 pub use token::{Token, Written};
+#[cfg(feature = "quic")]
+pub(crate) use wire::put_frame;

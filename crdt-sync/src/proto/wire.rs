@@ -67,6 +67,14 @@ impl From<Vec<u8>> for Writer {
     }
 }
 
+/// Appends a frame to the bytes of a stream: its length, then the frame.
+#[cfg(feature = "quic")]
+pub(crate) fn put_frame(frame: &[u8], stream: &mut Vec<u8>) {
+    let mut to = Writer::from(std::mem::take(stream));
+    to.bytes(frame);
+    *stream = to.finish();
+}
+
 /// Returns the number of bytes that [`Writer::number`] writes.
 pub(super) fn number_len(number: u64) -> usize {
     let bits = 64 - (number | 1).leading_zeros() as usize;
