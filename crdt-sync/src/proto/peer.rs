@@ -87,6 +87,16 @@ pub(super) struct Peer {
     pub(super) share: Share,
 }
 
+/// The next step for the updates that a peer lacks.
+pub(super) enum Next<'a> {
+    /// Send this update, which has this range in the log.
+    Send(Range<Position>, Update<'a>),
+    /// The log lacks an update, or has it in a form that the peer does not accept. No newer one may overtake it (I15).
+    NeedsTransfer,
+    /// The peer has all updates, or the others wait.
+    Nothing,
+}
+
 /// Data that is too large for a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TooLarge {
@@ -343,17 +353,17 @@ impl Peer {
         !is_sealed && self.relay.is_due(update, now)
     }
 
-    /// Returns the next update to send now, with its range in the log.
+    /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
     ///
     /// If the peer may get an update from another node, it waits for a moment. Later updates can then go
     /// first.
-    pub(super) fn next<'a>(&mut self, log: &'a Log, now: Duration) -> Option<(Range<Position>, Update<'a>)> {
-        let first = self.skip_known(log);
+    pub(super) fn next<'a>(&mut self, log: &'a Log, now: Duration) -> Next<'a> {
+        let first = if self.gap { None } else { self.skip_known(log) };
         if self.gap {
-            return None;
+            return Next::NeedsTransfer;
         }
         if let Some((place, first)) = first.filter(|(place, first)| self.is_due(place.start, first, now)) {
-            return Some((place, first));
+            return Next::Send(place, first);
         }
         self.relay.ahead = self.relay.ahead.max(self.cursor);
         while let Some((update, end)) = log.get(self.relay.ahead) {
@@ -361,12 +371,12 @@ impl Peer {
                 && self.is_due(self.relay.ahead, &update, now)
                 && !update.is_in(self.holdings.known())
             {
-                return Some((self.relay.ahead..end, update));
+                return Next::Send(self.relay.ahead..end, update);
             }
             self.relay.ahead = end;
         }
         self.relay.woken = false;
-        None
+        Next::Nothing
     }
 
     /// Notes that the result of [`next`](Self::next) was sent. The caller also calls [`sent`](Self::sent) or
@@ -400,11 +410,9 @@ impl Peer {
             Phase::Failed => false,
             Phase::Greeting { .. } => self.waiting.hello,
             Phase::Live => {
-                let gap = self.parts.is_sending()
-                    || self.gap
-                    || self.cursor < log.start()
-                    || self.claims_seen != Some(claims);
-                self.waiting.is_something() || gap || self.next(log, now).is_some() || self.gap
+                let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
+                let waits = self.waiting.is_something() || self.parts.is_sending();
+                waits || may_have_gap || !matches!(self.next(log, now), Next::Nothing)
             }
         }
     }

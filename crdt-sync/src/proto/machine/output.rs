@@ -11,7 +11,7 @@ use crate::proto::frame::{
     VECTOR_FOLLOWS, group, is_told_by_short,
 };
 use crate::proto::id::PeerId;
-use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer::{Next, Peer, Phase, Role};
 use crate::proto::rights::Want;
 use crate::proto::time::Now;
 use crate::proto::vector::{self, Run};
@@ -205,15 +205,19 @@ impl Machine {
         let (log, ids) = (self.state.log(), self.state.held());
         peer.seal(sealed_from);
         peer.refresh_gap(log, self.state.lost(), self.state.claims());
-        if peer.gap {
-            self.tell_too_large(id);
-            self.offer(id);
-            return self.control(id);
-        }
         let budget = budget.min(self.config.batch_bytes).min(self.config.max_frame);
         let mut frame = UpdatesWriter::new();
         let mut run = None;
-        while let Some((place, update)) = peer.next(log, self.now) {
+        loop {
+            let (place, update) = match peer.next(log, self.now) {
+                Next::Send(place, update) => (place, update),
+                Next::NeedsTransfer if frame.count() == 0 => {
+                    self.tell_too_large(id);
+                    self.offer(id);
+                    return self.control(id);
+                }
+                Next::NeedsTransfer | Next::Nothing => break,
+            };
             if let Some(numbers) = update.group {
                 // A group has its own frame. The updates before it are sent first.
                 if frame.count() > 0 {
