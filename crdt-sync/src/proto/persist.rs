@@ -46,9 +46,9 @@ impl Record {
     }
 
     /// Returns the ids and the merged delta of a record with merged updates, and `None` for other records.
-    pub(super) fn group(&self, config: &Config) -> Result<Option<(CausalContext, &[u8])>, RecoverError> {
+    pub(super) fn group(&self) -> Result<Option<(CausalContext, &[u8])>, RecoverError> {
         let Some((&GROUP, body)) = self.bytes.split_first() else { return Ok(None) };
-        let read = group::read(Reader::new(body), &unlimited(config));
+        let read = group::read(Reader::new(body));
         read.map(Some).map_err(|error| RecoverError::Corrupt { reason: error.to_string() })
     }
 }
@@ -130,14 +130,6 @@ pub(super) struct Whole {
     pub(super) claims: u64,
     /// The size of its pieces in bytes.
     pub(super) bytes: usize,
-}
-
-/// Returns the configuration without limits on replicas and runs, for data that this node wrote itself.
-///
-/// Limits protect from peers. If a node refused its own file because of a limit, it could never start again.
-/// Vectors allocate no more than the given bytes can fill, so no limit is needed here.
-fn unlimited(config: &Config) -> Config {
-    Config { max_replicas: usize::MAX, max_runs: usize::MAX, ..config.clone() }
 }
 
 /// The largest number of runs of updates for which other nodes wait.

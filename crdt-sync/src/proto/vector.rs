@@ -9,7 +9,6 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId};
 use siphasher::sip::SipHasher24;
 
-use super::config::Config;
 use super::error::{FrameError, PeerError};
 use super::wire::{Reader, Writer};
 
@@ -55,11 +54,6 @@ pub(super) fn read(from: &mut Reader<'_>) -> Result<CausalContext, FrameError> {
         }
     }
     Ok(vector)
-}
-
-/// Like [`read`], with the signature of a decoder that needs the configuration.
-pub(super) fn decode(from: &mut Reader<'_>, _: &Config) -> Result<CausalContext, PeerError> {
-    Ok(read(from)?)
 }
 
 /// Consecutive updates of one writer. Most updates arrive in such runs, and adding a whole run is cheaper.

@@ -30,15 +30,12 @@ pub(crate) fn write(numbers: &CausalContext, bytes: &[u8], to: &mut Writer) {
 /// Decodes the frame of a group. `from` starts after the kind.
 pub(crate) fn decode<'a>(from: Reader<'a>, config: &Config) -> Result<(CausalContext, &'a [u8]), PeerError> {
     vector::limited(from.len() as u64, "max_update_bytes", config.max_update_bytes as u64)?;
-    read(from, config)
+    read(from)
 }
 
 /// Reads the update ids and the bytes of the delta.
-pub(crate) fn read<'a>(
-    mut from: Reader<'a>,
-    config: &Config,
-) -> Result<(CausalContext, &'a [u8]), PeerError> {
-    let numbers = vector::decode(&mut from, config)?;
+pub(crate) fn read(mut from: Reader<'_>) -> Result<(CausalContext, &[u8]), PeerError> {
+    let numbers = vector::read(&mut from)?;
     if numbers.is_empty() {
         return Err(FrameError::Value.into());
     }

@@ -75,7 +75,7 @@ impl State {
         now: Now,
         config: &Config,
     ) -> Result<(), RecoverError> {
-        let group = record.group(config)?;
+        let group = record.group()?;
         let (numbers, bytes) =
             group.as_ref().map_or((None, &record.bytes[..]), |(all, bytes)| (Some(all), *bytes));
         let update = Update { number: record.number, group: numbers, bytes, at: now.mono, own: false };
