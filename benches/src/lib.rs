@@ -7,6 +7,7 @@ pub mod echo;
 pub mod load;
 pub mod mesh;
 pub mod report;
+pub mod restarts;
 pub mod visible;
 
 use crdt_core::codec::Wire;

@@ -81,5 +81,5 @@ fn a_replica_without_live_entries_takes_little_memory() {
         doc
     });
     assert_eq!((doc.live_len(), doc.context().replicas()), (1, STARTS));
-    assert!(bytes <= 85 * STARTS, "{} bytes for each id", bytes / STARTS);
+    assert!(bytes <= 24 * STARTS, "{} bytes for each id", bytes / STARTS);
 }

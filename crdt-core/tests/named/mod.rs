@@ -10,6 +10,7 @@ mod counters;
 mod deltas;
 mod document;
 mod edits;
+mod ended;
 mod mistakes;
 mod model;
 mod registers;

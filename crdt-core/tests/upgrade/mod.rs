@@ -3,6 +3,7 @@
 
 mod places;
 mod rolling;
+mod shapes;
 mod values;
 mod writes;
 

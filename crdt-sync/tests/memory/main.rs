@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cap::Cap;
-use crdt_core::{LwwMap, OrSet};
-use crdt_sync::proto::{Config, Engine, Now, PeerId};
+use crdt_core::{Doc, Dot, LwwMap, OrSet, Replica, ReplicaId};
+use crdt_sync::proto::{Config, Engine, Now, PeerId, Record, Stored};
 
 #[global_allocator]
 static HEAP: Cap<System> = Cap::new(System, usize::MAX);
@@ -66,35 +66,60 @@ fn talk(a: &mut Set, b: &mut Set, link: PeerId, now: &mut Now) {
     }
 }
 
+/// The number of starts in an old cluster.
+const IDS: u64 = 8_000;
+
+/// Returns a node whose log has dropped almost all writes of many earlier starts. Each write replaced the one before it.
+fn old_node(config: &Config) -> Set {
+    let (now, mut disk) = (Now::default(), Stored::default());
+    let mut first = Set::recover(config.clone(), seed(0), now, &disk).expect("an empty store");
+    disk.apply(&first.poll_persist().expect("the first state"));
+    let mut doc = Doc::<OrSet<u64>>::default();
+    for index in 0..IDS {
+        let id = ReplicaId::from_u128(u128::from(index.wrapping_mul(0x9e37_79b9_7f4a_7c15)) << 64);
+        let bytes = doc.update(&mut Replica::new(id), |set| set.insert(7)).encode().expect("a number");
+        disk.records.push(Record { index, number: Dot::new(id, 1), bytes: bytes.into() });
+    }
+    Set::recover(config.clone(), seed(1), now, &disk).expect("its own store")
+}
+
+fn short_log() -> Config {
+    let mut config = Config::new("many");
+    (config.relay_delay, config.max_update_bytes, config.log_bytes) = (Duration::ZERO, 1_024, 1_024);
+    config
+}
+
+/// The document, the applied updates and the updates that the log has dropped each take about 22 bytes for an id.
+#[test]
+fn a_node_takes_little_for_replica_ids_that_are_quiet() {
+    let _turn = turn();
+    let (now, mut disk) = (Now::default(), Stored::default());
+    let mut new = Set::recover(short_log(), seed(2), now, &disk).expect("an empty store");
+    let mut old = old_node(&short_log());
+    old.connected(PeerId(0), "new", now);
+    new.connected(PeerId(0), "old", now);
+    talk(&mut old, &mut new, PeerId(0), &mut { now });
+    while let Some(batch) = new.poll_persist() {
+        disk.apply(&batch);
+        new.persisted(now);
+    }
+    let again = Set::recover(short_log(), seed(3), now, &disk).expect("its own store");
+    for (name, node) in [("a node that joined", new), ("the same after a start", again)] {
+        assert_eq!((node.status().replicas as u64, node.doc().sorted()), (IDS, vec![&7]), "{name}");
+        let before = HEAP.allocated();
+        drop(node);
+        let taken = (before - HEAP.allocated()) as u64;
+        assert!(taken <= 70 * IDS, "{name}: {} bytes for each id", taken / IDS);
+    }
+}
+
 /// Each start of a node that writes adds a replica id. The node stores the quiet ids once for all peers.
 #[test]
 fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
-    const IDS: u64 = 2_000;
     let _turn = turn();
     let mut now = Now::default();
-    let mut config = Config::new("many");
-    config.relay_delay = Duration::ZERO;
-    let engine = |number| Set::new(config.clone(), seed(number), now).expect("a configuration that works");
-    let (mut node, mut peer) = (engine(1), engine(2));
-    for start in 0..IDS {
-        // A node that starts, writes once and is gone.
-        let (mut pod, link) = (engine(100 + start), PeerId(start));
-        pod.update(now, |set| set.insert(start)).expect("a small write");
-        node.connected(link, "pod", now);
-        pod.connected(link, "node", now);
-        let (there, back) = (pod.poll_transmit(link, 65_536, now), node.poll_transmit(link, 65_536, now));
-        node.handle_frame(link, &there.expect("a hello"), now).expect("an honest hello");
-        pod.handle_frame(link, &back.expect("a hello"), now).expect("an honest hello");
-        while let Some(frame) = pod.poll_transmit(link, 65_536, now) {
-            node.handle_frame(link, &frame, now).expect("an honest frame");
-            if !node.doc().contains(&start) {
-                let vector = node.poll_transmit(link, 65_536, now).expect("the rest of a long vector");
-                pod.handle_frame(link, &vector, now).expect("an honest frame");
-            }
-        }
-        node.disconnected(link, now);
-        while node.poll_event().is_some() {}
-    }
+    let mut node = old_node(&short_log());
+    let mut peer = Set::new(short_log(), seed(2), now).expect("a configuration that works");
     let link = PeerId(IDS);
     node.connected(link, "peer", now);
     peer.connected(link, "node", now);
@@ -103,9 +128,8 @@ fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
     let before = HEAP.allocated();
     node.disconnected(link, now);
     let taken = before - HEAP.allocated();
-    // Five flat vectors would take 200 bytes for each id. The forwarding rule remembers 1,024 writers at most.
-    let forwarding = 50 * 1_024;
-    assert!(taken as u64 <= 10 * IDS + forwarding, "{taken} bytes for {IDS} replica ids");
+    // Five flat vectors would take 200 bytes for each id.
+    assert!(taken as u64 <= 10 * IDS, "{taken} bytes for {IDS} replica ids");
 }
 
 /// A server has many documents, and few of them are in use.

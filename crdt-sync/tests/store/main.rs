@@ -15,3 +15,4 @@ mod memory;
 mod rights;
 mod stocks;
 mod torn;
+mod types;

@@ -3,7 +3,7 @@
 //! `cargo run --release -p crdt-benches --bin figures [-- --quick] [--only ROW] [--json FILE]`
 //!
 //! Every row runs in its own process, so that none inherits the memory of another. Most rows use UDP on
-//! loopback with TLS. Five rows run engines without sockets. Each row checks the final values. The exit
+//! loopback with TLS. Six rows run engines without sockets. Each row checks the final values. The exit
 //! status is an error if data was lost or nodes did not converge. Missed aims appear only in the table.
 
 mod alone;
@@ -15,6 +15,7 @@ mod machine;
 mod overwritten;
 mod push;
 mod reconnect;
+mod restarts;
 mod seen;
 mod spread;
 mod stalled;
@@ -28,7 +29,7 @@ use crdt_benches::report::{self, Figure};
 /// A function that measures one row. The argument selects a smaller, quick run.
 type Row = fn(bool) -> Result<Vec<Figure>, Failure>;
 
-const ROWS: [(&str, Row); 16] = [
+const ROWS: [(&str, Row); 17] = [
     ("visible", |quick| block_on(seen::visible(quick))),
     ("sustained", |quick| block_on(push::sustained(quick))),
     ("adds", |quick| block_on(push::adds(quick))),
@@ -44,6 +45,7 @@ const ROWS: [(&str, Row); 16] = [
     ("differences", differences::run),
     ("idle", |quick| block_on(crowd::idle(quick))),
     ("stalled", stalled::run),
+    ("restarts", restarts::run),
     ("spread", spread::run),
 ];
 

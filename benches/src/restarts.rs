@@ -1,0 +1,214 @@
+//! A pod that restarts and writes every ten seconds, beside two nodes that stay.
+//!
+//! A start reads every replica id in the store, so a month of whole starts would take hours. The last start of each day is
+//! whole. The others only add their record to the store of the pod, as a start does that crashes before it has a link.
+
+use std::time::{Duration, Instant};
+
+use crdt_core::{Doc, Dot, LwwMap, Replica, ReplicaId};
+use crdt_sync::proto::{Config, Engine, Now, PeerId, Record, Stored};
+
+use crate::load::Failure;
+
+type Map = LwwMap<u64, String>;
+
+/// The starts of the pod on one day.
+pub const STARTS: u64 = 8_640;
+/// The pod overwrites this many keys in turn.
+const KEYS: u64 = 10;
+const BUDGET: usize = 16 << 10;
+
+/// The cost of the replica ids after the last day.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    /// The number of ids.
+    pub ids: usize,
+    /// The heap memory of a document, in bytes.
+    pub document: usize,
+    /// The bytes of a stored state.
+    pub stored: usize,
+    /// The bytes in both directions, when the pod is linked again after one more start.
+    pub link: usize,
+    /// The time of a start from a stored state.
+    pub start: Duration,
+    /// The time of a write, with a check of its token, while the token of the write before it is in use.
+    pub write: Duration,
+}
+
+/// An engine and its store.
+struct Node {
+    engine: Engine<Map>,
+    disk: Stored,
+}
+
+#[derive(Default)]
+struct World {
+    now: Now,
+    /// Counts starts and links.
+    serial: u64,
+    writes: u64,
+}
+
+/// Lets the pod restart for some days. Then a new node joins.
+///
+/// # Errors
+/// If a node refuses a frame or its own store, or shows a wrong value.
+pub fn run(days: u64) -> Result<Cost, Failure> {
+    let mut world = World::default();
+    let mut pod = world.start(Stored::default())?;
+    let (mut near, mut far) = (world.start(Stored::default())?, world.start(Stored::default())?);
+    world.write(&mut pod)?;
+    for _ in 0..days {
+        world.crash_often(&mut pod)?;
+        pod = world.start(pod.disk)?;
+        world.write(&mut pod)?;
+        world.talk(&mut pod, &mut near)?;
+        world.talk(&mut near, &mut far)?;
+        far = world.start(far.disk)?;
+        world.check(&far, &pod)?;
+    }
+    let mut new = world.start(Stored::default())?;
+    world.talk(&mut near, &mut new)?;
+    world.check(&world.clone_of(&near)?, &pod)?;
+
+    let stored = new.disk.state.iter().map(Vec::len).sum();
+    let begun = Instant::now();
+    let mut new = world.start(new.disk)?;
+    let start = begun.elapsed();
+    world.check(&new, &pod)?;
+    pod = world.start(pod.disk)?;
+    world.write(&mut pod)?;
+    let link = world.talk(&mut pod, &mut new)?;
+    let (ids, document) = (new.engine.status().replicas, new.engine.doc().stats().bytes);
+    Ok(Cost { ids, document, stored, link, start, write: world.time_writes(&mut new)? })
+}
+
+impl World {
+    fn start(&mut self, disk: Stored) -> Result<Node, Failure> {
+        self.serial += 1;
+        Ok(Node { engine: self.open(&disk)?, disk })
+    }
+
+    fn open(&self, disk: &Stored) -> Result<Engine<Map>, Failure> {
+        let mut seed = [0; 32];
+        seed[..8].copy_from_slice(&self.serial.to_le_bytes());
+        let mut config = Config::new("restarts");
+        // The log is shorter than one day, so ids also travel in groups and in state transfers.
+        (config.log_bytes, config.store_log_bytes) = (config.max_update_bytes, config.max_update_bytes);
+        Ok(Engine::recover(config, seed, self.now, disk)?)
+    }
+
+    fn clone_of(&self, node: &Node) -> Result<Node, Failure> {
+        Ok(Node { engine: self.open(&node.disk)?, disk: Stored::default() })
+    }
+
+    /// Returns the key and the value of the next write.
+    fn next_write(&mut self) -> (u64, String) {
+        self.writes += 1;
+        (self.writes % KEYS, self.writes.to_string())
+    }
+
+    fn write(&mut self, node: &mut Node) -> Result<(), Failure> {
+        let (key, value) = self.next_write();
+        node.engine.update(self.now, |map| map.insert(key, value))?;
+        self.store(node);
+        Ok(())
+    }
+
+    /// Adds the records of all starts of one day to the store, except for the last one.
+    fn crash_often(&mut self, pod: &mut Node) -> Result<(), Failure> {
+        let mut doc: Doc<Map> = pod.engine.doc().clone();
+        let last = pod.disk.records.last().ok_or("the last write is not in the store")?.index;
+        for index in last + 1..last + STARTS {
+            let (key, value) = self.next_write();
+            // An odd factor gives each write another id, in no order.
+            let id =
+                ReplicaId::from_u128(u128::from(self.writes).wrapping_mul(0x9e37_79b9_7f4a_7c15 << 64 | 1));
+            let bytes = doc.update(&mut Replica::new(id), |map| map.insert(key, value)).encode()?;
+            pod.disk.records.push(Record { index, number: Dot::new(id, 1), bytes: bytes.into() });
+        }
+        self.now = self.now.after(Duration::from_secs(10 * STARTS));
+        Ok(())
+    }
+
+    fn store(&self, node: &mut Node) {
+        while let Some(batch) = node.engine.poll_persist() {
+            node.disk.apply(&batch);
+            node.engine.persisted(self.now);
+        }
+    }
+
+    /// Links two nodes until they have the same updates. Returns the bytes in both directions.
+    fn talk(&mut self, one: &mut Node, other: &mut Node) -> Result<usize, Failure> {
+        self.serial += 1;
+        let (link, mut bytes) = (PeerId(self.serial), 0);
+        one.engine.connected(link, "other", self.now);
+        other.engine.connected(link, "one", self.now);
+        for _ in 0..100 {
+            while let sent @ 1.. = self.pass(link, one, other)? + self.pass(link, other, one)? {
+                bytes += sent;
+            }
+            if one.engine.vector() == other.engine.vector() {
+                one.engine.disconnected(link, self.now);
+                other.engine.disconnected(link, self.now);
+                return Ok(bytes);
+            }
+            self.now = self.now.after(Duration::from_millis(250));
+            one.engine.handle_timeout(self.now);
+            other.engine.handle_timeout(self.now);
+        }
+        Err("two nodes do not get the same updates".into())
+    }
+
+    fn pass(&self, link: PeerId, from: &mut Node, to: &mut Node) -> Result<usize, Failure> {
+        let mut bytes = 0;
+        while let Some(frame) = from.engine.poll_transmit(link, BUDGET, self.now) {
+            to.engine.handle_frame(link, &frame, self.now)?;
+            bytes += frame.len();
+        }
+        if let Some(digest) = from.engine.poll_datagram(link, self.now) {
+            to.engine.handle_datagram(link, &digest, self.now)?;
+            bytes += digest.len();
+        }
+        self.store(to);
+        to.engine.poll_refused().map_or(Ok(bytes), |(_, error)| Err(error.into()))
+    }
+
+    /// Checks that a node shows the last write of each key, and has the same state as the pod.
+    fn check(&self, node: &Node, pod: &Node) -> Result<(), Failure> {
+        let shows = |write: u64| node.engine.doc().get(&(write % KEYS)) == Some(&write.to_string());
+        let is_right =
+            (self.writes - KEYS + 1..=self.writes).all(shows) && node.engine.vector().len() == self.writes;
+        let is_same = node.engine.fingerprint() == pod.engine.fingerprint();
+        if is_right && is_same { Ok(()) } else { Err("a node lacks a write".into()) }
+    }
+
+    fn time_writes(&mut self, node: &mut Node) -> Result<Duration, Failure> {
+        const WRITES: u32 = 200;
+        let (begun, mut token) = (Instant::now(), node.engine.token());
+        for _ in 0..WRITES {
+            let (key, value) = self.next_write();
+            let written = node.engine.update(self.now, |map| map.insert(key, value))?;
+            self.store(node);
+            if !node.engine.covers_durably(&token) {
+                return Err("a stored write does not count as durable".into());
+            }
+            token = written.token;
+        }
+        Ok(begun.elapsed() / WRITES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first release refused every peer and its own store on the second day.
+    #[test]
+    fn two_days_of_restarts_lead_to_no_refusal_and_an_id_takes_24_bytes() {
+        let cost = run(2).expect("no refusal, and no lost write");
+        assert!(cost.ids > Config::new("c").max_replicas, "{cost:?}");
+        assert!(cost.document <= 24 * cost.ids && cost.stored <= 24 * cost.ids, "{cost:?}");
+        assert!(cost.link <= 12_000, "{cost:?}");
+    }
+}
