@@ -81,7 +81,7 @@ fn row(module: &str) -> Option<usize> {
 }
 
 fn source_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src")
 }
 
 fn rust_files(dir: &Path) -> Vec<PathBuf> {

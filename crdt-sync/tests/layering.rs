@@ -79,7 +79,7 @@ const OUTSIDE: &[&str] = &[
 ];
 
 fn source_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src")
 }
 
 fn rust_files(dir: &Path) -> Vec<PathBuf> {
@@ -215,7 +215,7 @@ fn the_scan_sees_every_spelling() {
 
 #[test]
 fn every_way_to_fail_names_tests_that_exist() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let table = std::fs::read_to_string(here.join("tests/FAILURES.md")).expect("the table is there");
     let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
     let rows: Vec<(u32, &str)> = rows.filter_map(|(number, row)| Some((number.parse().ok()?, row))).collect();

@@ -133,7 +133,6 @@ fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
 }
 
 /// A server has many documents, and few of them are in use.
-#[cfg(feature = "quic")]
 #[test]
 fn a_resting_document_takes_little_memory() {
     use crdt_sync::store::{DocumentInfo, MemoryStore, NamedBatch, Store};

@@ -209,7 +209,6 @@ async fn a_disk_that_hangs_is_told_and_keeps_no_shutdown_from_its_end() {
     assert!(took < LIMIT / 4, "{took:?}");
 }
 
-#[cfg(feature = "redb")]
 mod file {
     use crdt_sync::store::RedbStore;
 

@@ -1,5 +1,4 @@
 //! Real nodes over real QUIC on loopback.
-#![cfg(feature = "quic")]
 #![expect(clippy::disallowed_methods, reason = "real nodes run in real time")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
@@ -13,7 +12,6 @@ mod hostile;
 mod hosts;
 mod links;
 mod mesh;
-#[cfg(feature = "metrics")]
 mod metrics;
 mod node;
 mod pipe;

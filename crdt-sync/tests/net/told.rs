@@ -160,7 +160,7 @@ fn messages(code: &str, name: &str) -> Vec<String> {
 
 #[test]
 fn every_line_that_a_node_writes_is_in_the_documentation() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src");
     let documentation = std::fs::read_to_string(src.join("lib.rs")).unwrap();
     let mut found = 0;
     for file in std::fs::read_dir(src.join("net")).unwrap() {

@@ -1,5 +1,4 @@
 //! Many small updates need few commits, and no call that waits for durability is delayed.
-#![cfg(feature = "quic")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,4 @@
 //! The store in one file, on disks that fail.
-#![cfg(feature = "redb")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod changed;

@@ -1,6 +1,6 @@
 //! The memory of a process that starts from a store, compared with one that received the same data from its
 //! user.
-#![cfg(all(target_os = "linux", feature = "quic"))]
+#![cfg(target_os = "linux")]
 
 use std::path::Path;
 use std::process::Command;

@@ -1,6 +1,5 @@
 //! Rights of a bounded counter after restarts, kills, copies and backups. No unit is sold twice, and none is
 //! lost.
-#![cfg(feature = "quic")]
 
 use std::fs;
 use std::io::{BufRead, BufReader};

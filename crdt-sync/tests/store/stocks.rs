@@ -1,5 +1,4 @@
 //! Stocks in named documents of two hosts. One of them is killed while it sells.
-#![cfg(feature = "quic")]
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
