@@ -25,13 +25,17 @@ impl<S: Subject> World<'_, S> {
         }
     }
 
-    /// Counts the hard cases in the current states of the replicas.
-    pub(super) fn survey_states(&mut self) {
-        let first = self.setting.skip + 1;
-        let gaps = self.nodes.iter().filter(|node| has_gap(&node.doc.context(), first)).count();
-        let siblings: usize = self.nodes.iter().map(|node| siblings(&node.doc)).sum();
-        self.coverage.reach_times(Case::Gap, gaps);
-        self.coverage.reach_times(Case::Siblings, siblings);
+    /// Counts the hard cases in the current states of the replicas. Only those in `changed` are read again.
+    pub(super) fn survey_states(&mut self, changed: &[usize]) {
+        for at in changed {
+            let node = &mut self.nodes[*at];
+            node.has_gap = has_gap(&node.doc.context(), self.setting.skip + 1);
+            node.siblings = siblings(&node.doc);
+        }
+        for node in &self.nodes {
+            self.coverage.reach_times(Case::Gap, usize::from(node.has_gap));
+            self.coverage.reach_times(Case::Siblings, node.siblings);
+        }
     }
 
     /// Counts the hard cases of concurrent updates.

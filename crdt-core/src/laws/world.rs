@@ -71,6 +71,9 @@ pub(super) struct Node<T: Crdt> {
     pub(super) name: char,
     pub(super) doc: Doc<T>,
     pub(super) known: Known,
+    /// The hard cases in its state at the last survey.
+    pub(super) has_gap: bool,
+    pub(super) siblings: usize,
     replica: Replica,
 }
 
@@ -141,7 +144,8 @@ impl<'a, S: Subject> World<'a, S> {
             let clock = setting.clocks[usize::from(at)];
             let mut replica = clock.map_or_else(|| Replica::new(id), |ms| Replica::with_clock(id, Fixed(ms)));
             replica.advance(setting.skip + 1, Hlc::default());
-            Node { name: char::from(b'a' + at), doc: Doc::default(), known: Known::default(), replica }
+            let (name, doc) = (char::from(b'a' + at), Doc::default());
+            Node { name, doc, known: Known::default(), has_gap: false, siblings: 0, replica }
         };
         let nodes: Vec<_> = (0..).zip(&setting.ids).map(node).collect();
         let names = nodes.iter().map(|node| format!("{} writes as {:?}", node.name, node.replica.id()));
@@ -164,15 +168,18 @@ impl<'a, S: Subject> World<'a, S> {
                 Step::Edit { at, edits } => {
                     self.edit(at % count, edits, None, watch)?;
                     watch.stepped(self, at % count)?;
+                    self.survey_states(&[at % count]);
                 }
                 Step::Send { from, hop, route } => {
                     let from = from % count;
                     let to = (from + 1 + hop % (count - 1)) % count;
                     self.send(from, to, route, watch)?;
                     watch.stepped(self, to)?;
+                    // A donor can write during a state transfer.
+                    let changed = if matches!(route, Route::Walk { .. }) { &[from, to][..] } else { &[to] };
+                    self.survey_states(changed);
                 }
             }
-            self.survey_states();
         }
         self.survey_updates();
         Ok(())

@@ -12,7 +12,7 @@ use crdt_core::{
 use proptest::prelude::*;
 
 use super::samples::{Visit, each};
-use super::turn;
+use super::shared_turn;
 
 /// The number of entries in a small crowd, and the factor of the large one.
 const FEW: usize = 2_000;
@@ -127,7 +127,7 @@ fn mixed(at: usize, size: usize) -> usize {
 
 #[test]
 fn many_entries_of_a_register_take_linear_time_for_any_stamps() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("a register", |size| {
         let entries = (0..size).map(|at| [&(mixed(at, size) as u64).to_be_bytes()[..], &[7]].concat());
         come::<LwwRegister<u8>>(&entries.collect::<Vec<_>>(), |register| {
@@ -138,7 +138,7 @@ fn many_entries_of_a_register_take_linear_time_for_any_stamps() {
 
 #[test]
 fn many_entries_of_a_counter_take_linear_time_for_any_runs() {
-    let _turn = turn();
+    let _turn = shared_turn();
     // A map checks after each change if the value shows anything.
     no_square("hidden runs in a map", |size| {
         let entries = (0..size).map(|at| [&[7][..], &run(mixed(at, size), 0, 0)].concat());
@@ -175,7 +175,7 @@ fn edit(counter: &mut Doc<PnCounter>, size: usize) -> Duration {
 /// A counter has one run for every start of every replica that counted. So honest counters have many runs.
 #[test]
 fn an_increment_does_not_cost_more_if_others_have_counted() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("counting on", |size| count_on(&mut counted(size), size));
 }
 
@@ -315,7 +315,7 @@ fn fade_map(size: usize, stamp: fn(u32) -> u64) -> Duration {
 
 #[test]
 fn many_entries_of_a_key_take_linear_time_for_any_stamps() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("falling stamps", |size| fade_map(size, |n| u64::from(u32::MAX - n)));
     no_square("rising stamps", |size| fade_map(size, u64::from));
     no_square("any stamps", |size| fade_map(size, |n| u64::from(n).wrapping_mul(0x9e37_79b9_7f4a_7c15)));
@@ -323,12 +323,12 @@ fn many_entries_of_a_key_take_linear_time_for_any_stamps() {
 
 #[test]
 fn many_entries_of_an_element_take_linear_time_for_any_order_of_removal() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("a set", |size| fade::<OrSet<u8>>(&vec![vec![42]; size], |set, _| assert!(set.contains(&42))));
 }
 
 #[test]
 fn many_entries_at_one_path_take_linear_time_for_every_type() {
-    let _turn = turn();
+    let _turn = shared_turn();
     each(&mut Crowds);
 }

@@ -6,7 +6,7 @@ use crdt_core::codec::{Limits, Writer};
 use crdt_core::{Doc, OrSet, Past, Span};
 
 use super::crowds::no_square;
-use super::turn;
+use super::shared_turn;
 
 /// Creates a document with one live and one removed dot in each of `blocks` blocks.
 fn sparse(blocks: usize) -> Doc<OrSet<u8>> {
@@ -40,6 +40,6 @@ fn ask_and_answer(blocks: usize) -> Duration {
 
 #[test]
 fn ranges_that_overlap_cost_a_look_at_each_block_once() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("everything, as often as there are blocks", |size| ask_and_answer(size / 5));
 }

@@ -7,7 +7,7 @@ use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc, Dot, OrSet, Replica, ReplicaId};
 
 use super::crowds::no_square;
-use super::{held, turn};
+use super::{held, shared_turn, turn};
 
 /// The number of replicas per unit of size. Moving a replica in a list is cheap, so it takes many to see the
 /// cost.
@@ -31,7 +31,7 @@ fn falling(ids: impl DoubleEndedIterator<Item = usize>) -> CausalContext {
 
 #[test]
 fn contexts_of_many_replicas_take_linear_time_in_any_order() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("in falling order", |size| {
         time(|| assert_eq!(falling(0..size * EACH).len(), (size * EACH) as u64))
     });
@@ -49,7 +49,7 @@ fn gone(n: usize) -> Delta<OrSet<usize>> {
 
 #[test]
 fn documents_of_many_replicas_take_linear_time_in_any_order() {
-    let _turn = turn();
+    let _turn = shared_turn();
     no_square("of nothing but what is gone", |size| {
         let mut doc = Doc::<OrSet<usize>>::default();
         (0..size * EACH).rev().for_each(|n| _ = doc.merge(gone(n)));
