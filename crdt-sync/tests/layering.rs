@@ -14,6 +14,7 @@ const ROWS: &[&str] = &[
     "token",
     "error",
     "wire",
+    "lines",
     "rights",
     "document",
     "config",

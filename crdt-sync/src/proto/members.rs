@@ -64,7 +64,7 @@ struct Line {
     missed: bool,
     /// A random value from each start of the member. It is zero in a line that a peer wrote for a node
     /// without a table.
-    start: [u8; 16],
+    start: [u8; 4],
     addresses: Vec<String>,
 }
 
@@ -141,7 +141,7 @@ pub(super) struct Members {
 
 impl Members {
     /// Creates the table of a node. `start` is the random value of this start.
-    pub(super) fn new(config: &Config, start: [u8; 16]) -> Self {
+    pub(super) fn new(config: &Config, start: [u8; 4]) -> Self {
         let mut lines = BTreeMap::new();
         if CAN_BE_MEMBER && !config.name.is_empty() {
             let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
@@ -242,7 +242,7 @@ impl Members {
             return;
         }
         let turn = old.map_or(0, |line| line.turn + 1);
-        let line = Line { turn, missed: false, start: [0; 16], addresses: vec![address.clone()] };
+        let line = Line { turn, missed: false, start: [0; 4], addresses: vec![address.clone()] };
         let name = name.clone();
         self.merge(name, line, None, now, config);
     }

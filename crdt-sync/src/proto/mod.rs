@@ -70,6 +70,7 @@ mod exchange;
 mod frame;
 mod holdings;
 mod id;
+mod lines;
 mod log;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod machine;

@@ -20,6 +20,7 @@ use super::comparison::Comparison;
 use super::config::{CAN_BE_MEMBER, Config};
 use super::error::{FrameError, PeerError};
 use super::id::PeerId;
+use super::lines::{self, Lines};
 use super::wire::{Reader, Writer, is_text};
 
 /// The largest number of replica ids in one set of a line. A store lists fewer starts.
@@ -340,7 +341,7 @@ impl Roll {
 ///           16 guests may have written
 /// hash      8 bytes, if there is one
 /// former    count, other names under which the sender's store ran
-/// lines     count, then for each its length and: name, turn, ids, mark (0 here, 1 retired, 3 retired and
+/// lines     as in the module `lines`, each with: name, turn, ids, mark (0 here, 1 retired, 3 retired and
 ///           settled), and for a retired member its heir and the ids of its bridges
 /// ```
 /// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a line.
@@ -387,13 +388,12 @@ impl Roll {
         }
         let hash = self.hash();
         let link = self.links.get_mut(&peer)?;
-        let (mut lines, mut count) = (Writer::default(), 0);
+        let mut lines = Lines::default();
         while lines.len() < limit
             && let Some(name) = link.lines.pop_first()
         {
             if let Some(line) = self.lines.get(&name) {
-                lines.bytes(&line.encode(&name));
-                count += 1;
+                lines.push(line.encode(&name));
             }
         }
         // The peer compares the hash when it has all lines.
@@ -407,8 +407,7 @@ impl Roll {
             body.raw(&hash.to_le_bytes());
         }
         write_names(&self.former, &mut body);
-        body.count(count);
-        body.raw(&lines.finish());
+        lines.write(&mut body);
         Some(body.finish())
     }
 
@@ -425,11 +424,12 @@ impl Roll {
         }
         let before = self.hash();
         self.learn(flags);
-        for _ in 0..from.number()? {
-            if let Some((name, line)) = Line::decode(from.bytes()?)? {
+        lines::read(&mut from, |line| {
+            if let Some((name, line)) = Line::decode(line)? {
                 self.join(&name, line, Some(peer), config);
             }
-        }
+            Ok(())
+        })?;
         from.finish()?;
         if let Some(hash) = hash {
             self.compare(peer, hash, flags & ASKS != 0);

@@ -166,6 +166,7 @@ fn frame(lines: &[Vec<u8>]) -> Vec<u8> {
     }
     frame.push(count as u8);
     for line in lines {
+        frame.push(0);
         frame.push(u8::try_from(line.len()).expect("a short line"));
         frame.extend(line);
     }
@@ -176,7 +177,7 @@ fn line(name: &str, turn: u8, mark: u8, rest: &[u8]) -> Vec<u8> {
     let mut line = vec![u8::try_from(name.len()).expect("a short name")];
     line.extend(name.as_bytes());
     line.extend([turn, mark]);
-    line.extend([7; 16]);
+    line.extend([7; 4]);
     line.extend([1, 5]);
     line.extend(b"far:1");
     line.extend(rest);

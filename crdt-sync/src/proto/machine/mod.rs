@@ -182,7 +182,8 @@ impl<D> Machine<D> {
         let mut rng = ChaCha12Rng::from_seed(seed);
         let mut nonce = [0; 16];
         rng.fill_bytes(&mut nonce);
-        let (members, roll) = (Members::new(&config, nonce), Roll::new(&config));
+        let [a, b, c, d, ..] = nonce;
+        let (members, roll) = (Members::new(&config, [a, b, c, d]), Roll::new(&config));
         let due = roll.is_kept().then(|| now.mono.saturating_add(PAUSE));
         Ok(Self {
             exchange: Exchange::new(&config, now.mono, &mut rng),

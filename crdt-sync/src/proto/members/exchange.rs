@@ -6,7 +6,7 @@
 //! ```text
 //! address   at which the sender sees the receiver, a string, or nothing
 //! hash      8 bytes behind a 1, or a 0
-//! lines     count, then for each its length and: name, turn, mark (0 here, 1 missed), start (16 bytes),
+//! lines     as in the module `lines`, each with: name, turn, mark (0 here, 1 missed), start (4 bytes),
 //!           count of addresses, addresses
 //! ```
 //! Later versions may add bytes after the addresses, or lines with another mark. This version ignores them.
@@ -20,6 +20,7 @@ use super::{Line, MAX_ADDRESSES, MAX_TURN, Members};
 use crate::proto::config::Config;
 use crate::proto::error::FrameError;
 use crate::proto::id::PeerId;
+use crate::proto::lines::{self, Lines};
 use crate::proto::wire::{Reader, Writer, is_address, is_text};
 
 impl Members {
@@ -33,15 +34,13 @@ impl Members {
         let greets = self.links.get(&peer)?.greet;
         let link = self.links.get_mut(&peer).filter(|link| greets || !link.lines.is_empty())?;
         link.greet = false;
-        let mut lines = Writer::default();
-        let mut count = 0;
+        let mut lines = Lines::default();
         while lines.len() < limit
             && let Some(name) = link.lines.pop_first()
         {
             // The member may have been forgotten in the meantime.
             if let Some(known) = self.lines.get(&name) {
-                lines.bytes(&known.line.encode(&name));
-                count += 1;
+                lines.push(known.line.encode(&name));
             }
         }
         let mut body = Writer::default();
@@ -50,8 +49,7 @@ impl Members {
         if greets {
             body.raw(&self.sum.to_le_bytes());
         }
-        body.count(count);
-        body.raw(&lines.finish());
+        lines.write(&mut body);
         Some(body.finish())
     }
 
@@ -67,11 +65,12 @@ impl Members {
         let seen_at = from.str()?;
         let hash = if from.flag()? { Some(u64::from_le_bytes(from.array()?)) } else { None };
         let mut brought = hash.is_some();
-        for _ in 0..from.number()? {
-            if let Some((name, line)) = Line::decode(from.bytes()?)? {
+        lines::read(&mut from, |line| {
+            if let Some((name, line)) = Line::decode(line)? {
                 brought |= self.merge(name, line, Some(peer), now, config);
             }
-        }
+            Ok(())
+        })?;
         from.finish()?;
         let Some(link) = self.links.get_mut(&peer) else { return Ok(brought) };
         if hash.is_some_and(|theirs| link.comparison.needs_all(self.sum, theirs)) {
@@ -133,21 +132,24 @@ mod tests {
         let (silent, liar, now) = (PeerId(1), PeerId(2), Duration::ZERO);
         let mut config = Config::new("c");
         (config.name, config.max_members) = ("own".to_owned(), 10);
-        let mut members = Members::new(&config, [1; 16]);
+        let mut members = Members::new(&config, [1; 4]);
         members.greeted(silent, "silent", true, now, &config);
         for number in 0..1_000 {
             for missed in [false, true] {
-                let line = Line { turn: 1, missed, start: [2; 16], addresses: Vec::new() };
+                let line = Line { turn: 1, missed, start: [2; 4], addresses: Vec::new() };
                 let mut body = Writer::default();
                 body.bytes(b"");
                 body.flag(false);
-                body.count(1);
+                body.raw(&[1, 0]);
                 body.bytes(&line.encode(&format!("invented-{number}")));
                 members.handle(liar, &body.finish(), now, &config).expect("a sound frame");
             }
         }
         assert!(members.links[&silent].lines.len() <= 20, "{} names", members.links[&silent].lines.len());
         let body = members.next_body(silent, usize::MAX).expect("something is left");
-        assert!(body.windows(12).any(|part| part == b"invented-999"));
+        let (mut names, mut from) = (Vec::new(), Reader::new(&body[10..]));
+        let read =
+            lines::read(&mut from, |line| Line::decode(line).map(|line| names.extend(line.map(|it| it.0))));
+        assert!(read.is_ok() && names.contains(&"invented-999".to_owned()), "{names:?}");
     }
 }
