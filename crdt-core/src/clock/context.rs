@@ -47,7 +47,12 @@ impl CausalContext {
     #[must_use]
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.replicas() == 0
+        match &self.loose {
+            Few::One(one) => one.is_none(),
+            Few::Many(many) => many.is_empty(),
+            // A packed part is never empty.
+            Few::Carried(_) => false,
+        }
     }
 
     /// Returns the number of dots in the set, at most `u64::MAX`.

@@ -105,6 +105,15 @@ impl<T: Wire> Delta<T> {
 
     /// Writes the part before the entries, and reserves memory for the entries.
     fn encode_head(&self, version: u8) -> Writer {
+        // Most updates have one entry and remove at most some of their writer's own.
+        if let ([(dot, _)], []) = (self.entries(), self.unread()) {
+            let (live, dead) = (Intervals::from_run(dot.seq, dot.seq), self.dead.get(dot.replica));
+            if self.dead.replicas() == usize::from(dead.is_some()) {
+                let mut out = begin(version, 1);
+                encode_dots(&[(dot.replica, Some(&live), dead)], &mut out);
+                return out;
+            }
+        }
         encode_head(version, &self.live(), &self.dead, self.entries.len())
     }
 
@@ -421,27 +430,32 @@ pub(super) fn count(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<
 ///
 /// Nodes omit the usual first bytes of version 1 in their frames: see `crdt-sync/src/proto/frame/packed.rs`.
 pub(super) fn encode_head(version: u8, live: &CausalContext, dead: &CausalContext, entries: usize) -> Writer {
-    // A guess that avoids reallocations: one or two ids with their runs, and short entries.
-    let mut out = Writer::with_capacity(64 + 16 * entries);
-    out.raw(&[version]);
-    encode_dots(live, dead, &mut out);
+    let mut out = begin(version, entries);
+    encode_dots(&by_replica(live, dead).collect::<Few<_>>(), &mut out);
     out
 }
 
-fn encode_dots(live: &CausalContext, dead: &CausalContext, out: &mut Writer) {
-    out.number(by_replica(live, dead).count() as u64);
-    by_replica(live, dead).for_each(|(id, ..)| out.raw(id.as_bytes()));
-    for (_, live, dead) in by_replica(live, dead) {
-        encode_runs(live, out);
-        encode_runs(dead, out);
+fn begin(version: u8, entries: usize) -> Writer {
+    // A guess that avoids reallocations: one or two ids with their runs, and short entries.
+    let mut out = Writer::with_capacity(64 + 16 * entries);
+    out.raw(&[version]);
+    out
+}
+
+/// A replica with its live and its removed dots.
+type Dots<'a> = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>);
+
+fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
+    out.number(replicas.len() as u64);
+    replicas.iter().for_each(|(id, ..)| out.raw(id.as_bytes()));
+    for (_, live, dead) in replicas {
+        encode_runs(*live, out);
+        encode_runs(*dead, out);
     }
 }
 
 /// Returns the replicas of two sets of dots, ascending, with their sequence numbers in each set.
-fn by_replica<'a>(
-    one: &'a CausalContext,
-    other: &'a CausalContext,
-) -> impl Iterator<Item = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>)> {
+fn by_replica<'a>(one: &'a CausalContext, other: &'a CausalContext) -> impl Iterator<Item = Dots<'a>> {
     let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
     core::iter::from_fn(move || {
         let next = one.peek().into_iter().chain(other.peek()).map(|(id, _)| *id).min()?;

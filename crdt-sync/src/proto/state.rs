@@ -155,9 +155,8 @@ impl State {
     pub(super) fn ready_writer(&mut self, id: impl FnOnce() -> ReplicaId, now: Now, config: &Config) {
         self.read_clock(now, config);
         self.wall.0.store(now.wall_ms, Ordering::Relaxed);
-        let (wall, highest) = (self.wall.clone(), self.highest);
         self.writer.take_if(|writer| writer.is_claimed(&self.doc));
-        self.writer.get_or_insert_with(|| Writer::new(id(), wall, highest));
+        self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest));
     }
 
     /// Takes the right to write out of a state that leaves memory.
