@@ -517,7 +517,11 @@ fn decode_runs(input: &mut Reader<'_>, runs: &mut Intervals) -> Result<(), Decod
     for _ in 0..input.count()? {
         let first = least.checked_add(input.number()?).ok_or(RULE)?;
         let last = first.checked_add(input.number()?).filter(|last| *last <= Dot::MAX_SEQ).ok_or(RULE)?;
-        runs.insert_range(first, last);
+        if runs.is_empty() {
+            *runs = Intervals::from_run(first, last);
+        } else {
+            runs.insert_range(first, last);
+        }
         least = last + 2;
     }
     Ok(())

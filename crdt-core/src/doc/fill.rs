@@ -46,7 +46,11 @@ impl<'a, T: Crdt> Filling<'a, T> {
         let mut at = At { ids: &self.doc.ids, unknown: &mut self.doc.unknown, holder: ROOT };
         let slot = insert(&mut self.doc.root, &mut at, dot)?;
         // Grow in steps, so that only entries that exist touch memory.
-        if number >= self.slots.len() {
+        if number == self.slots.len() {
+            self.slots.push(Some(slot));
+            return Ok(slot);
+        }
+        if number > self.slots.len() {
             self.slots.resize(number + 1, None);
         }
         self.slots[number] = Some(slot);

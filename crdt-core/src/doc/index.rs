@@ -323,6 +323,11 @@ impl<S: Copy> Live<S> {
     /// Returns whether both have the same dots, except by chance. It computes no hash: blocks outside the sums are
     /// compared by their bits.
     fn agrees_with(&self, other: &Self) -> bool {
+        if (self.blocks.last(), self.pending_block) == (other.blocks.last(), other.pending_block) {
+            let bits = |of: &Self, number| of.blocks.get(number).map(|block| block.bits);
+            let is_same = |number| bits(self, number) == bits(other, number);
+            return self.hashed_sum == other.hashed_sum && self.unhashed().all(is_same);
+        }
         let (mut here, mut there) = (self.hashed_sum, other.hashed_sum);
         let mut same = true;
         for number in self.unhashed().chain(other.unhashed()) {

@@ -43,13 +43,16 @@ pub(super) struct Steps {
 impl Steps {
     /// Records the current time. Returns the size of a backward step if it exceeds `tolerance`.
     pub(super) fn read(&mut self, now: Now, tolerance: Duration) -> Option<Duration> {
-        let back = Duration::from_millis(self.latest.saturating_sub(now.wall_ms));
-        if back > tolerance {
+        if now.wall_ms >= self.latest {
             self.latest = now.wall_ms;
-            return Some(back);
+            return None;
         }
-        self.latest = self.latest.max(now.wall_ms);
-        None
+        let back = Duration::from_millis(self.latest - now.wall_ms);
+        if back <= tolerance {
+            return None;
+        }
+        self.latest = now.wall_ms;
+        Some(back)
     }
 }
 
