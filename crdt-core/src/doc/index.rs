@@ -19,6 +19,8 @@ use crate::view::LocalDot;
 const THIN: usize = 1_024;
 /// Fewer replicas without entries than this stay in the id table, for the same reason.
 const IDLE: usize = 64;
+/// A replica with more runs stays in the table. Each return to it would hash all of them.
+const IDLE_RUNS: usize = 8;
 
 /// The causal state of a document. It has one replica index per replica, in the order of the id table.
 #[derive(Clone, Debug)]
@@ -85,10 +87,10 @@ impl<S: Copy> Index<S> {
         push_tight(&mut self.replicas, ReplicaIndex::idle(id, self.ended.take(id, &self.key)));
     }
 
-    /// Removes the replicas without live dots from the list. The others keep their order.
+    /// Removes the idle replicas from the list. The others keep their order.
     pub(super) fn end_idle_replicas(&mut self) {
         let mut left = Vec::new();
-        for replica in self.replicas.extract_if(.., |replica| !replica.has_live()) {
+        for replica in self.replicas.extract_if(.., |replica| replica.is_idle()) {
             left.push((replica.id, replica.context));
         }
         self.replicas.shrink_to_fit();
@@ -192,7 +194,7 @@ impl<S: Copy> Index<S> {
     /// Returns whether a repack is worth its cost: fewer than a quarter of the entries are left, or many replicas
     /// have none.
     ///
-    /// A repack takes time for each entry. This is at most a third of the removals before it, or eight entries for
+    /// A repack takes time for each entry. This is at most a third of the removals before it, or two entries for
     /// each replica that leaves.
     #[inline]
     pub(super) fn wants_repack(&mut self) -> bool {
@@ -201,9 +203,9 @@ impl<S: Copy> Index<S> {
     }
 
     fn has_many_idle(&mut self) -> bool {
-        let (len, many) = (self.replicas.len(), IDLE.max(self.live / 8));
+        let (len, many) = (self.replicas.len(), IDLE.max(self.live / 2));
         self.count_at = len + 1 + len / 8;
-        self.replicas.iter().filter(|replica| !replica.has_live()).count() >= many
+        self.replicas.iter().filter(|replica| replica.is_idle()).count() >= many
     }
 
     /// Replaces the slots of all live dots. Calls `slot` for runs of dots, with the first dot and their number.
@@ -230,7 +232,7 @@ impl<S: Copy> Index<S> {
 
     /// Returns the same data without slots, in the order of ids.
     pub(super) fn digest(&self) -> Digest {
-        let live = self.replicas.iter().filter(|replica| replica.has_live());
+        let live = self.replicas.iter().filter(|replica| replica.live.is_some());
         Digest::new(&self.context(), live.map(|replica| (replica.id, replica.blocks().collect())).collect())
     }
 }
@@ -352,8 +354,9 @@ impl<S: Copy> ReplicaIndex<S> {
         Self { id, context, live: None }
     }
 
-    pub(super) fn has_live(&self) -> bool {
-        self.live.is_some()
+    /// Returns whether the replica leaves the id table at the next repack.
+    pub(super) fn is_idle(&self) -> bool {
+        self.live.is_none() && self.context.runs() <= IDLE_RUNS
     }
 
     #[inline]

@@ -12,7 +12,7 @@ impl<T: Crdt> Doc<T> {
     pub(super) fn repack(&mut self) {
         let mut ids = Ids::default();
         let stay =
-            self.index.replicas().iter().map(|replica| replica.has_live().then(|| ids.intern(replica.id)));
+            self.index.replicas().iter().map(|replica| (!replica.is_idle()).then(|| ids.intern(replica.id)));
         let places: Vec<Option<u32>> = stay.collect();
         let moved = |dot: LocalDot| {
             let place = places[dot.replica() as usize].expect("the replica of a live dot stays");

@@ -10,7 +10,7 @@
 //! parts     the version vector of the updates of which the document may have only parts
 //! ```
 //! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. The first release cannot read
-//! it. A node therefore writes it only above [`Config::max_replicas`], where that release would refuse the store anyway.
+//! it. A node therefore writes it only if that release would refuse so many ids, by default and with this configuration.
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
@@ -23,6 +23,8 @@ use crate::proto::wire::{Reader, Writer};
 
 const WITH_IDS: u8 = 2;
 const WITH_COUNTS: u8 = 3;
+/// The default limit of replica ids in the first release.
+const OLD_LIMIT: usize = 16_384;
 
 /// The metadata of a snapshot.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,13 +45,17 @@ pub(in crate::proto) struct Opened<'a> {
 impl Head {
     /// Returns the bytes of the head. `seen` has the dots of the document in the snapshot.
     pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
-        let has_counts = self.updates.replicas() > config.max_replicas;
+        let has_many = self.updates.replicas() > config.max_replicas.max(OLD_LIMIT);
+        self.encode_as(if has_many { WITH_COUNTS } else { WITH_IDS }, seen, config)
+    }
+
+    fn encode_as(&self, version: u8, seen: &CausalContext, config: &Config) -> Vec<u8> {
         let mut to = Writer::default();
-        to.u8(if has_counts { WITH_COUNTS } else { WITH_IDS });
+        to.u8(version);
         to.bytes(config.cluster.as_bytes());
         to.number(self.end);
         let mut counted = CausalContext::default();
-        if has_counts {
+        if version == WITH_COUNTS {
             to.count(seen.replicas());
             for (id, _) in seen.iter() {
                 let whole = self.updates.get(id).filter(|numbers| numbers.runs() == 1);
@@ -126,9 +132,10 @@ mod tests {
         let updates = dots(&[(1, 1), (1, 2), (2, 1), (2, 3), (3, 1), (5, 2)]);
         let seen = dots(&[(1, 9), (2, 1), (4, 1), (5, 1)]);
         let head = Head { end: 7, updates, parts: dots(&[(4, 1)]) };
-        for (max_replicas, version) in [(4, WITH_IDS), (3, WITH_COUNTS)] {
-            let config = Config { max_replicas, ..Config::new("c") };
-            let bytes = head.encode(&seen, &config);
+        let config = Config { max_replicas: 1, ..Config::new("c") };
+        assert_eq!(head.encode(&seen, &config)[0], WITH_IDS, "the first release can read it");
+        for version in [WITH_IDS, WITH_COUNTS] {
+            let bytes = head.encode_as(version, &seen, &config);
             let read = |seen| Head::open(&bytes, &config).and_then(|head| head.read(seen));
             assert_eq!((bytes[0], read(&seen).as_ref()), (version, Ok(&head)));
             assert_eq!(read(&head.parts).is_err(), version == WITH_COUNTS, "a document with other replicas");
