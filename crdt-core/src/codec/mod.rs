@@ -65,7 +65,7 @@
 //! document  in one of the versions 1 to 4
 //! ```
 //! A [`Shape`] has the length of the type's name, the name, and the number of its parts. Each part has its tag, the
-//! length of the rest, the length of its name, the name, and its shape.
+//! length of the rest, 1 if the tag is a position or else 0, the length of its name, the name, and its shape.
 //!
 //! # Digests
 //! A [`Digest`](crate::Digest) has the same envelope without entries, and begins with 0xd1.

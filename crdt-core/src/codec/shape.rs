@@ -77,6 +77,7 @@ impl Shape {
         out.number(self.parts.len() as u64);
         for part in &self.parts {
             let mut rest = Writer::default();
+            rest.number(part.is_position);
             write_bytes(part.name.as_bytes(), &mut rest);
             rest.raw(&part.shape.to_bytes());
             out.number(part.tag);
@@ -113,20 +114,18 @@ impl Shape {
         }
         for _ in 0..input.count()? {
             let (tag, mut rest) = input.field()?;
-            let (name, shape) = (read_name(&mut rest)?, rest.rest());
+            let (was_position, name) = (rest.number()? == 1, read_name(&mut rest)?);
             for part in &self.parts {
-                let has_moved = part.is_position && part.name == name && part.tag != tag;
+                let has_moved = was_position && part.is_position && part.name == name && part.tag != tag;
                 if part.tag != tag && !has_moved {
                     continue;
                 }
                 let dot = if path.is_empty() || part.name.is_empty() { "" } else { "." };
                 let path = format!("{path}{dot}{}", part.name);
-                match part.shape.mismatch(shape, &path)? {
+                match part.shape.mismatch(rest.rest(), &path)? {
                     None if has_moved => {
-                        return Ok(Some(format!(
-                            "the field `{path}` had the number {tag}, and has {}",
-                            part.tag
-                        )));
+                        let moved = format!("the field `{path}` had the number {tag}, and has {}", part.tag);
+                        return Ok(Some(moved + "; if it is a new field with an old name, give it a tag"));
                     }
                     Some(reason) if !has_moved => return Ok(Some(reason)),
                     // A field with an old name and another type is a new field.

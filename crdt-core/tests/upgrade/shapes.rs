@@ -89,6 +89,7 @@ fn fields_can_be_added_renamed_removed_and_replaced() {
 
     for (name, shape) in shapes![Renamed, Replaced, Tagged] {
         assert_eq!(shape.check(&Note::shape().to_bytes()), Ok(()), "{name}");
+        assert_eq!(Note::shape().check(&shape.to_bytes()), Ok(()), "back from {name}");
     }
 }
 
@@ -112,6 +113,6 @@ fn a_damaged_shape_is_refused_or_harmless() {
 #[test]
 fn the_bytes_of_a_shape_stay_as_they_are() {
     let head =
-        b"\x05\x2c\x06struct\x02\x01\x13\x05title\x0bLwwRegister\x00\x02\x0d\x05stars\x05OrSet\x00\x01";
+        b"\x05\x2e\x06struct\x02\x01\x14\x01\x05title\x0bLwwRegister\x00\x02\x0e\x01\x05stars\x05OrSet\x00\x01";
     assert_eq!(file()[..head.len()], *head);
 }

@@ -225,6 +225,10 @@ pub struct Config {
     /// missing longest. Default 10,000.
     pub max_members: usize,
 
+    /// Whether a start refuses a stored document that this node last edited with another type, or with other numbers for
+    /// the fields. Turn it off for one start if that earlier type was the mistake. Default on.
+    pub check_type: bool,
+
     /// Events kept until the application polls them, at least 1. Beyond that, the oldest are dropped, and an
     /// event reports their number. Default 4,096.
     pub max_events: usize,
@@ -285,6 +289,7 @@ impl Config {
             few_links: false,
             missed_after: Duration::from_secs(10),
             max_members: 10_000,
+            check_type: true,
             max_events: 4_096,
         }
     }

@@ -67,7 +67,12 @@ impl fmt::Display for RecoverError {
             Self::Config(error) => error.fmt(f),
             Self::OtherCluster { found } => write!(f, "the data belongs to another cluster, {found:?}"),
             Self::Version { found } => write!(f, "unsupported store format version {found}"),
-            Self::OtherType { reason } => f.write_str(reason),
+            Self::OtherType { reason } => {
+                write!(
+                    f,
+                    "{reason}; if this program has the right type, start it once without `Config::check_type`"
+                )
+            }
             Self::Corrupt { reason } => {
                 write!(f, "the data is damaged, or the document has another type: {reason}")
             }

@@ -1,8 +1,9 @@
 //! A program opens a file with another type than the one that wrote it.
 
-use crdt_core::{Crdt, LwwRegister, Max, Min};
+use crdt_core::codec::Wire;
+use crdt_core::{Crdt, LwwRegister, Max, Min, OrSet};
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::RecoverError;
+use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Node, OpenError, Replicated, StartError};
 
@@ -74,4 +75,40 @@ async fn a_named_document_has_the_type_of_its_last_write() {
     assert!(second.open::<Min<u64>>("unwritten").await.is_ok());
     let highest = second.open::<Max<u64>>("highest").await.unwrap();
     assert_eq!(highest.read(|highest| highest.get().copied()), Ok(Some(9)));
+}
+
+/// Starts an engine from a store, edits its document, and stores everything.
+fn run<T: Wire>(
+    (stored, members): &mut (Stored, Vec<u8>),
+    check_type: bool,
+    edit: impl FnOnce(T::Editor<'_>),
+) -> Result<(), RecoverError> {
+    let (mut config, now) = (Config::new("shop"), Now::default());
+    (config.name, config.check_type) = ("tokyo".to_owned(), check_type);
+    let mut engine = Engine::<T>::recover(config, [stored.records.len() as u8; 32], now, stored)?;
+    engine.recall(members)?;
+    engine.update(now, edit).unwrap();
+    while let Some(batch) = engine.poll_persist() {
+        stored.apply(&batch);
+        if let Some(new) = batch.members {
+            *members = new;
+        }
+        engine.persisted(now);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_recorded_type_ends_on_request_and_with_the_last_entry() {
+    let mut store = Default::default();
+    run::<Max<u64>>(&mut store, true, |highest| _ = highest.raise(9)).unwrap();
+    assert!(run::<OrSet<u64>>(&mut store, true, |_| {}).is_err());
+    run::<OrSet<u64>>(&mut store, false, |_| {}).unwrap();
+    run::<Min<u64>>(&mut store, true, |_| {}).expect("a reader records nothing");
+
+    run::<OrSet<u64>>(&mut store, true, |set| set.clear()).unwrap();
+    let recorded = store.1.clone();
+    run::<Max<u64>>(&mut store, true, |_| {}).expect("the document is empty");
+    let names_a_set = |members: &[u8]| members.windows(5).any(|bytes| bytes == b"OrSet");
+    assert!(names_a_set(&recorded) && !names_a_set(&store.1), "peers may send entries of the new type");
 }

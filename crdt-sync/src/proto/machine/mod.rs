@@ -75,6 +75,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     asks_to_save: bool,
     /// Whether the store lists the replica ids of this start only with its next batch. Peers get nothing until then.
     awaits_listing: bool,
+    /// Whether the application has changed the document since this start.
+    has_edited: bool,
     exchange: Exchange,
     rights: Rights,
     members: Members,
@@ -199,6 +201,7 @@ impl<D> Machine<D> {
             disk: None,
             asks_to_save: false,
             awaits_listing: false,
+            has_edited: false,
             rights: Rights::default(),
             members,
             roll,

@@ -44,19 +44,28 @@ impl Machine {
         Ok(())
     }
 
-    /// Checks the type of a loaded document against that of its last write on this node.
-    pub(super) fn check_shape(&self) -> Result<(), RecoverError> {
+    /// Checks the type of a loaded document against that of its last edit on this node.
+    pub(super) fn check_shape(&mut self) -> Result<(), RecoverError> {
         let (doc, stored) = (self.state.doc(), self.roll.shape());
-        if self.content != Content::Readable || stored.is_empty() || doc.live_len() == 0 {
+        if stored.is_empty() || self.content == Content::Nothing {
+            return Ok(());
+        }
+        // An empty document can get entries of any type from peers.
+        if doc.live_len() == 0 || !self.config.check_type {
+            self.roll.keep_shape(&[]);
+            return Ok(());
+        }
+        if self.content == Content::Blind {
             return Ok(());
         }
         doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })
     }
 
-    /// Lets the store record the type of the document. Only a write does this, so a program that opens a document with a
-    /// wrong type and only reads it leaves no trace.
+    /// Lets the store record the type of the document. Only an edit of the application does this. So a program that opens
+    /// a document with a wrong type, and only reads it, records nothing.
+    #[cold]
     pub(super) fn keep_shape(&mut self) {
-        if self.content == Content::Readable && self.disk.is_some() && self.roll.is_kept() {
+        if self.disk.is_some() && self.roll.is_kept() {
             self.roll.keep_shape(&self.state.doc().shape().to_bytes());
         }
     }

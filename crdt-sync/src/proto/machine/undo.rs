@@ -67,6 +67,6 @@ impl<T: Wire> Machine<Typed<T>> {
             true
         });
         let step = doc.staged_step();
-        Ok((step, self.any_mut().finish_write(drawn, now)?))
+        Ok((step, self.any_mut().finish_edit(drawn, now)?))
     }
 }

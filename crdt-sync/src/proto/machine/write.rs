@@ -55,7 +55,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
         let drawn = doc.edit(writer, observed, edit);
-        self.any_mut().finish_write(drawn, now)
+        self.any_mut().finish_edit(drawn, now)
     }
 }
 
@@ -97,14 +97,21 @@ impl Machine {
         Ok(())
     }
 
+    /// Commits a staged edit of the application, like [`finish_write`](Self::finish_write).
+    pub(super) fn finish_edit(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
+        let written = self.finish_write(drawn, now);
+        if !self.has_edited && matches!(written, Ok(Some(_))) {
+            self.has_edited = true;
+            self.keep_shape();
+        }
+        written
+    }
+
     /// Commits the staged edit. `drawn` lists the rights that it used or lacked. Returns the update id, or
     /// `None` if nothing changed.
     pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
         let written = self.state.commit_edit(now, &self.config);
         if let Ok(Some(update)) = written {
-            if self.counters.writes == 0 {
-                self.keep_shape();
-            }
             self.counters.writes += 1;
             self.note_size(self.state.log().last_size());
             self.tell(Event::Applied { update, from: None });
