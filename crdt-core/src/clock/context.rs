@@ -80,6 +80,7 @@ impl CausalContext {
 
     /// Returns the sequence numbers of one replica, if it has any.
     #[must_use]
+    #[inline]
     pub fn get(&self, replica: ReplicaId) -> Option<&Intervals> {
         let loose = &*self.loose;
         find(loose, replica).map_or_else(|_| self.packed_set(replica), |at| Some(&loose[at].1))
@@ -87,6 +88,7 @@ impl CausalContext {
 
     /// Returns whether the dot is in the set.
     #[must_use]
+    #[inline]
     pub fn contains(&self, dot: Dot) -> bool {
         self.get(dot.replica).is_some_and(|seen| seen.contains(dot.seq))
     }
@@ -314,6 +316,7 @@ impl CausalContext {
 }
 
 /// Checks the last replica before the binary search, because dots usually arrive in order.
+#[inline]
 fn find(sets: &[Set], replica: ReplicaId) -> Result<usize, usize> {
     match sets.last() {
         Some((last, _)) if *last == replica => Ok(sets.len() - 1),

@@ -80,12 +80,14 @@ impl Intervals {
 
     /// Returns whether `number` is in the set.
     #[must_use]
+    #[inline]
     pub fn contains(&self, number: u64) -> bool {
         self.covers(number, number)
     }
 
     /// Returns whether every number from `first` to `last` is in the set.
     #[must_use]
+    #[inline]
     pub fn covers(&self, first: u64, last: u64) -> bool {
         let (from, to) = self.run_at_or_below(first);
         from != 0 && from <= first && last <= to
@@ -250,10 +252,16 @@ impl Intervals {
     }
 
     /// Returns the last run that starts at or below `number`. The result is (0, 0) if no run does.
+    #[inline]
     fn run_at_or_below(&self, number: u64) -> (u64, u64) {
-        if number <= self.head.1 {
-            return self.head;
+        if number <= self.head.1 || self.rest.is_none() {
+            self.head
+        } else {
+            self.later_run_at_or_below(number)
         }
+    }
+
+    fn later_run_at_or_below(&self, number: u64) -> (u64, u64) {
         self.rest().range(..=number).next_back().map_or(self.head, |(&from, &to)| (from, to))
     }
 }

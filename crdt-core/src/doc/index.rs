@@ -295,7 +295,7 @@ impl<S: Copy> Live<S> {
 
     /// Removes the hash of a changed block from the sum, if the sum includes it.
     fn subtract_hash(&mut self, key: &[u8; 16], number: u64, summed: u128) {
-        if self.unhashed().all(|other| other != number) {
+        if self.blocks.last() != Some(number) && self.pending_block != Some(number) {
             self.add_hash(key, self.pending_block);
             self.hashed_sum = self.hashed_sum.wrapping_sub(summed);
             self.pending_block = Some(number);
@@ -328,7 +328,8 @@ impl<S: Copy> Live<S> {
         if (self.blocks.last(), self.pending_block) == (other.blocks.last(), other.pending_block) {
             let bits = |of: &Self, number| of.blocks.get(number).map(|block| block.bits);
             let is_same = |number| bits(self, number) == bits(other, number);
-            return self.hashed_sum == other.hashed_sum && self.unhashed().all(is_same);
+            let are_same = self.blocks.last().is_none_or(is_same) && self.pending_block.is_none_or(is_same);
+            return are_same && self.hashed_sum == other.hashed_sum;
         }
         let (mut here, mut there) = (self.hashed_sum, other.hashed_sum);
         let mut same = true;
