@@ -338,9 +338,12 @@ impl Dead {
     /// Returns up to `max_runs` of the next runs.
     pub(super) fn next(&mut self, start: &Digest, max_runs: usize) -> CausalContext {
         let (mut dead, mut left) = (CausalContext::default(), max_runs);
-        for (id, dots) in self.dots.iter() {
+        let from = self.up_to.map_or(ReplicaId::from_u128(0), |(id, _)| id);
+        for (id, dots) in self.dots.range(from..=ReplicaId::from_u128(u128::MAX)) {
+            if left == 0 {
+                break;
+            }
             let next = match self.up_to {
-                Some((done, _)) if id < done => None,
                 Some((done, last)) if id == done => last.checked_add(1),
                 _ => Some(1),
             };

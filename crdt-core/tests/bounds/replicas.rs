@@ -58,6 +58,15 @@ fn documents_of_many_replicas_take_linear_time_in_any_order() {
             assert!(doc.encode().unwrap().len() > 16 * size * EACH);
         })
     });
+    no_square("in a state transfer", |size| {
+        let mut doc = Doc::<OrSet<usize>>::default();
+        (0..size).for_each(|n| _ = doc.merge(gone(n)));
+        time(|| {
+            let mut walk = doc.walk(&CausalContext::default(), 0);
+            let chunks = std::iter::from_fn(|| walk.next_chunk(&doc, 64, usize::MAX, |_| 0));
+            assert_eq!(chunks.map(|chunk| chunk.dead().replicas()).sum::<usize>(), size);
+        })
+    });
     no_square("of elements that are taken out", |size| {
         let mut doc = Doc::<OrSet<usize>>::default();
         for n in (0..size * EACH).rev() {
