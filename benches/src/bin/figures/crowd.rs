@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crdt_benches::load::Failure;
-use crdt_benches::mesh::{mesh, until};
+use crdt_benches::mesh::{any, mesh, until};
 use crdt_benches::report::Figure;
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
@@ -61,24 +61,49 @@ pub(crate) async fn idle(quick: bool) -> Result<Vec<Figure>, Failure> {
 async fn idle_nodes(count: usize, most: f64, quick: bool) -> Result<Figure, Failure> {
     // Exchanges without new data become rare within half a minute.
     let (settle, window) = if quick { (5, 10) } else { (40, 60) };
-    let nodes = crowd(count).await?;
-    for (key, node) in (0..).zip(&nodes) {
-        node.update(|map| map.insert(key, value(key)))?;
-    }
-    tokio::time::sleep(Duration::from_secs(settle)).await;
-    let (before, begun) = (traffic(&nodes)?, Instant::now());
-    tokio::time::sleep(Duration::from_secs(window)).await;
-    let (bytes, took) = (traffic(&nodes)? - before, begun.elapsed());
-    check(&nodes, count as u64)?;
-    let rate = bytes as f64 / 1e3 / took.as_secs_f64() / count as f64;
-    Ok(Figure::new(format!("idle, {count} nodes: UDP payload sent and received by one"), rate, "kB/s")
+    let rate = idle_rate(&crowd(count).await?, settle, window).await?;
+    Ok(Figure::new(format!("idle, {count} nodes: UDP payload sent and received by one"), rate / 1e3, "kB/s")
         .at_most(most))
 }
 
+/// Measures the traffic of 60 idle nodes with few links, which know one seed.
+pub(crate) async fn idle_few(quick: bool) -> Result<Vec<Figure>, Failure> {
+    // Visits to the seed become rare within five minutes.
+    let (settle, window) = if quick { (20, 10) } else { (300, 120) };
+    let (ca, mut nodes) = (Ca::generate("crowd")?, Vec::<Node<Map>>::new());
+    for number in 0..60 {
+        let node = Node::builder().listen(any()).identity(ca.issue(&format!("node-{number}"))?);
+        let node = node.net(one_address()).few_links().peers(nodes.first().map(Node::local_addr));
+        nodes.push(node.start().await?);
+    }
+    let sent = idle_rate(&nodes, settle, window).await? / 2.0;
+    Ok(vec![
+        Figure::new("idle, 60 nodes with few links: UDP payload sent by one", sent, "B/s").at_most(150.0),
+    ])
+}
+
+/// Lets each node write once. Returns the bytes that one sends and receives per second in a later window.
+async fn idle_rate(nodes: &[Node<Map>], settle: u64, window: u64) -> Result<f64, Failure> {
+    for (key, node) in (0..).zip(nodes) {
+        node.update(|map| map.insert(key, value(key)))?;
+    }
+    tokio::time::sleep(Duration::from_secs(settle)).await;
+    let (before, begun) = (traffic(nodes)?, Instant::now());
+    tokio::time::sleep(Duration::from_secs(window)).await;
+    let (bytes, took) = (traffic(nodes)? - before, begun.elapsed());
+    check(nodes, nodes.len() as u64)?;
+    Ok(bytes as f64 / took.as_secs_f64() / nodes.len() as f64)
+}
+
 async fn crowd(count: usize) -> Result<Vec<Node<Map>>, Failure> {
+    mesh(&Ca::generate("crowd")?, count, |_, node| Ok(node.net(one_address()))).await
+}
+
+/// Returns the settings for many nodes behind one address.
+fn one_address() -> NetConfig {
     let mut net = NetConfig::default();
     net.handshakes_per_ip = 256;
-    mesh(&Ca::generate("crowd")?, count, |_, node| Ok(node.net(net.clone()))).await
+    net
 }
 
 /// The number of bytes that all nodes have sent or received so far.

@@ -29,7 +29,7 @@ use crdt_benches::report::{self, Figure};
 /// A function that measures one row. The argument selects a smaller, quick run.
 type Row = fn(bool) -> Result<Vec<Figure>, Failure>;
 
-const ROWS: [(&str, Row); 17] = [
+const ROWS: [(&str, Row); 18] = [
     ("visible", |quick| block_on(seen::visible(quick))),
     ("sustained", |quick| block_on(push::sustained(quick))),
     ("adds", |quick| block_on(push::adds(quick))),
@@ -44,6 +44,7 @@ const ROWS: [(&str, Row); 17] = [
     ("reconnect", reconnect::run),
     ("differences", differences::run),
     ("idle", |quick| block_on(crowd::idle(quick))),
+    ("idle-few", |quick| block_on(crowd::idle_few(quick))),
     ("stalled", stalled::run),
     ("restarts", restarts::run),
     ("spread", spread::run),
