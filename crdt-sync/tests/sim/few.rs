@@ -150,7 +150,25 @@ fn a_hundred_nodes_that_start_at_once_need_few_frames() {
     let cluster = cluster_with::<OrSet<u64>>(100, 6, |config| config.engine.max_peers = 32);
     check_tables(&cluster);
     let traffic = cluster.traffic();
-    assert!(traffic.frames < 100 * 300 && traffic.frame_bytes < 100 * 40_000, "{traffic:?}");
+    assert!(traffic.frames < 100 * 300 && traffic.frame_bytes < 100 * 20_000, "{traffic:?}");
+}
+
+#[test]
+fn all_nodes_except_one_restart_at_once_and_find_their_neighbours_again() {
+    let mut cluster = cluster::<OrSet<u64>>(NODES, 7);
+    // The seed restarts too, and knows nobody afterwards.
+    let survivor = NODES - 1;
+    cluster.write(survivor, |set| set.insert(7)).expect("it is up");
+    (0..survivor).for_each(|node| cluster.crash(node));
+    cluster.run_for(SECOND);
+    (0..survivor).for_each(|node| cluster.restart(node).expect("it started before"));
+    cluster.run_for(4 * MISSED);
+    check_tables(&cluster);
+    for (node, engine) in cluster.engines() {
+        assert_eq!(engine.doc().sorted(), [&7], "node {node}");
+        assert!((4..=8).contains(&links(&cluster, node)), "node {node} has {} links", links(&cluster, node));
+    }
+    assert_eq!(cluster.next_refusal(), None);
 }
 
 /// After a restart, the old id of the first node still shows most rights. The last order needs those of all others.
