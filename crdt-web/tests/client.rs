@@ -220,7 +220,7 @@ fn the_store_always_has_everything_that_was_reported_as_stored() {
     // Large values make the engine write new states often.
     let padding = "x".repeat(50_000);
     let names = |tab: &Tab| -> BTreeSet<String> {
-        tab.client.doc().iter().map(|element| element.trim_end_matches('x').to_owned()).collect()
+        tab.client.doc().iter().map(|element| element[..element.len() - padding.len()].to_owned()).collect()
     };
     for start in 0..8 {
         let mut tab = world.open(store.clone());
