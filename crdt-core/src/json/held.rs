@@ -40,6 +40,15 @@ pub struct HeldEditor<'a> {
     pub(super) inner: PlaceEditor<'a, Stamped<Atom>, Latest>,
 }
 
+// Only this editor is `Copy`. For the entries of users, that would change how their closures capture it.
+impl Copy for PlaceEditor<'_, Stamped<Atom>, Latest> {}
+
+impl Clone for PlaceEditor<'_, Stamped<Atom>, Latest> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
 impl HeldEditor<'_> {
     pub(super) fn is_empty(&self) -> bool {
         self.inner.is_empty()

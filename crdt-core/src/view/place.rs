@@ -168,14 +168,6 @@ pub struct PlaceEditor<'a, E, O> {
     tx: &'a Tx<'a>,
 }
 
-impl<E, O> Clone for PlaceEditor<'_, E, O> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<E, O> Copy for PlaceEditor<'_, E, O> {}
-
 impl<E, O> PlaceEditor<'_, E, O> {
     /// Writes an entry. It replaces all entries that this replica has seen.
     pub fn write(&self, entry: E) {

@@ -71,16 +71,16 @@ pub enum CertError {
     },
     /// The certificate has no URI `crdt://CLUSTER/NAME` as subject alternative name.
     NoName,
+    /// Generating or signing failed.
+    Signing {
+        /// The message of the library.
+        reason: String,
+    },
     /// A file cannot be read or written, or belongs to another node.
     File {
         /// The path of the file.
         path: PathBuf,
         /// The failed operation and its cause.
-        reason: String,
-    },
-    /// Generating or signing failed.
-    Signing {
-        /// The message of the library.
         reason: String,
     },
 }

@@ -190,6 +190,11 @@ pub enum PeerError {
         /// `Config::chatter_patience`.
         patience: Duration,
     },
+    /// The driver used an unknown or refused connection.
+    UnknownPeer {
+        /// The connection.
+        peer: PeerId,
+    },
     /// The peer may only read, and sent an update that this node does not have. The update was not applied.
     ReadOnly,
     /// An operator has retired the member with this name, see [`Engine::retire`](super::Engine::retire).
@@ -201,11 +206,6 @@ pub enum PeerError {
     RetiredStore {
         /// The name of the retired member.
         name: String,
-    },
-    /// The driver used an unknown or refused connection.
-    UnknownPeer {
-        /// The connection.
-        peer: PeerId,
     },
 }
 
