@@ -181,6 +181,8 @@ pub enum NodeError {
     },
     /// The member was not retired.
     Retire(RetireError),
+    /// An operator has retired this node, and a peer has told it so. No write would reach the cluster.
+    Retired,
 }
 
 impl fmt::Display for NodeError {
@@ -194,6 +196,7 @@ impl fmt::Display for NodeError {
             Self::Update(error) => error.fmt(f),
             Self::PeerAddress { address } => no_peer_address(f, address),
             Self::Retire(error) => error.fmt(f),
+            Self::Retired => f.write_str("this node was retired; give it a new name and an empty store"),
         }
     }
 }

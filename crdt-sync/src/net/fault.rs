@@ -71,6 +71,11 @@ pub enum LinkError {
         /// The error of the transport.
         reason: String,
     },
+    /// The peer refuses this node, because an operator has retired its name or its store.
+    Retired {
+        /// The message of the peer.
+        reason: String,
+    },
 }
 
 impl LinkError {
@@ -80,7 +85,7 @@ impl LinkError {
         match self {
             Self::Unresolved | Self::WrongName { .. } | Self::DuplicateName { .. } => Fault::Configuration,
             Self::Handshake { .. } | Self::RefusedByPeer { .. } => Fault::Configuration,
-            Self::Untrusted { .. } => Fault::Configuration,
+            Self::Untrusted { .. } | Self::Retired { .. } => Fault::Configuration,
             Self::FrameTooLong { .. } | Self::StreamEnded => Fault::Peer,
             Self::Protocol(error) => error.fault(),
             Self::Timeout | Self::Cut | Self::Stopped | Self::Lost { .. } => Fault::Circumstance,
@@ -92,7 +97,7 @@ impl LinkError {
     pub(super) fn is_refusal(&self) -> bool {
         match self {
             Self::WrongName { .. } | Self::DuplicateName { .. } | Self::Protocol(_) => true,
-            Self::Untrusted { .. } => true,
+            Self::Untrusted { .. } | Self::Retired { .. } => true,
             Self::FrameTooLong { .. } | Self::StreamEnded | Self::RefusedByPeer { .. } => true,
             Self::Unresolved | Self::Handshake { .. } | Self::Timeout => false,
             Self::Cut | Self::Stopped | Self::Lost { .. } => false,
@@ -120,6 +125,7 @@ impl LinkError {
             Some(Close::Bye) => Some(Self::Stopped),
             Some(Close::Cut) => Some(Self::Cut),
             Some(Close::DuplicateName) => Some(Self::DuplicateName { name: own.to_owned() }),
+            Some(Close::Retired) => Some(Self::Retired { reason: readable(&close.reason) }),
             _ => Some(Self::RefusedByPeer { reason: readable(&close.reason) }),
         }
     }
@@ -154,7 +160,9 @@ impl fmt::Display for LinkError {
             }
             Self::StreamEnded => f.write_str("the peer ended its stream"),
             Self::Protocol(error) => error.fmt(f),
-            Self::RefusedByPeer { reason } => write!(f, "the peer refuses this node: {reason}"),
+            Self::RefusedByPeer { reason } | Self::Retired { reason } => {
+                write!(f, "the peer refuses this node: {reason}")
+            }
             Self::Cut => f.write_str("links to this peer are blocked by `Node::cut`"),
             Self::Stopped => f.write_str("the peer was stopped"),
             Self::Lost { reason } => write!(f, "the connection was lost: {reason}"),
@@ -187,10 +195,12 @@ pub(super) enum Close {
     WrongName = 6,
     /// The peer's certificate is not accepted any more.
     Untrusted = 7,
+    /// The peer, or the owner of its store, was retired.
+    Retired = 8,
 }
 
 impl Close {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Bye,
         Self::Refused,
         Self::Redundant,
@@ -199,7 +209,16 @@ impl Close {
         Self::Own,
         Self::WrongName,
         Self::Untrusted,
+        Self::Retired,
     ];
+
+    /// Returns the reason to give to a peer that is refused with this error.
+    pub(super) fn refusal(error: &LinkError) -> Self {
+        match error {
+            LinkError::Protocol(PeerError::Retired { .. } | PeerError::RetiredStore { .. }) => Self::Retired,
+            _ => Self::Refused,
+        }
+    }
 
     pub(super) fn code(self) -> VarInt {
         VarInt::from_u32(self as u32)

@@ -82,6 +82,8 @@ pub(super) struct Hub {
     access: Option<Rule>,
     /// The names of all retired members.
     retired: Mutex<Vec<String>>,
+    /// Whether a peer has refused this node as retired.
+    pub(super) is_called_retired: AtomicBool,
     links: Mutex<Links>,
     pub(super) started: Instant,
     next_peer: AtomicU64,
@@ -195,6 +197,7 @@ impl Hub {
             few_links,
             access,
             retired: Mutex::new(retired),
+            is_called_retired: AtomicBool::new(false),
             links: Mutex::default(),
             started: world::instant(),
             next_peer: AtomicU64::new(0),
@@ -264,7 +267,7 @@ impl Hub {
     /// Closes a link whose peer broke a rule, unless it is closed already.
     pub(super) fn refuse_link(&self, link: &Link, error: LinkError) {
         if link.connection.close_reason().is_none() {
-            link.close(Close::Refused, &error.to_string());
+            link.close(Close::refusal(&error), &error.to_string());
             self.report(&link.name, link.connection.remote_address(), error);
         }
     }
@@ -295,6 +298,9 @@ impl Hub {
             LinkError::DuplicateName { .. } => tracing::error!(peer = %name, %address, %error, "refused"),
             error if error.is_refusal() => tracing::warn!(peer = %name, %address, %error, "refused"),
             error => tracing::debug!(peer = %name, %address, %error, "not linked"),
+        }
+        if matches!(error, LinkError::Retired { .. }) {
+            self.is_called_retired.store(true, Ordering::Release);
         }
         self.links().fail(name, address, error.clone());
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {

@@ -41,6 +41,8 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     /// Whether this node dialled it.
     pub(super) dialled: bool,
+    /// The time at which both sides agreed.
+    pub(super) since: Instant,
     /// Wakes the writer when there may be something to send.
     pub(super) wake: Notify,
     pub(super) frames_sent: AtomicU64,
@@ -93,6 +95,7 @@ impl Link {
             frames_received: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             heard: Mutex::new(Heard { at: world::instant(), packets: 0 }),
+            since: world::instant(),
             asked: AtomicU64::new(0),
             answered: watch::Sender::new(0),
         })

@@ -268,6 +268,9 @@ impl<T: Replicated> Node<T> {
         write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
     ) -> Result<R, NodeError> {
         self.awake().check_writable()?;
+        if self.hub().is_retired() {
+            return Err(NodeError::Retired);
+        }
         self.act(write)
     }
 

@@ -148,13 +148,19 @@ pub enum Reason {
         /// How many bytes it would have to take at once.
         bytes: u64,
     },
+    /// An operator has [retired](crate::Node::retire) this node, and a peer has told it so. It refuses writes.
+    /// **Not ready.**
+    Retired,
 }
 
 impl Reason {
     /// Returns whether the node is not ready for this reason. The others are warnings.
     #[must_use]
     pub fn blocks(&self) -> bool {
-        let refuses = matches!(self, Self::Stopped | Self::NoRuntime | Self::Busy | Self::Frozen { .. });
+        let refuses = matches!(
+            self,
+            Self::Stopped | Self::NoRuntime | Self::Busy | Self::Frozen { .. } | Self::Retired
+        );
         refuses || matches!(self, Self::Joining | Self::StoreFailing { .. } | Self::StoreBlocked { .. })
     }
 
@@ -181,6 +187,7 @@ impl Reason {
             Self::StoreCloned => "store_cloned",
             Self::LimitNear { .. } => "limit_near",
             Self::TooLargeForPeer { .. } => "too_large_for_peer",
+            Self::Retired => "retired",
         }
     }
 
@@ -256,6 +263,7 @@ impl fmt::Display for Reason {
             Self::CertificateEnds { ends_in } => {
                 write!(f, "the node's certificate ends in {}", Rough(*ends_in))
             }
+            Self::Retired => f.write_str("this node was retired; give it a new name and an empty store"),
             Self::SocketDead => f.write_str("the UDP socket of the node does not work any more"),
             Self::CatchingUp => f.write_str("a state transfer is incomplete"),
             Self::ClockStepped { forward, by, ago } => {

@@ -1,6 +1,9 @@
 //! Retirement of members.
 
+use std::sync::atomic::Ordering;
+
 use super::Replicated;
+use super::dial::GOOD_LINK;
 use super::error::NodeError;
 use super::host::Host;
 use super::hub::Hub;
@@ -10,7 +13,7 @@ use crate::proto::GoneForGood;
 
 impl<T: Replicated> Node<T> {
     /// Retires a member that has stopped for good. All members refuse this name from now on, also after a restart of
-    /// the whole cluster, and they tell the refused node why. The name never returns: give the machine a new name and
+    /// the whole cluster, and they tell the refused node why. That node then refuses writes. The name never returns: give the machine a new name and
     /// an empty store.
     ///
     /// The member's rights of a [`BoundedCounter`](crdt_core::BoundedCounter) move to this node, as soon as all other
@@ -81,6 +84,13 @@ impl Host {
 }
 
 impl Hub {
+    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So one lasting link
+    /// outweighs the word of another peer, and no single peer can stop the writes of a linked node.
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_called_retired.load(Ordering::Acquire)
+            && self.links().live.values().all(|link| link.since.elapsed() < GOOD_LINK)
+    }
+
     fn retire(&self, member: &str) -> Result<(), NodeError> {
         let _inside = Inside::enter(&self.root)?;
         self.check_running()?;

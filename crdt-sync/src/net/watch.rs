@@ -111,6 +111,7 @@ impl Hub {
             return Readiness::new(vec![Reason::NoRuntime]);
         }
         let mut reasons = self.connectivity();
+        reasons.extend(self.is_retired().then_some(Reason::Retired));
         reasons.extend(self.certificate());
         reasons.extend(self.store());
         reasons.extend(self.clocks());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crdt_core::BoundedCounter;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store};
-use crdt_sync::{Config, GoneForGood, Host, NetConfig, Node, Reason, TryError};
+use crdt_sync::{Config, GoneForGood, Host, NetConfig, Node, NodeError, Reason, TryError};
 
 use crate::file::path;
 
@@ -239,6 +239,8 @@ async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
         }
     };
     tokio::time::timeout(LIMIT, refused).await.expect("it is told why");
+    assert_eq!(a.try_update(|stock| stock.sub(1)).err(), Some(TryError::Node(NodeError::Retired)));
+    assert!(!a.readiness().is_ready() && a.readiness().reasons.contains(&Reason::Retired));
     assert_eq!((b.status().unwrap().engine.peers.len(), b.read(|stock| stock.value())), (0, Ok(0)));
 }
 

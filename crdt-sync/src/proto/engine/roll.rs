@@ -13,8 +13,8 @@ use crate::proto::time::Now;
 /// when it is retired, or if its store starts somewhere without contact to the others:
 ///
 /// - All other members refuse it from then on. Its new writes never reach them.
-/// - It can still use its rights of bounded counters. Its heir uses the same rights. So units can be sold twice, once
-///   there and once here.
+/// - It can use its rights of bounded counters until a member refuses it. Its heir uses the same rights. So units can
+///   be sold twice, once there and once here.
 ///
 /// Data that only the retired member had is lost. To keep a sale safe from this, wait until it is
 /// [`replicated`](crate::Node::replicated) before you confirm it to the customer.
