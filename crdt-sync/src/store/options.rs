@@ -27,11 +27,12 @@ pub struct RedbOptions {
     longest_wait: Duration,
     cache_bytes: usize,
     is_moved: bool,
+    has_clones: bool,
 }
 
 impl Default for RedbOptions {
     fn default() -> Self {
-        Self { longest_wait: LONGEST_WAIT, cache_bytes: CACHE_BYTES, is_moved: false }
+        Self { longest_wait: LONGEST_WAIT, cache_bytes: CACHE_BYTES, is_moved: false, has_clones: false }
     }
 }
 
@@ -73,6 +74,16 @@ impl RedbOptions {
         self
     }
 
+    /// Says that several machines can start from clones of this disk, such as snapshots of a virtual machine.
+    /// Default no.
+    ///
+    /// No start then takes over rights of a [`BoundedCounter`](crdt_core::BoundedCounter) from an earlier one, so
+    /// clones cannot sell the same units. A node hands its rights to a peer when it shuts down. A crash loses them.
+    pub fn cloned_disks(mut self, cloned: bool) -> Self {
+        self.has_clones = cloned;
+        self
+    }
+
     /// Opens or creates the file, like [`RedbStore::open`].
     ///
     /// # Errors
@@ -92,6 +103,10 @@ impl RedbOptions {
 
     pub(super) fn is_moved(&self) -> bool {
         self.is_moved
+    }
+
+    pub(super) fn has_clones(&self) -> bool {
+        self.has_clones
     }
 
     /// Returns the settings of the database. It verifies the file at every start. By default, redb does so

@@ -292,6 +292,9 @@ impl Store for RedbStore {
         document: &str,
         ids: &[ReplicaId],
     ) -> Result<Option<Vec<ReplicaId>>, StoreError> {
+        if self.options.has_clones() {
+            return Ok(None);
+        }
         if !self.has_begun {
             let (place, is_moved) = (Place::of(&self.path), self.options.is_moved());
             let starts = self.write(&Batch::default(), |write| starts::begin(write, place, is_moved))?;

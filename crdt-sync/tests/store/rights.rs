@@ -121,6 +121,26 @@ async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
     remove(&file);
 }
 
+/// A second start from the same file stands for a clone of the disk, because no node can tell them apart.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_cloned_disks_rights_go_to_a_peer_and_never_to_the_next_start() {
+    let (file, ca) = (path("clones.redb"), authority());
+    let clone = || RedbStore::options().cloned_disks(true).open(&file).expect("a store");
+    let a = start((&ca, "a"), clone(), &[]).await;
+    add(&a, 10);
+    a.shutdown().await;
+    drop(a);
+    let a = start((&ca, "a"), clone(), &[]).await;
+    assert_eq!((a.read(|stock| stock.value()), sell_all(&[&a])), (Ok(10), 0));
+    let b = start((&ca, "b"), FaultyStore::default(), &[&a]).await;
+    add(&a, 7);
+    b.wait_for(&a.token().unwrap(), LIMIT).await.expect("they are linked");
+    assert!(a.shutdown().await);
+    drop(a);
+    assert_eq!(sell_all(&[&b]), 7);
+    remove(&file);
+}
+
 /// Otherwise a crash could return a unit to the stock after other nodes have seen its sale.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sale_that_the_store_lacks_does_not_leave() {
