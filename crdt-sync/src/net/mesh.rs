@@ -33,6 +33,10 @@ const LOOK: Duration = Duration::from_secs(1);
 const GATHER: Duration = Duration::from_millis(10);
 /// The head start of the node with the lower name.
 const HEAD_START: Duration = Duration::from_secs(1);
+/// The number of members that a node may dial at once without ever having had a link to them.
+const STRANGERS: u32 = 128;
+/// After these, it dials one such member in this time. Peers name the addresses, and could name those of anybody.
+const NEXT_STRANGER: Duration = Duration::from_secs(1);
 /// The delay between two addresses of one member.
 const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
@@ -107,11 +111,37 @@ struct Calls {
     /// How long the other side of a lost link may take to dial again.
     patience: Duration,
     members: BTreeMap<String, Call>,
+    strangers: Allowance,
+}
+
+/// Limits the rate of calls to members that were never linked.
+#[derive(Default)]
+struct Allowance {
+    /// The time at which all earlier calls are paid for.
+    paid: Option<Instant>,
+}
+
+impl Allowance {
+    /// Counts a call, if it is allowed.
+    fn take(&mut self, now: Instant) -> bool {
+        let paid = self.paid.map_or(now, |paid| paid.max(now)) + NEXT_STRANGER;
+        let is_allowed = paid - now <= STRANGERS * NEXT_STRANGER;
+        if is_allowed {
+            self.paid = Some(paid);
+        }
+        is_allowed
+    }
+
+    /// A call that found its member costs nothing.
+    fn give_back(&mut self) {
+        self.paid = self.paid.and_then(|paid| paid.checked_sub(NEXT_STRANGER));
+    }
 }
 
 struct Call {
     addresses: Vec<String>,
     is_linked: bool,
+    was_ever_linked: bool,
     /// An attempt is in progress, or its link still exists.
     is_under_way: bool,
     backoff: Duration,
@@ -128,7 +158,13 @@ struct Plan {
 impl Calls {
     fn new(hub: &Hub, patience: Duration) -> Self {
         let backoff = (hub.net.dial_backoff_min, hub.net.dial_backoff_max);
-        Self { own: hub.name.clone(), backoff, patience, members: BTreeMap::new() }
+        Self {
+            own: hub.name.clone(),
+            backoff,
+            patience,
+            members: BTreeMap::new(),
+            strangers: Allowance::default(),
+        }
     }
 
     fn plan(&mut self, hub: &Hub) -> Plan {
@@ -141,13 +177,20 @@ impl Calls {
         let room = most.saturating_sub(links.len()).max(has_reserve.into());
         let is_linked = |name: &str| links.binary_search_by(|link| link.as_str().cmp(name)).is_ok();
         let is_barred = |name: &str| hub.links().peers.is_removed(name) || hub.is_barred(Some(name));
-        let mut plan = self.choose(members, is_linked, is_barred, world::instant());
-        for member in plan.now.split_off(room.min(plan.now.len())) {
-            if let Some(call) = self.members.get_mut(&member.name) {
-                call.is_under_way = false;
-            }
-        }
+        let now = world::instant();
+        let mut plan = self.choose(members, is_linked, is_barred, now);
+        self.limit(&mut plan.now, room, now);
         plan
+    }
+
+    /// Keeps the members that may be dialled. The others stay due.
+    fn limit(&mut self, due: &mut Vec<Member>, mut room: usize, now: Instant) {
+        due.retain(|member| {
+            let Some(call) = self.members.get_mut(&member.name) else { return false };
+            call.is_under_way = room > 0 && (call.was_ever_linked || self.strangers.take(now));
+            room -= usize::from(call.is_under_way);
+            call.is_under_way
+        });
     }
 
     /// Returns the members that are due. The one with the longest wait comes first.
@@ -171,6 +214,9 @@ impl Calls {
             if call.is_linked && !is_linked && !call.is_under_way {
                 // The side that had dialled dials again.
                 (call.due, call.backoff) = (now + spread_below(self.patience), self.backoff.0);
+            }
+            if is_linked && !std::mem::replace(&mut call.was_ever_linked, true) {
+                self.strangers.give_back();
             }
             call.is_linked = is_linked;
             if !is_linked && !call.is_under_way && !member.addresses.is_empty() && !is_barred(&member.name) {
@@ -197,6 +243,7 @@ impl Calls {
         Call {
             addresses: member.addresses.clone(),
             is_linked: false,
+            was_ever_linked: false,
             is_under_way: false,
             backoff,
             due: now + head_start + spread_below(backoff),
@@ -289,7 +336,13 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(5);
 
     fn calls(own: &str) -> Calls {
-        Calls { own: own.to_owned(), backoff: (MIN, MAX), patience: PATIENCE, members: BTreeMap::new() }
+        Calls {
+            own: own.to_owned(),
+            backoff: (MIN, MAX),
+            patience: PATIENCE,
+            members: BTreeMap::new(),
+            strangers: Allowance::default(),
+        }
     }
 
     fn chosen(calls: &mut Calls, members: &[(&str, &str)], linked: &[&str], now: Instant) -> Vec<String> {
@@ -322,6 +375,30 @@ mod tests {
         assert!(chosen(&mut calls, &members, &[], lost).is_empty());
         assert_eq!(chosen(&mut calls, &members, &[], lost + MIN), ["z"]);
         assert_eq!(chosen(&mut calls, &members, &[], lost + PATIENCE), ["a"]);
+    }
+
+    #[test]
+    fn members_that_were_never_linked_are_dialled_at_a_limited_rate() {
+        let (mut calls, begun) = (calls("a"), world::instant());
+        let member = |at| Member {
+            name: format!("m{at:04}"),
+            addresses: vec![format!("m{at}:1")],
+            state: MemberState::Here,
+        };
+        let mut dial = |linked: &[Member], now| {
+            let is_linked = |name: &str| linked.iter().any(|member| member.name == name);
+            let mut due = calls.choose((0..1_000).map(member).collect(), is_linked, |_| false, now).now;
+            calls.limit(&mut due, usize::MAX, now);
+            due
+        };
+        let known = [member(999)];
+        assert!(dial(&known, begun).is_empty());
+        let first = dial(&known, begun + MIN);
+        assert_eq!(first.len(), 128);
+        assert_eq!(dial(&known, begun + MIN + 3 * NEXT_STRANGER).len(), 3);
+        assert_eq!(dial(&first[..5], begun + MIN + 3 * NEXT_STRANGER).len(), 5, "five have answered");
+        let later = dial(&first[..5], begun + MIN + 3 * NEXT_STRANGER + PATIENCE);
+        assert_eq!((later.len(), later.contains(&known[0])), (6, true), "a lost link needs no allowance");
     }
 
     #[test]
