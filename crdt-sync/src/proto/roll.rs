@@ -136,6 +136,11 @@ impl Roll {
         here.map(|(name, line)| (name.as_str(), &line.ids))
     }
 
+    /// Returns the number of names, with the retired ones.
+    pub(super) fn names(&self) -> usize {
+        self.lines.len()
+    }
+
     pub(super) fn has(&self, name: &str) -> bool {
         self.lines.contains_key(name)
     }

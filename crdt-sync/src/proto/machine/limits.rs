@@ -20,6 +20,7 @@ impl Machine {
             ("max_guests", guests, config.max_guests),
             ("pinned_bytes", pinned, config.pinned_bytes),
             ("held_bytes", self.state.waiting().1, config.held_bytes),
+            ("max_members", self.roll.names(), config.max_members),
         ];
         uses.map(|(limit, used, allowed)| LimitUse { limit, used, allowed }).into()
     }
