@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Wire, WireOrder, Writer};
 use crdt_core::view::{Ids, LocalDot, Order, Place};
 use crdt_core::{
-    Crdt, Delta, Doc, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, Ranked,
+    Crdt, Delta, Doc, GSet, List, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, Ranked,
     RankedRegister, Resolve, ResolvedRegister, RwSet,
 };
 
@@ -128,6 +128,15 @@ fn registers() {
     );
     upgrade::<Max<New>, Max<Old>>(1, |r| _ = r.raise(refunded()), |r| r.reset());
     upgrade::<Min<New>, Min<Old>>(1, |r| _ = r.lower(refunded()), |r| r.reset());
+}
+
+#[test]
+fn lists() {
+    type Orders<V> = List<LwwRegister<V>>;
+    let write = |list: <Orders<New> as Crdt>::Editor<'_>| {
+        [New::Paid, refunded(), New::Sent(3)].into_iter().for_each(|order| list.push().set(order));
+    };
+    upgrade::<Orders<New>, Orders<Old>>(1, write, |list| list.remove(1));
 }
 
 #[test]

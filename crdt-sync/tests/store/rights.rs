@@ -211,6 +211,16 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
     c.shutdown().await;
     drop((a, c));
 
+    // Alone, each node sells the rights of its last start at the first attempt.
+    let mut alone = 0;
+    for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
+        let node = start((&ca, name), disk.clone(), &[]).await;
+        alone += u64::from(sell(&node, 1));
+        save(&node).await;
+    }
+    assert!(alone > 0, "somebody holds the other 31 units");
+    sold += alone;
+
     let nodes = start_all().await;
     for node in &nodes {
         sold += sell_up_to(node, 46).await;
