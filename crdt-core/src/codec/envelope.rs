@@ -317,8 +317,7 @@ impl<T: Wire> Doc<T> {
     /// let _ = cart.update(&mut me, |cart| cart.insert("apple".to_owned()));
     /// std::fs::write(&path, cart.encode_named()?)?;
     ///
-    /// // The next start of the program. Whoever reads what others may have written takes
-    /// // `Limits::default()`, or limits of its own.
+    /// // The next start of the program. Use `Limits::default()` for files from other people.
     /// let cart = Doc::<OrSet<String>>::decode(&std::fs::read(&path)?, &Limits::TRUSTED)?;
     /// assert!(cart.contains("apple"));
     /// # std::fs::remove_file(path)?;

@@ -133,8 +133,8 @@ impl<T: Replicated> Node<T> {
     /// [`try_update`](Node::try_update) for a closure that can fail.
     ///
     /// # Errors
-    /// If the update cannot be encoded or is larger than the limit that the nodes agreed on, if the node is
-    /// frozen or was shut down, if its runtime is gone, or if the call comes from within the node's own
+    /// If the update cannot be encoded or is larger than [`max_update_bytes`](crate::Config::max_update_bytes). If
+    /// the node is frozen, retired or shut down, or its runtime is gone. If the call comes from within the node's own
     /// `update` or `read`. Nothing was written.
     // The compiler suggests `update` to users who call one of these methods on a node.
     #[doc(alias("transact", "write", "add", "clear", "entry", "insert", "push", "remove", "set"))]

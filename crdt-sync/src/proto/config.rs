@@ -59,8 +59,8 @@ pub struct Config {
     pub batch_bytes: usize,
 
     /// Replica ids that this node expects, at least 1; *told*. Every start of a node that writes adds one.
-    /// More are not an error, but the node [warns](super::Event::NearLimit) from 80 % on. Each id takes about
-    /// 200 bytes of memory. Nodes of version 0.1.0 refuse more. Default 16,384: ten nodes restarted daily for
+    /// More are not an error, but the node [warns](super::Event::NearLimit) from 80 % on. An id without
+    /// entries takes up to 70 bytes. Nodes of version 0.1.0 refuse more. Default 16,384: ten nodes restarted daily for
     /// four years.
     pub max_replicas: usize,
 
@@ -164,7 +164,7 @@ pub struct Config {
     pub relay_delay: Duration,
 
     /// Whether this node moves rights of bounded counters automatically. It then requests rights from peers
-    /// when it runs low, and gives them rights on request. It hands over all rights at
+    /// when it runs low, and gives them rights on request. Without a store, it hands over all rights at
     /// [`Engine::leave`](super::Engine::leave). Nodes with this option off get no such requests. Default: on.
     /// Turn it off to move rights only with [`transfer`](crdt_core::BoundedCounterEditor::transfer).
     pub move_rights: bool,

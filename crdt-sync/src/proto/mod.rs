@@ -16,8 +16,7 @@
 //! # Three ways for an update to travel
 //! 1. *Push.* The node sends each peer the updates that the peer's version vector lacks. It sends them in the
 //!    order in which it applied them, as soon as the stream has room, and never back to their sender. Updates
-//!    of other writers wait for a moment ([`Config::relay_delay`]), because in a full mesh the peer gets them
-//!    from the writer. If the peer needs them anyway, later updates of that writer go out at once. All peers
+//!    of other writers wait if the peer probably gets them on another way: see [`Config::relay_delay`]. All peers
 //!    share one log, which is limited in bytes. A slow peer costs only a position in it. When a connection
 //!    ends, the node forgets which updates it assumed the peer to have.
 //! 2. *Catch-up.* From time to time, a node compares a hash of its version vector and a fingerprint of its

@@ -46,7 +46,7 @@ impl State {
         let head = head.read(&self.doc.context())?;
         (self.applied, self.parts) = (Arc::new(head.updates), head.parts);
         self.log = Log::starting_at(start.unwrap_or(head.end));
-        // A new id would otherwise move half of a long vector.
+        // Pack before the replay: each new id would move half of a long unpacked vector.
         self.pack();
         for (count, record) in (1..).zip(records) {
             self.replay(&record, head.end, now, config)?;

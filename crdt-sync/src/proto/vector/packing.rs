@@ -25,7 +25,7 @@ impl Packing {
 
     /// Packs the replicas that wrote nothing since the last turn. Peers probably have all their updates.
     pub(in crate::proto) fn turn(&mut self, vector: &mut CausalContext) {
-        // So many ids at once come from a store or a state transfer. They are old.
+        // Many new ids at once come from a store or a state transfer, so their writers have probably ended.
         let are_old = vector.replicas() > self.before.replicas() + 2 * self.step();
         vector.pack(&|id, seen| are_old || self.before.get(id) == Some(seen));
         self.before = vector.clone();
