@@ -197,7 +197,7 @@ impl State {
     /// Applies the staged update, which must be new. If it consists of merged updates, some of them may
     /// already be applied.
     pub(super) fn apply(&mut self, update: Update<'_>) {
-        debug_assert!(self.frozen.is_none() && !update.is_in(&*self.applied), "a number is new");
+        debug_assert!(self.frozen.is_none() && !update.is_in(&self.applied), "a number is new");
         self.commit(update);
     }
 

@@ -215,7 +215,7 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
     let mut alone = 0;
     for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
         let node = start((&ca, name), disk.clone(), &[]).await;
-        alone += u64::from(sell(&node, 1));
+        alone += u32::from(sell(&node, 1));
         save(&node).await;
     }
     assert!(alone > 0, "somebody holds the other 31 units");

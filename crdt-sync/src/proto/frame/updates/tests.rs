@@ -132,7 +132,7 @@ fn a_short_name_of_no_id_or_of_several_ends_a_frame() {
     assert_eq!(all[1], (Dot::new(id(ONE), 9), b"meant".to_vec()));
     // The short form is used only for an id that the peer has reported, and only if no other known id has the
     // same first bytes.
-    let told = |theirs: &[u128], ours: &[u128]| is_told_by_short(id(ONE), &ids(theirs).into(), &ids(ours));
+    let told = |theirs: &[u128], ours: &[u128]| is_told_by_short(id(ONE), &ids(theirs), &ids(ours));
     assert!(told(&[3, ONE, MOST], &[ONE, 4]));
     assert!(!told(&[3], &[ONE]) && !told(&[ONE, LIKE], &[ONE]) && !told(&[ONE], &[LEAST, ONE]));
 }
