@@ -10,7 +10,9 @@ use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
 use crate::sort;
-use crate::view::{At, Crdt, LocalDot, Look};
+#[cfg(feature = "codec")]
+use crate::view::Look;
+use crate::view::{At, Crdt, LocalDot};
 
 impl<T: Crdt> Doc<T> {
     /// Merges a delta into the document and returns whether anything changed. Use
