@@ -100,7 +100,7 @@ impl Shape {
     }
 
     /// Describes the first difference from a stored shape. `path` has the names of the fields around both. The depth of
-    /// the recursion is that of `self`, whatever the bytes claim.
+    /// the recursion depends on `self` only, never on the bytes.
     fn mismatch(&self, stored: &[u8], path: &str) -> Result<Option<String>, DecodeError> {
         let mut input = Reader::new(stored, &Limits::TRUSTED);
         let name = read_name(&mut input)?;
