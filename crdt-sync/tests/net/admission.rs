@@ -7,9 +7,9 @@ use crdt_sync::certs::Ca;
 use crdt_sync::{Connections, Identity, Node};
 use quinn::{Connection, ConnectionError};
 
-use crate::proxy::Proxy;
-use crate::raw;
-use crate::support::{LIMIT, Set, add, eager, loopback, peers, start, until};
+use crate::net::proxy::Proxy;
+use crate::net::raw;
+use crate::net::support::{LIMIT, Set, add, eager, loopback, peers, start, until};
 
 /// A member that has connected and then stops answering.
 async fn stuck(ca: &Ca, a: &Node<Set>) -> Result<(quinn::Endpoint, Connection), ConnectionError> {

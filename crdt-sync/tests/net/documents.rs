@@ -9,7 +9,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::MemoryStore;
 use crdt_sync::{Access, Host, HostBuilder, LinkError, Node, NodeError, Notice, OpenError, UpdateError};
 
-use crate::support::{LIMIT, Set, add, eager, has, loopback, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, until};
 
 #[derive(Crdt)]
 pub(crate) struct Board {

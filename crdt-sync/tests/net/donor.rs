@@ -9,10 +9,11 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, Event};
 use crdt_sync::{Identity, Node, Notice};
 
-use crate::proxy::{FAIR, Proxy, Weather};
-use crate::support::{LIMIT, Set, add, eager, loopback, peers, until};
+use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::support::{LIMIT, Set, add, eager, loopback, peers, until};
 
-const TEST: &str = "donor::a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_writes_go_on";
+const TEST: &str =
+    "net::donor::a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_writes_go_on";
 /// The input of the child: the address of its peer, and its identity in PEM.
 const CHILD: [&str; 4] =
     ["CRDT_SYNC_DONOR_PEER", "CRDT_SYNC_DONOR_CA", "CRDT_SYNC_DONOR_CERT", "CRDT_SYNC_DONOR_KEY"];

@@ -10,7 +10,7 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError, StoreFault};
 use crdt_sync::{Health, Identity, Node, Notice, Reason, StartError, Subscription, WaitError};
 
-use crate::support::{LIMIT, Set, add, eager, has, loopback, peers, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, peers, until};
 
 const SOON: Duration = Duration::from_millis(300);
 

@@ -6,7 +6,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{Builder, MemberState, Node, WaitError};
 
-use crate::support::{LIMIT, Set, add, eager, loopback, until};
+use crate::net::support::{LIMIT, Set, add, eager, loopback, until};
 
 const NODES: usize = 12;
 

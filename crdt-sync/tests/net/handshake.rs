@@ -13,8 +13,8 @@ use rustls::client::{
 };
 use rustls::pki_types::ServerName;
 
-use crate::raw::{self, ALPN, Member, Shown, alert, server};
-use crate::support::{Set, eager, loopback, peers, start, until};
+use crate::net::raw::{self, ALPN, Member, Shown, alert, server};
+use crate::net::support::{Set, eager, loopback, peers, start, until};
 
 /// Keeps session tickets like any client, and counts them.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use crdt_sync::proto::{Config, FrameError, PeerError};
 use crdt_sync::{Identity, LinkError, Node};
 use quinn::{Connection, ConnectionError};
 
-use crate::raw::{Member, Speech, endpoint, framed, length, roomy, showing};
-use crate::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
+use crate::net::raw::{Member, Speech, endpoint, framed, length, roomy, showing};
+use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
 
 async fn two_members() -> (Ca, Node<Set>, Node<Set>) {
     let ca = Ca::generate("test").unwrap();

@@ -9,9 +9,9 @@ use crdt_sync::proto::{PeerState, PeerStatus};
 use crdt_sync::store::FaultyStore;
 use crdt_sync::{GoneForGood, Host, Node, Replicated};
 
-use crate::documents::{Board, builder, cards, host, put};
-use crate::raw::{Member, Speech, framed};
-use crate::support::{LIMIT, Set, add, eager, has, loopback, until};
+use crate::net::documents::{Board, builder, cards, host, put};
+use crate::net::raw::{Member, Speech, framed};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retired_host_is_refused_after_all_others_restarted() {

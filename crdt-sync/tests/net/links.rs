@@ -7,8 +7,8 @@ use crdt_sync::certs::{Ca, Identity};
 use crdt_sync::proto::Config;
 use crdt_sync::{KnownPeer, LinkError, LinkState, NetConfig, Node, NodeError};
 
-use crate::raw::Member;
-use crate::support::{
+use crate::net::raw::Member;
+use crate::net::support::{
     LIMIT, Set, add, cluster, eager, has, known, loopback, peers, refused, start, start_mortal, until,
 };
 

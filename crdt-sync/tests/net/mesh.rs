@@ -7,7 +7,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{Identity, Node};
 
-use crate::support::{LIMIT, Set, add, eager, has, loopback, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, until};
 
 /// Starts a node that dials all members it learns of. It soon helps if other members do not reconnect.
 async fn social(identity: Identity, listen: SocketAddr, peers: &[SocketAddr]) -> Node<Set> {

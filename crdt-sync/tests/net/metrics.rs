@@ -9,8 +9,8 @@ use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 
-use crate::raw;
-use crate::support::{add, loopback, peers, start, until};
+use crate::net::raw;
+use crate::net::support::{add, loopback, peers, start, until};
 
 /// Values by metric and node.
 #[derive(Clone, Default)]

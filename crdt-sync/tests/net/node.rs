@@ -10,7 +10,9 @@ use crdt_sync::proto::{Config, Event, PeerState, UpdateError};
 use crdt_sync::{NetConfig, Node, NodeError, Notice, Reason, StartError, TryError, WaitError};
 use tokio::time::timeout;
 
-use crate::support::{LIMIT, Set, add, cluster, eager, has, loopback, peers, start, start_mortal, until};
+use crate::net::support::{
+    LIMIT, Set, add, cluster, eager, has, loopback, peers, start, start_mortal, until,
+};
 
 const MULTI: Duration = Duration::from_millis(300);
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_sync::proto::{Config, Engine, Now, PeerError, PeerId};
 use crdt_sync::{Node, NodeError, Pipe, PipeError};
 
-use crate::support::{LIMIT, Set, add, cluster, has, until};
+use crate::net::support::{LIMIT, Set, add, cluster, has, until};
 
 /// A browser: an engine without a clock, because no test here needs its timers.
 struct Browser {

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, mpsc};
 
-use crate::support::loopback;
+use crate::net::support::loopback;
 
 /// The faults of the network, for packets in both directions.
 #[derive(Clone, Copy, Debug)]

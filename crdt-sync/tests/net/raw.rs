@@ -18,7 +18,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::support::{Set, loopback};
+use crate::net::support::{Set, loopback};
 
 /// The protocol name of the nodes.
 pub(crate) const ALPN: &[u8] = b"crdt-sync/1";

@@ -10,8 +10,8 @@ use crdt_sync::{Identity, LinkError, Node, Reason, StartError};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::raw::{self, alert};
-use crate::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
+use crate::net::raw::{self, alert};
+use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
 
 /// Checks that no data passes if the stranger dials, or is dialled.
 async fn is_refused(stranger: impl Fn(&Ca) -> Identity) {

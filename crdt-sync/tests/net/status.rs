@@ -7,7 +7,9 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{ConflictKind, KnownPeer, LinkError, LinkState, Node, Reason, Replicated};
 
-use crate::support::{LIMIT, Set, add, cluster, eager, known, loopback, peers, start, start_mortal, until};
+use crate::net::support::{
+    LIMIT, Set, add, cluster, eager, known, loopback, peers, start, start_mortal, until,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_has_the_state_and_the_last_error_of_each_peer() {

@@ -14,7 +14,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::support::{LIMIT, Set, add, eager, has, loopback, peers, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, peers, until};
 
 /// Log lines with the fields of their spans.
 #[derive(Clone, Default)]

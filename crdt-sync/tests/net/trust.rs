@@ -6,8 +6,8 @@ use crdt_sync::certs::Ca;
 use crdt_sync::{Identity, LinkError, LinkState, Node, ReloadError};
 use quinn::ConnectionError;
 
-use crate::raw;
-use crate::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
+use crate::net::raw;
+use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
 
 /// The time limit for closing a link after a change of trust.
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{LinkState, Node};
 
-use crate::proxy::{FAIR, Proxy, Weather};
-use crate::support::{LIMIT, Set, add, eager, has, known, loopback, peers, start, start_mortal, until};
+use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, start, start_mortal, until};
 
 /// Starts two nodes. The second dials the first through a proxy.
 async fn two_and_a_proxy(seed: u64) -> (Node<Set>, Node<Set>, Proxy) {

@@ -10,7 +10,7 @@ use crdt_core::{Delta, Dot, LwwMap, OrSet, PnCounter};
 use crdt_sync::proto::{Config, Counters, Event, Status};
 use crdt_sync::store::{FaultyStore, Store};
 
-use crate::lab::{Lab, SetLab, config};
+use crate::proto::lab::{Lab, SetLab, config};
 
 type Counter = Lab<PnCounter>;
 type Settings = Lab<LwwMap<u64, u64>>;

@@ -3,7 +3,7 @@
 use crdt_core::{Dot, LwwMap};
 use crdt_sync::proto::Event;
 
-use crate::lab::{Lab, config};
+use crate::proto::lab::{Lab, config};
 
 type Settings = Lab<LwwMap<String, u64>>;
 

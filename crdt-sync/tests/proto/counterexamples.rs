@@ -8,7 +8,7 @@ use crdt_core::clock::Stamp;
 use crdt_core::{Doc, LwwMap, LwwRegister, OrSet, Replica, ReplicaId};
 use crdt_sync::proto::{Event, Now, WalkOutcome, WalkRole};
 
-use crate::lab::{Lab, SetLab, config, short_log};
+use crate::proto::lab::{Lab, SetLab, config, short_log};
 
 const X: u64 = 7;
 const MINUTE: Duration = Duration::from_secs(60);

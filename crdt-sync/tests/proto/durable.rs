@@ -8,7 +8,7 @@ use crdt_core::{LwwMap, OrSet};
 use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored, Token};
 use crdt_sync::store::{DiskFault, FaultyStore, Store};
 
-use crate::lab::{Lab, SetLab, config, short_log};
+use crate::proto::lab::{Lab, SetLab, config, short_log};
 
 /// Writes batches until none is left. Returns how many succeeded.
 fn persist(lab: &mut SetLab, name: &str, disk: &FaultyStore) -> usize {

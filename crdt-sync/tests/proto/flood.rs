@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crdt_sync::proto::{Config, Event, PeerError, WalkOutcome};
 
-use crate::lab::{SetLab, config, short_log};
+use crate::proto::lab::{SetLab, config, short_log};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 

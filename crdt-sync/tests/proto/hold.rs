@@ -9,7 +9,7 @@ use crdt_sync::proto::{Config, Event, PeerState, Token, UpdateError, WalkOutcome
 use crdt_sync::sim::{Cluster, SimConfig};
 use crdt_sync::store::{FaultyStore, Store};
 
-use crate::lab::{SetLab, config, short_log};
+use crate::proto::lab::{SetLab, config, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::LwwMap;
 use crdt_sync::proto::{Config, Event, WalkOutcome, WalkRole};
 
-use crate::lab::{Lab, config};
+use crate::proto::lab::{Lab, config};
 
 type Map = LwwMap<u64, Vec<u8>>;
 

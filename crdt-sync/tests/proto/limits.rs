@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Event, PeerError, PeerState, Stored};
 
-use crate::lab::{Lab, SetLab, config};
+use crate::proto::lab::{Lab, SetLab, config};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// The position of the features in a hello, and the bit for nodes with separate limits for each link.

@@ -7,7 +7,7 @@ use crdt_sync::proto::{Config, Engine, Event, Fault, FrameError, PeerError, Peer
 use crdt_sync::sim::SimRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::lab::{BUDGET, SetLab, config, short_log};
+use crate::proto::lab::{BUDGET, SetLab, config, short_log};
 
 /// Connects two nodes. Returns how each of them reacts to the other's hello.
 fn greet(change: impl FnOnce(&mut Config)) -> (Result<(), PeerError>, Result<(), PeerError>) {

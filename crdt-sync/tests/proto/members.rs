@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Event, GoneForGood, Member, MemberState, PeerError};
 
-use crate::lab::{Lab, SetLab, config};
+use crate::proto::lab::{Lab, SetLab, config};
 
 const MISSED_AFTER: Duration = Duration::from_secs(10);
 

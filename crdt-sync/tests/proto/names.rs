@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crdt_core::OrSet;
 use crdt_sync::proto::{Engine, Event};
 
-use crate::lab::{Lab, SetLab, config};
+use crate::proto::lab::{Lab, SetLab, config};
 
 /// Returns two nodes whose ids start with the same two bytes. Such pairs are rare.
 fn alike(lab: &SetLab) -> [Engine<OrSet<u64>>; 2] {

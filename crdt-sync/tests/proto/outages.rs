@@ -8,7 +8,7 @@ use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now, PeerId};
 use crdt_sync::sim::{Cluster, SimConfig};
 
-use crate::lab::short_log;
+use crate::proto::lab::short_log;
 
 const SECOND: Duration = Duration::from_secs(1);
 

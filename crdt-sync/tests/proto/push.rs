@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::OrSetEditor;
 use crdt_sync::proto::{Config, Event, PeerId, Token};
 
-use crate::lab::{SetLab, config, short_log};
+use crate::proto::lab::{SetLab, config, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crdt_sync::proto::{Config, Event, WalkOutcome, WalkRole};
 
-use crate::lab::{SetLab, short_log};
+use crate::proto::lab::{SetLab, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const SIZE: u64 = 20_000;

@@ -6,7 +6,7 @@ use crdt_core::{BoundedCounter, Doc, LwwMap, Replica, ReplicaId};
 use crdt_sync::proto::{Blocker, Config, Event, GoneForGood, MemberState, PeerError, PeerId, RetireError};
 use crdt_sync::store::{FaultyStore, Store};
 
-use crate::lab::{BUDGET, Lab, config};
+use crate::proto::lab::{BUDGET, Lab, config};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

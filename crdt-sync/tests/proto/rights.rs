@@ -12,7 +12,7 @@ use crdt_sync::sim::{Cluster, SimConfig};
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::lab::{Lab, SetLab, config};
+use crate::proto::lab::{Lab, SetLab, config};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use serde::ser::Error;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::lab::short_log;
+use crate::proto::lab::short_log;
 
 /// One edit of a set, as an update of its own.
 #[derive(Clone, Copy, Debug)]

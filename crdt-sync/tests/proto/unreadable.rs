@@ -5,7 +5,7 @@ use crdt_core::codec::Wire;
 use crdt_sync::proto::{Config, Engine, Event, Now, PeerId};
 use serde::{Deserialize, Serialize};
 
-use crate::lab::{BUDGET, config, short_log};
+use crate::proto::lab::{BUDGET, config, short_log};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Old {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crdt_core::{Crdt, OrSet};
 use crdt_sync::proto::{Counters, Engine, Event, Now, PeerId};
 
-use crate::lab::{BUDGET, short_log};
+use crate::proto::lab::{BUDGET, short_log};
 
 /// The struct in the older build.
 #[derive(Crdt)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crdt_sync::proto::{Event, Stored};
 
-use crate::lab::{BUDGET, SetLab, config};
+use crate::proto::lab::{BUDGET, SetLab, config};
 
 /// The whole vector takes 11 kB.
 const STARTS: u64 = 600;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Event, PeerError, PeerState, WalkOutcome, WalkRole};
 
-use crate::lab::{SetLab, config, short_log};
+use crate::proto::lab::{SetLab, config, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -258,7 +258,7 @@ fn walks_complete_under_the_smallest_bounds_once_writing_stops() {
 
 #[test]
 fn a_walk_is_not_needed_while_the_log_reaches_back() {
-    let mut lab = crate::lab::Lab::<OrSet<u64>>::new(&["a", "b"], &config());
+    let mut lab = crate::proto::lab::Lab::<OrSet<u64>>::new(&["a", "b"], &config());
     lab.insert_all("a", 0..500);
     lab.link("a", "b");
     lab.settle();

@@ -6,7 +6,7 @@ use crdt_core::{LwwRegister, OrSetEditor};
 use crdt_sync::proto::{Engine, TryUpdateError, UpdateError};
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::lab::{Lab, SetLab, config, short_log};
+use crate::proto::lab::{Lab, SetLab, config, short_log};
 
 #[test]
 fn updates_are_numbered_from_one_and_removals_get_numbers_too() {

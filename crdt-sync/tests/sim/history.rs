@@ -9,8 +9,8 @@ use crdt_sync::proto::{Config, Engine, Event, Now, Token, WalkOutcome, WalkRole}
 use crdt_sync::sim::{Act, Cluster, Plan, SimConfig, SimRng};
 use rand::{RngExt, SeedableRng};
 
-use crate::GROUPED;
-use crate::oracle::{Effect, Oracle};
+use crate::sim::GROUPED;
+use crate::sim::oracle::{Effect, Oracle};
 
 /// Counts the events of one run or of many. A test that looks for faults asserts that they occurred.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use crdt_core::LwwMap;
 use crdt_sync::proto::{Config, Engine, Now, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
 
-use crate::disk::Disk;
+use crate::store::disk::Disk;
 
 type Prices = Engine<LwwMap<String, String>>;
 

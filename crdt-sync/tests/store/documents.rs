@@ -4,7 +4,7 @@ use crdt_core::{Dot, ReplicaId};
 use crdt_sync::proto::{Batch, Record, Snapshot, Stored};
 use crdt_sync::store::{DocumentInfo, FaultyStore, MemoryStore, NamedBatch, RedbStore, Store};
 
-use crate::file::path;
+use crate::store::file::path;
 
 fn record(index: u64) -> Record {
     let number = Dot::new(ReplicaId::from_u128(7), index + 1);

@@ -13,7 +13,7 @@ use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
 
 /// The directory in which a child of the test writes.
 const CHILD: &str = "CRDT_SYNC_FULL_CHILD";
-const TEST: &str = "full::a_full_disk_refuses_and_nothing_acknowledged_is_lost";
+const TEST: &str = "store::full::a_full_disk_refuses_and_nothing_acknowledged_is_lost";
 
 type Set = Engine<OrSet<String>>;
 

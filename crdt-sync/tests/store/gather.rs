@@ -10,7 +10,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
 
-use crate::file::path;
+use crate::store::file::path;
 
 /// Much longer than any step takes, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);

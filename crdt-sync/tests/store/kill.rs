@@ -52,7 +52,7 @@ fn child(path: &Path, mut next: u64) {
 /// to which everything was acknowledged.
 fn kill_one(path: &Path, next: u64, after: usize) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "kill::a_killed_process_finds_everything_acknowledged", "--nocapture"])
+        .args(["--exact", "store::kill::a_killed_process_finds_everything_acknowledged", "--nocapture"])
         .env(CHILD, path)
         .env(FROM, next.to_string())
         .stdout(Stdio::piped())

@@ -14,8 +14,8 @@ use crdt_sync::store::{RedbStore, Store, StoreFault};
 use rand::{RngExt, SeedableRng};
 use redb::Database;
 
-use crate::disk::Disk;
-use crate::file::path;
+use crate::store::disk::Disk;
+use crate::store::file::path;
 
 /// The directory in which a child of the test makes files.
 const CHILD: &str = "CRDT_SYNC_MAKING_CHILD";
@@ -80,7 +80,7 @@ fn child(dir: &Path) {
 #[expect(clippy::disallowed_methods, reason = "a child is killed in real time")]
 fn kill_one(dir: &Path, after: Duration) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "making::a_killed_process_leaves_a_file_that_opens", "--nocapture"])
+        .args(["--exact", "store::making::a_killed_process_leaves_a_file_that_opens", "--nocapture"])
         .env(CHILD, dir)
         .stdout(Stdio::piped())
         .spawn()

@@ -11,13 +11,13 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, Engine, Now, Stored};
 use crdt_sync::store::{RedbStore, Store};
 
-use crate::file::path;
+use crate::store::file::path;
 
 type Map = Engine<LwwMap<u64, String>>;
 
 /// The task of a child of the test: the path of its file, or an empty text.
 const CHILD: &str = "CRDT_SYNC_MEMORY_CHILD";
-const TEST: &str = "memory::a_start_from_a_store_takes_little_more_memory_than_the_data";
+const TEST: &str = "store::memory::a_start_from_a_store_takes_little_more_memory_than_the_data";
 
 const KEYS: u64 = 24_000;
 

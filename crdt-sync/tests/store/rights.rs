@@ -12,7 +12,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store};
 use crdt_sync::{Config, GoneForGood, Host, NetConfig, Node, NodeError, Reason, TryError};
 
-use crate::file::path;
+use crate::store::file::path;
 
 type Shop = Node<BoundedCounter>;
 
@@ -434,7 +434,11 @@ fn a_killed_process_sells_the_rest_after_its_start() {
     let (path, mut sold) = (path("killed.redb"), 0);
     loop {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "rights::a_killed_process_sells_the_rest_after_its_start", "--nocapture"])
+            .args([
+                "--exact",
+                "store::rights::a_killed_process_sells_the_rest_after_its_start",
+                "--nocapture",
+            ])
             .env(CHILD, &path)
             .stdout(Stdio::piped())
             .spawn()

@@ -16,7 +16,7 @@ use crdt_sync::store::{
 };
 use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
-use crate::file::path;
+use crate::store::file::path;
 
 /// Much longer than any step takes, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -107,7 +107,7 @@ fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
-                "stocks::a_killed_host_sells_every_unit_of_its_named_stocks_once",
+                "store::stocks::a_killed_host_sells_every_unit_of_its_named_stocks_once",
                 "--nocapture",
             ])
             .env(CHILD, &settings)

@@ -6,7 +6,7 @@ use crdt_sync::sim::SimRng;
 use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
 use rand::{RngExt, SeedableRng};
 
-use crate::disk::{Disk, Fault};
+use crate::store::disk::{Disk, Fault};
 
 type Set = Engine<OrSet<u64>>;
 

@@ -7,7 +7,7 @@ use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Node, OpenError, Replicated, StartError};
 
-use crate::file::path;
+use crate::store::file::path;
 
 #[derive(Crdt)]
 struct Price {

@@ -18,6 +18,7 @@ mod reconcile;
 mod retire;
 mod rights;
 mod saving;
+mod transfers;
 mod unreadable;
 mod upgrade;
 mod vectors;

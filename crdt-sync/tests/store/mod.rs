@@ -11,6 +11,7 @@ mod kill;
 #[cfg(unix)]
 mod making;
 mod memory;
+mod restore;
 mod rights;
 mod stocks;
 mod torn;

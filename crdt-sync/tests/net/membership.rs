@@ -1,0 +1,1 @@
+//! Stored members, and waits for copies.

@@ -1,0 +1,1 @@
+//! Readiness, status, metrics and the stop of hosts with named documents.

@@ -1,0 +1,4 @@
+//! The tests with real clocks, sockets and files.
+
+mod net;
+mod store;
