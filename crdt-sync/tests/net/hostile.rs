@@ -243,7 +243,7 @@ async fn a_peer_that_never_reads_costs_a_window_and_not_a_queue() {
 async fn a_peer_that_vanished_costs_a_window_however_much_it_offered_to_take() {
     let ca = Ca::generate("test").unwrap();
     let mut net = eager();
-    net.idle_timeout = Duration::from_secs(60);
+    net.idle_timeout = 3 * LIMIT;
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net);
     let a = a.start().await.unwrap();
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;

@@ -21,7 +21,7 @@ mod proxy;
 mod raw;
 mod refused;
 mod status;
-mod support;
+pub(crate) mod support;
 mod told;
 mod trust;
 mod weather;

@@ -9,8 +9,8 @@ use crdt_sync::{Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Subscri
 
 pub(crate) type Set = OrSet<String>;
 
-/// The time limit for every wait in a test.
-pub(crate) const LIMIT: Duration = Duration::from_secs(20);
+/// The time limit for every wait in a test. It is much longer than any step takes, even on a busy machine.
+pub(crate) const LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn loopback() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
@@ -95,12 +95,12 @@ pub(crate) fn has(node: &Node<Set>, element: &str) -> bool {
 }
 
 /// Waits until the condition holds.
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    wait(what, &condition).await;
+pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    wait(what, &mut condition).await;
 }
 
 /// A separate function, so that it is compiled once and not for every condition.
-async fn wait(what: &str, condition: &dyn Fn() -> bool) {
+async fn wait(what: &str, condition: &mut dyn FnMut() -> bool) {
     let held = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;

@@ -10,10 +10,8 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
 
+use crate::net::support::LIMIT;
 use crate::store::file::path;
-
-/// Much longer than any step takes, even on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// A store on a slow disk that counts its commits.
 struct Counted(RedbStore, Arc<AtomicU64>);

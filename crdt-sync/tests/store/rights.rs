@@ -12,14 +12,10 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store};
 use crdt_sync::{Config, GoneForGood, Host, NetConfig, Node, NodeError, Reason, TryError};
 
+use crate::net::support::{LIMIT, until};
 use crate::store::file::path;
 
 type Shop = Node<BoundedCounter>;
-
-/// Much longer than any step takes, even on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
-/// After this time without a sale, no units are left.
-const QUIET: Duration = Duration::from_secs(4);
 
 async fn start((ca, name): (&Ca, &str), store: impl Store + 'static, peers: &[&Shop]) -> Shop {
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
@@ -197,11 +193,9 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
     };
     let nodes = start_all().await;
     add(&nodes[0], 46);
-    let mut sold = 0;
     for node in &nodes {
-        sold += sell_up_to(node, 5).await;
+        sell_singly(node, 5).await;
     }
-    assert_eq!(sold, 15);
     for node in &nodes {
         save(node).await;
     }
@@ -219,14 +213,15 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
         save(&node).await;
     }
     assert!(alone > 0, "somebody holds the other 31 units");
-    sold += alone;
 
     let nodes = start_all().await;
+    sell_singly(&nodes[0], 31 - alone).await;
+    let token = nodes[0].token().unwrap();
     for node in &nodes {
-        sold += sell_up_to(node, 46).await;
+        node.wait_for(&token, LIMIT).await.expect("they are linked");
+        until("all have all sales", || node.read(|stock| stock.value()) == Ok(0)).await;
     }
-    assert_eq!(sold, 46);
-    assert_eq!(nodes[2].read(|stock| stock.value()), Ok(0));
+    assert_eq!(sell_all(&nodes.each_ref()), 0);
 }
 
 /// The member never returns, and its units are sold by another node. Later its store is started again.
@@ -238,19 +233,9 @@ async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
     add(&a, 46);
     b.wait_for(&a.token().unwrap(), LIMIT).await.expect("they are linked");
     drop(a);
-    let retired = async {
-        // The link ends a moment later.
-        while b.retire("a", GoneForGood).is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, retired).await.expect("the member is gone");
-    let sold = async {
-        while !sell(&b, 46) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, sold).await.expect("its units are here");
+    // The link ends a moment later.
+    until("the member is gone", || b.retire("a", GoneForGood).is_ok()).await;
+    until("its units are here", || sell(&b, 46)).await;
     assert!(!sell(&b, 1));
     save(&b).await;
     assert!(b.shutdown().await);
@@ -258,30 +243,14 @@ async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
 
     let b = start((&ca, "b"), disks[1].clone(), &[]).await;
     let a = start((&ca, "a"), disks[0].clone(), &[&b]).await;
-    let refused = async {
-        loop {
-            let peers = a.status().unwrap().peers;
-            let errors = peers.iter().filter_map(|peer| peer.last_error.as_ref());
-            if errors.map(ToString::to_string).any(|error| error.contains("retired for good")) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    let is_told = || {
+        let mut errors = a.status().unwrap().peers.into_iter().filter_map(|peer| peer.last_error);
+        errors.any(|error| error.to_string().contains("retired for good"))
     };
-    tokio::time::timeout(LIMIT, refused).await.expect("it is told why");
+    until("it is told why", is_told).await;
     assert_eq!(a.try_update(|stock| stock.sub(1)).err(), Some(TryError::Node(NodeError::Retired)));
     assert!(!a.readiness().is_ready() && a.readiness().reasons.contains(&Reason::Retired));
     assert_eq!((b.status().unwrap().engine.peers.len(), b.read(|stock| stock.value())), (0, Ok(0)));
-}
-
-/// Waits until the condition holds.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let held = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, held).await.unwrap_or_else(|_| unreachable!("{what} never comes"));
 }
 
 fn is_cloned(node: &Shop) -> bool {
@@ -392,21 +361,11 @@ async fn the_stock_of_a_silent_host_can_be_sold_by_others() {
     until("a sale", || sell(&there, 10)).await;
 }
 
-/// Sells single units, until `most` units are sold or no more rights arrive.
-async fn sell_up_to(node: &Shop, most: u32) -> u32 {
-    let mut sold = 0;
-    while sold < most {
-        let one = async {
-            while !sell(node, 1) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        if tokio::time::timeout(QUIET, one).await.is_err() {
-            break;
-        }
-        sold += 1;
+/// Sells this many single units. Each sale waits for its rights.
+async fn sell_singly(node: &Shop, units: u32) {
+    for _ in 0..units {
+        until("a sale", || sell(node, 1)).await;
     }
-    sold
 }
 
 /// The file of a child of the test.

@@ -16,10 +16,9 @@ use crdt_sync::store::{
 };
 use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
+use crate::net::support::{LIMIT, until};
 use crate::store::file::path;
 
-/// Much longer than any step takes, even on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
 const NAMES: [&str; 2] = ["pens", "ink"];
 
 #[derive(Crdt)]
@@ -53,15 +52,6 @@ async fn save(shelf: &Node<Shelf>) {
     shelf.durable(&shelf.token().unwrap(), LIMIT).await.expect("a good disk");
 }
 
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let held = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    assert!(tokio::time::timeout(LIMIT, held).await.is_ok(), "in vain: {what}");
-}
-
 /// The settings of a child of the test: its file, the address of the other host, and the authority.
 const CHILD: &str = "CRDT_SYNC_STOCKS_CHILD";
 
@@ -84,7 +74,9 @@ async fn child(settings: &str) {
             }
         }
         if sold == 0 {
-            println!("nothing");
+            let is_out = |shelf: &Shelf| !shelf.stock.is_empty() && shelf.stock.value() == 0;
+            let are_out = shelves.iter().all(|shelf| shelf.read(|shelf| is_out(shelf)).unwrap());
+            println!("nothing {}", if are_out { "is left" } else { "to sell here" });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -117,9 +109,14 @@ fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
         let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
         let mut lines = lines.filter(|line| line.contains("sold one") || line.contains("nothing"));
         let (mut new, mut in_vain) = (0, 0);
-        // The last start sells until both hosts have nothing for three seconds.
-        while if start < KILLS { new < 12 } else { in_vain < 150 } {
-            let is_sale = lines.next().expect("it runs forever").contains("sold one");
+        // The last start sells until it has seen the sales of all units.
+        while start == KILLS || new < 12 {
+            let line = lines.next().expect("it runs forever");
+            if start == KILLS && line.contains("nothing is left") || in_vain as u128 > LIMIT.as_millis() / 20
+            {
+                break;
+            }
+            let is_sale = line.contains("sold one");
             let here = usize::from(start == KILLS && sell(&shelves[in_vain % 2]));
             (new, sold_here) = (new + usize::from(is_sale), sold_here + here);
             in_vain = if is_sale || here > 0 { 0 } else { in_vain + 1 };
@@ -132,6 +129,7 @@ fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
     // The process may have been killed after a sale became durable, but before it was printed.
     let all = sold + sold_here;
     assert!((120 - KILLS..=120).contains(&all), "{sold} and {sold_here} of 120 sold");
+    assert!(!shelves.iter().any(sell), "a unit too many");
     runtime.block_on(host.shutdown());
     let _ = std::fs::remove_file(file.with_extension("redb.starts"));
     std::fs::remove_file(&file).unwrap();
