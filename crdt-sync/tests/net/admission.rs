@@ -21,7 +21,7 @@ async fn stuck(ca: &Ca, a: &Node<Set>) -> Result<(quinn::Endpoint, Connection), 
 async fn narrow(ca: &Ca, handshakes_per_ip: usize) -> Node<Set> {
     let mut net = eager();
     net.handshakes_per_ip = handshakes_per_ip;
-    net.handshake_timeout = 3 * LIMIT;
+    net.handshake_timeout = Duration::from_secs(60);
     let a = Node::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net);
     a.start().await.unwrap()
 }

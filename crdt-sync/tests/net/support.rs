@@ -10,7 +10,7 @@ use crdt_sync::{Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Subscri
 pub(crate) type Set = OrSet<String>;
 
 /// The time limit for every wait in a test. It is much longer than any step takes, even on a busy machine.
-pub(crate) const LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const LIMIT: Duration = Duration::from_secs(45);
 
 pub(crate) fn loopback() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
