@@ -102,7 +102,7 @@ fn code(file: &Path) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// `src/proto/log.rs` is `[log]`, `src/proto/frame/hello.rs` is `[frame, hello]`.
+/// `src/proto/log/mod.rs` is `[log]`, `src/proto/frame/hello.rs` is `[frame, hello]`.
 fn module_path(file: &Path) -> Vec<String> {
     let proto = source_dir().join("proto");
     let below = file.strip_prefix(proto).expect("a source of proto").with_extension("");

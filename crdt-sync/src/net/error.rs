@@ -5,8 +5,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::certs::CertError;
-use super::health::Health;
+use super::status::store_health::Health;
+use super::tls::certs::CertError;
 use crate::proto::{ConfigError, RecoverError, RetireError, TryUpdateError, UpdateError};
 use crate::store::StoreError;
 

@@ -23,94 +23,37 @@
 //!   everything except `durable` continues.
 //! - No lock is held across an await, and a panic in a user's closure does not damage the node.
 
-use crdt_core::codec::Wire;
-use parking_lot::RwLock;
-
-use crate::proto::{Document, Machine};
-
-mod access;
-mod admission;
-mod allow;
-mod archive;
-mod awake;
-mod backup;
-mod blind;
-mod builder;
-mod cert_files;
-pub mod certs;
-mod clock;
+mod api;
 mod config;
-mod conflicts;
-#[cfg(feature = "metrics")]
-mod described;
-mod dial;
-mod documents;
+mod document;
+mod env;
 mod error;
-mod fault;
-mod few;
-mod health;
-mod host;
-mod host_builder;
 mod hub;
-mod inbound;
-mod keeper;
 mod link;
-mod mesh;
-#[cfg(feature = "metrics")]
-mod metrics;
-mod names;
-mod node;
-mod notice;
-mod operate;
-mod peer_table;
-mod picture;
-mod pipe;
-mod ready;
-mod reset;
-mod retire;
-mod saver;
-mod settle;
-mod socket;
+mod replicated;
 mod status;
-mod stream;
-mod subscribe;
-mod talks;
 mod tasks;
 mod tls;
 mod transport;
-mod trust;
-mod typed;
-mod undo;
-mod user;
-mod validity;
-mod watch;
-mod world;
 
-pub use access::Access;
-pub use builder::Builder;
-pub use certs::Identity;
+pub use api::builder::Builder;
+pub use api::host::Host;
+pub use api::host_builder::HostBuilder;
+pub use api::node::Node;
+pub use api::pipe::{Pipe, PipeError};
+pub use api::subscription::Subscription;
 pub use config::NetConfig;
-pub use conflicts::{ConflictCounts, ConflictKind, ConflictRecord};
+pub use document::access::Access;
 pub use error::{NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
-pub use fault::LinkError;
-pub use health::Health;
-pub use host::Host;
-pub use host_builder::HostBuilder;
-pub use inbound::InboundStatus;
-pub use node::Node;
-pub use notice::Notice;
-pub use pipe::{Pipe, PipeError};
-pub use ready::{Readiness, Reason};
-pub use status::{Connections, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic};
-pub use subscribe::Subscription;
+pub use replicated::Replicated;
+pub use status::conflicts::{ConflictCounts, ConflictKind, ConflictRecord};
+pub use status::inbound::InboundStatus;
+pub use status::notice::Notice;
+pub use status::readiness::{Readiness, Reason};
+pub use status::report::{Connections, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic};
+pub use status::store_health::Health;
+pub use tls::certs;
+pub use tls::certs::Identity;
+pub use transport::link_error::LinkError;
 
-/// A type that a node can replicate: any type that can be encoded and shared between threads.
-///
-/// All such types implement this trait. It is a short name for bounds on four types.
-pub trait Replicated: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync {}
-
-impl<T: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync> Replicated for T {}
-
-/// The engine of a document of any type. All tasks share it. A panic in a user's closure does not damage it,
-/// because edits happen in a scratch.
-type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;
+use replicated::SharedMachine;

@@ -7,7 +7,7 @@ use core::time::Duration;
 use crdt_core::Dot;
 use crdt_core::codec::DecodeError;
 
-use super::id::PeerId;
+use super::peer_id::PeerId;
 
 /// An invalid field of [`Config`](super::Config). Nothing was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crdt_core::Dot;
 
-use super::id::PeerId;
-use super::members::Member;
+use super::membership::list::Member;
+use super::peer_id::PeerId;
 
 /// Something that happened inside the engine, from [`Engine::poll_event`](super::Engine::poll_event).
 ///

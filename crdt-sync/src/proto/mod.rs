@@ -51,56 +51,34 @@
 //! - An interrupted state transfer can bring a part of an update. It stays a part if all nodes with the whole
 //!   update are lost.
 
-mod absent;
-mod agreement;
-mod by_peer;
-mod clones;
-mod compaction;
-mod comparison;
 mod config;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
-mod directory;
 mod document;
-mod donation;
 mod engine;
 mod error;
 mod event;
-mod exchange;
 mod frame;
-mod holdings;
-mod id;
-mod lines;
 mod log;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod machine;
-mod members;
-mod meter;
-mod neighbours;
+mod membership;
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+mod multidoc;
 mod peer;
+mod peer_id;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod persist;
-mod receiver;
-mod relay;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod rights;
-mod roll;
-mod saving;
 mod state;
 mod status;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
-mod switch;
 mod time;
 mod token;
-mod vector;
+mod transfer;
 mod wire;
 
 pub use config::Config;
 #[cfg(feature = "quic")]
 pub(crate) use config::check;
-#[cfg(feature = "quic")]
-pub(crate) use directory::Key;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use directory::{Line, Range, compare, key_of, plan};
 #[cfg(feature = "quic")]
 pub(crate) use document::Document;
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -110,16 +88,20 @@ pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
-pub use id::PeerId;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::{Machine, Rested};
-pub use members::{Member, MemberState};
+pub use membership::list::{Member, MemberState};
+#[cfg(feature = "quic")]
+pub(crate) use multidoc::digest::Key;
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use multidoc::digest::{Line, Range, compare, key_of, plan};
+#[cfg(feature = "quic")]
+pub(crate) use multidoc::mux::MAX_NAME;
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use multidoc::mux::{Next, Shut, Switch, Terms, Turn, in_frame};
+pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};
-#[cfg(feature = "quic")]
-pub(crate) use switch::MAX_NAME;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use switch::{Next, Shut, Switch, Terms, Turn, in_frame};
 pub use time::Now;
 pub use token::{Token, Written};
 #[cfg(feature = "quic")]

@@ -16,7 +16,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Replica, ReplicaId};
 
-use super::id::PeerId;
+use super::peer_id::PeerId;
 
 /// The largest number of counters in one request frame.
 pub(super) const MAX_WANTS: usize = 256;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crdt_core::ReplicaId;
 
-use super::id::PeerId;
+use super::peer_id::PeerId;
 
 /// A snapshot of one engine's status, from [`Engine::status`](super::Engine::status).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use crdt_core::codec::Wire;
 
 use super::Engine;
 use crate::proto::error::PeerError;
-use crate::proto::id::PeerId;
+use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 impl<T: Wire> Engine<T> {

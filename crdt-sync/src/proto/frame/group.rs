@@ -9,7 +9,7 @@ use crdt_core::clock::CausalContext;
 use super::{FrameError, Kind, start};
 use crate::proto::config::Config;
 use crate::proto::error::PeerError;
-use crate::proto::vector;
+use crate::proto::wire::vector;
 use crate::proto::wire::{Reader, Writer};
 
 /// The maximum number of updates in a group. It is the same as in a frame of updates.

@@ -27,7 +27,7 @@ use crdt_core::clock::CausalContext;
 use super::{FrameError, Kind, VERSIONS};
 use crate::proto::config::{Config, Takes};
 use crate::proto::error::PeerError;
-use crate::proto::vector;
+use crate::proto::wire::vector;
 use crate::proto::wire::{Reader, Writer};
 
 /// The node moves rights of bounded counters.

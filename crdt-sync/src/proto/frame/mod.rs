@@ -30,8 +30,8 @@
 //! | 21 | news | id of the question, hash of the version vector of all updates, version vector of those not reported before |
 //! | 22 | all | id; like *ask*, but the answer is always *vector* |
 //! | 23 | limits | the limits of the sender, in the order of the hello |
-//! | 24 | members | see [`members`](super::members), to the end of the frame |
-//! | 25 | roll | see [`roll`](super::roll), to the end of the frame |
+//! | 24 | members | see [`members`](super::membership::list), to the end of the frame |
+//! | 25 | roll | see [`roll`](super::membership::roster), to the end of the frame |
 //! | 26 | save | version vector of updates that the receiver should store at once |
 //! | 27 | buckets | hashes of the sender's version vector, see [`Buckets`] |
 //! | 28 | rest | the sender's version vector as the answer to *buckets*, see [`Rest`] |
@@ -43,11 +43,11 @@
 //! *Buckets* and *rest* go once to a peer that has announced them, if a version vector is too long for a hello.
 
 mod digest;
+mod fragments;
 pub(super) mod group;
 mod hello;
-mod names;
 mod packed;
-mod parts;
+mod short_ids;
 mod spans;
 mod updates;
 
@@ -57,19 +57,19 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{ReplicaId, Span};
 
 pub(super) use self::digest::Digest;
+pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_BLIND, KEEPS_MEMBERS, KEEPS_ROLL, LIMITS_EACH_LINK,
     MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
-pub(super) use self::names::is_told_by_short;
 pub(super) use self::packed::Packed;
-pub(super) use self::parts::Parts;
+pub(super) use self::short_ids::is_told_by_short;
 pub(super) use self::spans::max_spans;
 pub(super) use self::updates::{Updates, UpdatesWriter};
 use super::config::{Config, Takes};
 use super::error::{FrameError, PeerError};
 use super::rights::{Levels, MAX_WANTS};
-use super::vector::{self, Buckets, Rest};
+use super::wire::vector::{self, Buckets, Rest};
 use super::wire::{Reader, Writer};
 
 /// The oldest and newest protocol version that this program supports.

@@ -11,7 +11,7 @@
 //! - 2 bits: the form of its bytes, see [`packed`](super::packed): 0 whole, 1 own, 2 an addition with the
 //!   expected dot, 3 another addition
 //! - the other bits: the writer. 0 is a new id in this frame, and its 16 bytes follow. 1 is a new id of which
-//!   the first two bytes follow, see [`names`](super::names). 2 is the writer of the previous update. From 3
+//!   the first two bytes follow, see [`names`](super::short_ids). 2 is the writer of the previous update. From 3
 //!   on, it is an index into the ids of the frame, in their order.
 //!
 //! After an odd head and the id, these fields follow:
@@ -36,8 +36,8 @@ use std::ops::Range;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId};
 
-use super::names::{resolve, short};
 use super::packed::{Form, Packed};
+use super::short_ids::{resolve, short};
 use super::{FrameError, UPDATES};
 use crate::proto::config::Config;
 use crate::proto::error::PeerError;

@@ -1,7 +1,7 @@
 //! Two starts that continue from copies of one store.
 //!
 //! A store notices a copied file, but not a clone of its whole disk. Both starts then take over the same rights. The
-//! [roll](crate::proto::roll) shows this as soon as both are in one cluster: the line of this node has replica ids of
+//! [roll](crate::proto::membership::roster) shows this as soon as both are in one cluster: the line of this node has replica ids of
 //! another start, together with ids that both know. The rights of all these ids together are those that are left.
 //! The start with the lower replica id keeps them, and the others give theirs back. If an operator has said that no
 //! other copy runs, this start takes them all.
@@ -13,8 +13,8 @@ use crdt_core::view::Rights;
 
 use super::Machine;
 use super::rights::held;
-use crate::proto::clones::Clones;
-use crate::proto::id::PeerId;
+use crate::proto::membership::roster::clones::Clones;
+use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Place;
 use crate::proto::time::Now;
 

@@ -3,8 +3,8 @@
 use super::Machine;
 use crate::proto::error::PeerError;
 use crate::proto::frame;
-use crate::proto::id::PeerId;
 use crate::proto::peer::Role;
+use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 impl Machine {

@@ -8,13 +8,13 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{self, Digest, Frame, Kind, Packed, Updates, group};
-use crate::proto::holdings::Answer;
-use crate::proto::id::PeerId;
 use crate::proto::log::Update;
+use crate::proto::peer::known_updates::Answer;
 use crate::proto::peer::{Phase, Role};
+use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
-use crate::proto::vector::Run;
 use crate::proto::wire::Reader;
+use crate::proto::wire::vector::Run;
 
 /// The maximum number of replica ids that are kept from an offer.
 const OFFERED_IDS: usize = 64;

@@ -2,7 +2,7 @@
 
 use super::Machine;
 use crate::proto::event::Event;
-use crate::proto::id::PeerId;
+use crate::proto::peer_id::PeerId;
 use crate::proto::status::LimitUse;
 
 impl Machine {

@@ -8,9 +8,9 @@ use crate::proto::frame::{
     ASKS_TO_SAVE, HAS_NO_DOCUMENT, Hello, IS_BLIND, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS,
     VECTOR_FOLLOWS,
 };
-use crate::proto::id::PeerId;
+use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
-use crate::proto::relay::Relay;
+use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 impl Machine {

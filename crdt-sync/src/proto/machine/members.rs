@@ -6,8 +6,8 @@ use super::Machine;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{FEW_LINKS, Frame, KEEPS_MEMBERS};
-use crate::proto::id::PeerId;
-use crate::proto::members::Member;
+use crate::proto::membership::list::Member;
+use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 /// In a cluster with more members, changes of the tables gather after each frame.

@@ -2,10 +2,9 @@
 //!
 //! `Engine` documents the methods. It adds the type of the document.
 
-mod agreement;
 mod clones;
+mod freeze;
 mod guests;
-mod hold;
 mod input;
 mod limits;
 mod links;
@@ -14,12 +13,13 @@ mod output;
 mod persist;
 mod query;
 mod rights;
-mod roll;
+mod roster;
+mod stability;
 mod timers;
+mod transfers;
 mod undo;
 mod unreadable;
 mod vectors;
-mod walks;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -33,25 +33,25 @@ use rand::{Rng, SeedableRng};
 use self::unreadable::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use self::write::Rested;
-use super::absent::Absent;
-use super::agreement::{Agreement, PAUSE};
-use super::by_peer::ByPeer;
 use super::config::{Config, Takes};
 use super::document::{Document, Form, Nothing, Typed};
 use super::error::{ConfigError, PeerError};
 use super::event::{Event, Events};
-use super::exchange::Exchange;
 use super::frame::{HAS_NO_DOCUMENT, IS_BLIND};
-use super::id::PeerId;
-use super::members::Members;
+use super::membership::list::Members;
+use super::membership::roster::Roll;
+use super::membership::stability::{Agreement, PAUSE};
 use super::peer::Peer;
+use super::peer::anti_entropy::Exchange;
+use super::peer::disconnected::Absent;
+use super::peer_id::ByPeer;
+use super::peer_id::PeerId;
 use super::persist::Disk;
-use super::receiver::Receiver;
 use super::rights::Rights;
-use super::roll::Roll;
 use super::state::State;
 use super::status::Counters;
 use super::time::Now;
+use super::transfer::receiver::Receiver;
 
 /// The protocol state of one node. Only `Machine<Typed<T>>` can edit the document. All other code works with
 /// `dyn Document` and is therefore compiled once, not for each document type.

@@ -10,11 +10,11 @@ use crate::proto::frame::{
     ASKS_TO_SAVE, Digest, Frame, Hello, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, UpdatesWriter,
     VECTOR_FOLLOWS, group, is_told_by_short,
 };
-use crate::proto::id::PeerId;
 use crate::proto::peer::{Next, Peer, Phase, Role};
+use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
 use crate::proto::time::Now;
-use crate::proto::vector::{self, Run};
+use crate::proto::wire::vector::{self, Run};
 
 /// The maximum number of runs in an offer. It only has to show the peer that updates are missing, not which
 /// ones.

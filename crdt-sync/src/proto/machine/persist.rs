@@ -7,12 +7,12 @@ use crdt_core::clock::CausalContext;
 use super::{Content, Machine};
 use crate::proto::error::RecoverError;
 use crate::proto::log::Position;
+use crate::proto::persist::snapshot::Saved;
 use crate::proto::persist::{Batch, Disk, Record, Snapshot, Stored};
-use crate::proto::saving::Saved;
 use crate::proto::state::Loaded;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
-use crate::proto::vector;
+use crate::proto::wire::vector;
 
 impl Machine {
     /// Loads the content of a store into a new machine.

@@ -8,15 +8,15 @@ use crdt_core::clock::CausalContext;
 use siphasher::sip::SipHasher24;
 
 use super::Machine;
-use crate::proto::absent::Report;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
-use crate::proto::id::PeerId;
 use crate::proto::log::Position;
+use crate::proto::peer::disconnected::Report;
 use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer_id::PeerId;
 use crate::proto::status::{AbsentPeer, PeerState, PeerStatus, Status};
 use crate::proto::time::Now;
 use crate::proto::token::Token;
-use crate::proto::vector;
+use crate::proto::wire::vector;
 
 /// The memory of a machine with a few peers and without data, in bytes.
 const ENGINE: usize = 8 << 10;

@@ -12,8 +12,8 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::Drawn;
 use crate::proto::error::{PeerError, UpdateError};
 use crate::proto::frame::{MOVES_RIGHTS, TAKES_GROUPS};
-use crate::proto::id::PeerId;
 use crate::proto::peer::Peer;
+use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{
     Estate, Heritage, LATE_PAUSE, Levels, MAX_WANTS, Place, Want, gift, plan, transfer_bytes,
 };

@@ -9,8 +9,8 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::event::WalkOutcome;
 use crate::proto::frame::AbortReason;
-use crate::proto::id::PeerId;
 use crate::proto::peer::{Peer, Phase};
+use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 impl Machine {

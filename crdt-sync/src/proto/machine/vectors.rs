@@ -5,8 +5,8 @@ use crdt_core::clock::CausalContext;
 use super::Machine;
 use crate::proto::config::Takes;
 use crate::proto::frame::Frame;
-use crate::proto::id::PeerId;
-use crate::proto::vector::{self, Buckets, Rest};
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::vector::{self, Buckets, Rest};
 
 /// A hello has at most this many replica ids, which take 5 kB. A longer vector takes one more round trip.
 const HELLO_IDS: u64 = 256;

@@ -18,7 +18,7 @@ use crdt_core::clock::CausalContext;
 use crate::proto::config::Config;
 use crate::proto::error::{FrameError, RecoverError};
 use crate::proto::log::Position;
-use crate::proto::vector;
+use crate::proto::wire::vector;
 use crate::proto::wire::{Reader, Writer};
 
 const WITH_IDS: u8 = 2;

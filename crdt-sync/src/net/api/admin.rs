@@ -1,0 +1,278 @@
+//! Methods for operators: status, peers, drills, certificates and revocation.
+
+use std::sync::Arc;
+
+use super::node::Node;
+use crate::net::Replicated;
+use crate::net::error::{NodeError, ReloadError};
+use crate::net::hub::{Hub, spawn};
+use crate::net::link::peer_table::DialTarget;
+use crate::net::status::readiness::Readiness;
+use crate::net::status::report::NodeStatus;
+use crate::net::tasks::dial::configured::{call, dial_too};
+use crate::net::tls::certs::Identity;
+use crate::net::transport::link_error::Close;
+use crate::net::transport::trust::explain;
+
+impl<T: Replicated> Node<T> {
+    /// Returns the state of the node, its connections, and all known peers.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{LinkState, Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Node::<OrSet<String>>::builder()
+    ///     .listen("127.0.0.1:0".parse()?)
+    ///     .identity(Ca::generate("shop")?.issue("tokyo")?)
+    ///     .peers(["localhost:1"]);
+    /// let status = node.start().await?.status()?;
+    /// assert_eq!((status.connections.made, status.links.len()), (0, 0));
+    /// let peer = &status.peers[0];
+    /// assert_eq!((peer.configured.as_deref(), &peer.name), (Some("localhost:1"), &None));
+    /// assert_ne!(peer.state, LinkState::Up);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn status(&self) -> Result<NodeStatus, NodeError> {
+        let (hub, awake) = (self.hub(), self.awake());
+        let engine = awake.ask(|engine| engine.status_at(hub.now().mono))?;
+        Ok(hub.picture(engine, awake.conflicts.counts()))
+    }
+
+    /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and people need
+    /// different parts of the answer, see [`Readiness`].
+    ///
+    /// The method does not wait for peers or the store. If it cannot read the document for a second, it
+    /// reports that as a problem.
+    #[doc(alias("ready", "healthy", "health check", "probe"))]
+    #[must_use]
+    pub fn readiness(&self) -> Readiness {
+        self.hub().readiness()
+    }
+
+    /// Dials this peer too, as if it had been among [`Builder::peers`](crate::Builder::peers). Use it for
+    /// peers that are found while the node runs. Returns `false` if the node dials this address already.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Node, certs::Ca};
+    /// use std::time::Duration;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// let tokyo = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?).start().await?;
+    /// let london = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("london")?).start().await?;
+    /// let written = tokyo.update(|cart| cart.insert("apple".to_owned()))?; // it is alone
+    ///
+    /// assert!(tokyo.add_peer(london.local_addr())?);
+    /// london.wait_for(&written.token, Duration::from_secs(10)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the node was shut down, or the address has no port.
+    #[doc(alias("connect", "dial"))]
+    pub fn add_peer(&self, address: impl ToString) -> Result<bool, NodeError> {
+        self.hub().add_peer(address.to_string())
+    }
+
+    /// Stops dialling this address, which must be written as it was added, and the peer that was found there.
+    /// Returns whether the node dialled it.
+    ///
+    /// An open link stays, and the peer may dial this node. To end the link and refuse the peer,
+    /// [`revoke`](Node::revoke) its name. The node dials the peer again after [`add_peer`](Node::add_peer).
+    pub fn remove_peer(&self, address: impl ToString) -> bool {
+        self.hub().remove_peer(&address.to_string())
+    }
+
+    /// Cuts the links to one peer, or to all peers, for a drill. No data passes and no link is made until
+    /// [`heal`](Node::heal).
+    #[doc(alias = "partition")]
+    pub fn cut(&self, peer: Option<&str>) {
+        self.hub().cut(peer);
+    }
+
+    /// Ends all cuts of this node. Dials all peers that were cut off or unreachable at once, without the
+    /// pause that follows failed attempts.
+    pub fn heal(&self) {
+        self.hub().heal();
+    }
+
+    /// Replaces the certificate and the trusted authorities without a restart.
+    ///
+    /// New handshakes use the new identity. If a linked peer is no longer acceptable, its link is closed at
+    /// once. All other links stay, and no update is lost or sent again.
+    ///
+    /// To replace an authority, go through all nodes three times. First, make every node trust the old and
+    /// the new authority. Then give every node a certificate of the new one. Last, remove the old authority
+    /// from every node. In the last round, links that were made with the old certificates are replaced.
+    ///
+    /// ```
+    /// # use crdt_core::OrSet;
+    /// # use crdt_sync::{Node, certs::Ca};
+    /// use crdt_sync::Identity;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let any = "127.0.0.1:0".parse()?;
+    /// let (old, new) = (Ca::generate("shop")?, Ca::generate("shop")?);
+    /// let now = old.issue("tokyo")?;
+    /// let both = format!("{}{}", old.cert_pem(), new.cert_pem());
+    /// let first = Identity::from_pem(&both, now.cert_pem(), now.key_pem())?;
+    /// let next = new.issue("tokyo")?;
+    /// let second = Identity::from_pem(&both, next.cert_pem(), next.key_pem())?;
+    /// # let node = Node::<OrSet<String>>::builder().listen(any).identity(now).start().await?;
+    /// for identity in [first, second, next] {
+    ///     node.reload(identity)?; // when all nodes have done the one before
+    /// }
+    /// assert!(node.reload(new.issue("london")?).is_err(), "the name stays");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the certificate has another name or cluster, cannot be used, or would not be accepted by a peer
+    /// that trusts the same authorities. Nothing was changed.
+    pub fn reload(&self, identity: Identity) -> Result<(), ReloadError> {
+        self.hub().reload(&identity)
+    }
+
+    /// Refuses the node with this name from now on, even with a valid certificate, and closes the link to it.
+    /// Returns `false` if the name was refused already.
+    ///
+    /// The refusal applies to this node only, and ends when it stops. So revoke the name on every node, and
+    /// pass it to [`Builder::revoked`](crate::Builder::revoked). The data of the revoked node stays, and
+    /// still arrives from other nodes that have it.
+    ///
+    /// ```
+    /// # use crdt_core::OrSet;
+    /// # use crdt_sync::{Node, certs::Ca};
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let builder = Node::<OrSet<String>>::builder().listen("127.0.0.1:0".parse()?);
+    /// # let node = builder.identity(Ca::generate("shop")?.issue("tokyo")?).start().await?;
+    /// assert!(node.revoke("stolen-laptop"));
+    /// assert_eq!(node.status()?.revoked, ["stolen-laptop"]);
+    /// assert!(node.reinstate("stolen-laptop"));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn revoke(&self, name: &str) -> bool {
+        self.hub().revoke(name)
+    }
+
+    /// Accepts the node with this name again if its certificate is valid. Returns whether the name was
+    /// refused.
+    pub fn reinstate(&self, name: &str) -> bool {
+        self.hub().reinstate(name)
+    }
+}
+
+impl Hub {
+    /// Returns the status of the node or host. Its field `engine` is about the document without a name.
+    pub(in crate::net) fn status(&self) -> NodeStatus {
+        let mut engine = self.read(|engine| engine.status_at(self.now().mono));
+        // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
+        engine.frozen &= self.has_root;
+        self.picture(engine, self.root.conflicts.counts())
+    }
+
+    pub(in crate::net) fn add_peer(self: &Arc<Self>, address: String) -> Result<bool, NodeError> {
+        let target = DialTarget::new(address, None);
+        self.check_running()?;
+        if !target.is_address() {
+            return Err(NodeError::PeerAddress { address: target.host });
+        }
+        Ok(dial_too(self, target))
+    }
+
+    pub(in crate::net) fn remove_peer(&self, address: &str) -> bool {
+        let address = address.to_string();
+        let mut links = self.links();
+        let linked = links.live.values().find(|link| link.address().to_string() == address);
+        let linked = linked.map(|link| link.name.clone());
+        let removed = links.peers.remove(&address, linked);
+        drop(links);
+        self.links_changed();
+        removed
+    }
+
+    pub(in crate::net) fn cut(&self, peer: Option<&str>) {
+        let _in_span = self.span().entered();
+        let mut links = self.links();
+        match peer {
+            Some(peer) => {
+                links.cut.insert(peer.to_owned());
+            }
+            None => links.all_cut = true,
+        }
+        let is_cut = |name: &str| peer.is_none_or(|peer| peer == name);
+        let gone: Vec<_> = links.live.values().filter(|link| is_cut(&link.name)).cloned().collect();
+        let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
+        links.cut_off.extend(places);
+        drop(links);
+        gone.iter().for_each(|link| link.close(Close::Cut, "links cut for a test"));
+        tracing::info!(peer, "links cut for a test");
+        self.links_changed();
+    }
+
+    pub(in crate::net) fn heal(self: &Arc<Self>) {
+        let _in_span = self.span().entered();
+        let mut links = self.links();
+        links.cut.clear();
+        links.all_cut = false;
+        let cut_off = std::mem::take(&mut links.cut_off);
+        drop(links);
+        tracing::info!("healed");
+        self.hurry();
+        for (name, address) in cut_off {
+            spawn(self, call(self.clone(), name, address));
+        }
+    }
+
+    pub(in crate::net) fn reload(&self, identity: &Identity) -> Result<(), ReloadError> {
+        if self.is_stopping() {
+            return Err(ReloadError::Stopped);
+        }
+        let names =
+            [("cluster", self.cluster.as_str(), identity.cluster()), ("name", &self.name, identity.name())];
+        for (field, current, offered) in names {
+            if current != offered {
+                let (current, offered) = (current.to_owned(), offered.to_owned());
+                return Err(ReloadError::OtherNode { field, current, offered });
+            }
+        }
+        let _in_span = self.span().entered();
+        let replaced = self.trust.replace(identity, &self.endpoint);
+        replaced.map_err(|error| ReloadError::Identity { reason: explain(&error) })?;
+        tracing::info!("identity replaced");
+        self.shows(identity.validity());
+        self.recheck_all();
+        self.hurry();
+        Ok(())
+    }
+
+    pub(in crate::net) fn revoke(&self, name: &str) -> bool {
+        let _in_span = self.span().entered();
+        let new = self.trust.revoke(name);
+        tracing::info!(peer = name, "revoked");
+        self.recheck_all();
+        self.links_changed();
+        new
+    }
+
+    pub(in crate::net) fn reinstate(&self, name: &str) -> bool {
+        let _in_span = self.span().entered();
+        let was = self.trust.reinstate(name);
+        tracing::info!(peer = name, "reinstated");
+        self.hurry();
+        was
+    }
+}

@@ -1,0 +1,307 @@
+//! Starting a node.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::marker::PhantomData;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tracing::Instrument;
+
+use super::host::Running;
+use super::node::Node;
+use crate::net::Replicated;
+use crate::net::SharedMachine;
+use crate::net::config::NetConfig;
+use crate::net::document::access::Rule;
+use crate::net::document::registry::Use;
+use crate::net::document::store::Archive;
+use crate::net::document::typed::Document;
+use crate::net::env;
+use crate::net::error::StartError;
+use crate::net::hub::{Hub, spawn};
+use crate::net::link::peer_table::DialTarget;
+use crate::net::tasks::accept;
+use crate::net::tasks::dial::configured::dial_too;
+use crate::net::tasks::dial::members::link_members;
+use crate::net::tasks::monitor;
+use crate::net::tasks::persist::named;
+use crate::net::tasks::persist::root;
+use crate::net::tls::certs::{Identity, check_name};
+use crate::net::transport::allowlist::Network;
+use crate::net::transport::quic::Liveness;
+use crate::net::transport::socket;
+use crate::net::transport::trust::{Trust, explain};
+use crate::proto::{Config, Machine, Now, Typed};
+use crate::store::Store;
+
+/// The settings of a node that is about to start, from [`Node::builder`].
+#[must_use = "a builder does nothing until it is started"]
+pub struct Builder<T> {
+    pub(in crate::net) settings: Settings,
+    value: PhantomData<fn() -> T>,
+}
+
+/// All settings except the type of the document.
+#[derive(Default)]
+pub(in crate::net) struct Settings {
+    listen: Option<SocketAddr>,
+    identity: Option<Identity>,
+    peers: Vec<DialTarget>,
+    config: Option<Config>,
+    net: NetConfig,
+    revoked: BTreeSet<String>,
+    allowed: Vec<String>,
+    store: Option<Box<dyn Store>>,
+    frozen: bool,
+    few_links: bool,
+    pub(in crate::net) keeps_all: bool,
+    pub(in crate::net) access: Option<Rule>,
+}
+
+impl<T> Default for Builder<T> {
+    fn default() -> Self {
+        Self { settings: Settings::default(), value: PhantomData }
+    }
+}
+
+impl<T> fmt::Debug for Builder<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Settings { listen, identity, peers, store, .. } = &self.settings;
+        f.debug_struct("Builder")
+            .field("listen", listen)
+            .field("identity", identity)
+            .field("peers", &peers.iter().map(|peer| &peer.host).collect::<Vec<_>>())
+            .field("store", &store.as_ref().map(|store| store.place()))
+            .finish_non_exhaustive()
+    }
+}
+
+impl<T> Builder<T> {
+    /// Sets the UDP address to listen on. Port 0 selects a free port. Required.
+    pub fn listen(mut self, address: SocketAddr) -> Self {
+        self.settings.listen = Some(address);
+        self
+    }
+
+    /// Sets the certificate of the node, which contains its name, and the trusted authorities. Required.
+    pub fn identity(mut self, identity: Identity) -> Self {
+        self.settings.identity = Some(identity);
+        self
+    }
+
+    /// Adds addresses of peers, as `host:port`. The node dials all addresses of a host name, and looks the
+    /// name up again regularly. One address of one member is enough: the node learns of the others from it.
+    /// [`Node::add_peer`] adds more addresses later.
+    #[doc(alias("bootstrap", "seeds"))]
+    pub fn peers<P: ToString>(mut self, peers: impl IntoIterator<Item = P>) -> Self {
+        self.settings.peers.extend(peers.into_iter().map(|peer| DialTarget::new(peer.to_string(), None)));
+        self
+    }
+
+    /// Adds the address of one peer, and its name. If another node answers there, even a member, it is
+    /// refused with [`LinkError::WrongName`](crate::LinkError::WrongName) before anything is sent. The error
+    /// names the other node if the address now belongs to another machine.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{LinkError, Node, Notice, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// let paris = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("paris")?).start().await?;
+    /// let tokyo = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?);
+    /// let tokyo = tokyo.peer(paris.local_addr(), "london").start().await?;
+    /// let Some(Notice::Refused { error, .. }) = tokyo.subscribe().next().await else { panic!() };
+    /// let (expected, found) = ("london".to_owned(), "paris".to_owned());
+    /// assert_eq!(error, LinkError::WrongName { expected, found });
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn peer(mut self, address: impl ToString, name: impl Into<String>) -> Self {
+        self.settings.peers.push(DialTarget::new(address.to_string(), Some(name.into())));
+        self
+    }
+
+    /// Sets the limits and intervals of the protocol. The default is [`Config::new`] with the cluster of the
+    /// identity. The cluster must be that of the certificate. The name must be too, unless it is empty.
+    pub fn config(mut self, config: Config) -> Self {
+        self.settings.config = Some(config);
+        self
+    }
+
+    /// Refuses nodes with these names from the start. [`Node::revoke`] refuses a name only until the node
+    /// stops.
+    pub fn revoked<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Self {
+        self.settings.revoked.extend(names.into_iter().map(Into::into));
+        self
+    }
+
+    /// Accepts connections only from these networks, such as `10.0.0.0/8`, `2001:db8::/32` or `192.0.2.7`.
+    /// Other addresses get no answer, and cause no cryptography. By default every address may try, and needs
+    /// a certificate.
+    ///
+    /// This does not limit the addresses that the node dials. A firewall with the same rule needs one UDP
+    /// port: that of [`listen`](Builder::listen).
+    #[doc(alias("firewall", "allow-list", "whitelist"))]
+    pub fn allow_from<N: ToString>(mut self, networks: impl IntoIterator<Item = N>) -> Self {
+        self.settings.allowed.extend(networks.into_iter().map(|network| network.to_string()));
+        self
+    }
+
+    /// Sets the store for the data that must survive a restart. The node starts with the data in it. Without
+    /// a store, all data is gone with the process, and the node tells its peers so.
+    pub fn store(mut self, store: impl Store + 'static) -> Self {
+        self.settings.store = Some(Box::new(store));
+        self
+    }
+
+    /// Starts the node frozen, with the data of its store: see [`Node::freeze`].
+    pub fn frozen(mut self) -> Self {
+        self.settings.frozen = true;
+        self
+    }
+
+    /// Links the node to about eight members instead of all. Use it on all nodes of a cluster with more than 50.
+    ///
+    /// All nodes still receive everything, because members pass updates on. An update then takes some round trips
+    /// instead of one. The node also keeps the [named documents](Node::host) of other members, in order to pass them
+    /// on. See [`HostBuilder::keep_all`](crate::HostBuilder::keep_all).
+    ///
+    /// Nodes without this setting can be in the same cluster. They keep links to all members.
+    #[doc(alias("partial mesh", "neighbours", "overlay", "scale"))]
+    pub fn few_links(mut self) -> Self {
+        self.settings.few_links = true;
+        self
+    }
+
+    /// Sets the limits and intervals of the connections.
+    pub fn net(mut self, net: NetConfig) -> Self {
+        self.settings.net = net;
+        self
+    }
+}
+
+impl<T: Replicated> Builder<T> {
+    /// Starts the node on the current tokio runtime.
+    ///
+    /// The node accepts writes at once, even without a peer. It also starts if its certificate has expired,
+    /// with its own data. Peers refuse it until [`Node::reload`] gives it a new certificate.
+    ///
+    /// # Errors
+    /// If a setting is missing, cannot work or contradicts the certificate, if another authority signed the
+    /// certificate, so that no peer would accept it, if a peer's address has no port, if the store cannot be
+    /// read, or if the listen address is in use. Nothing is left running.
+    pub async fn start(self) -> Result<Node<T>, StartError> {
+        let config = self.settings.check()?;
+        let engine = Machine::<Typed<T>>::new(config, env::random(), Now::default())?;
+        let engine = Arc::new(SharedMachine::new(engine));
+        let hub = self.settings.start(engine.clone(), true).await?;
+        let document = Document::new(&hub, hub.root.clone(), engine);
+        let in_use = Use::new(hub.root.clone());
+        Ok(Node::new(Arc::new(Running(hub)), in_use, document))
+    }
+}
+
+impl Settings {
+    /// Checks the settings: none may be missing, unusable or in conflict with the certificate. Returns the
+    /// configuration of the engine.
+    pub(in crate::net) fn check(&self) -> Result<Config, StartError> {
+        if tokio::runtime::Handle::try_current().is_err() {
+            return Err(StartError::NoRuntime);
+        }
+        let (_, identity) = needed(self.listen, self.identity.as_ref())?;
+        self.net.validate()?;
+        let mut config = self.config.clone().unwrap_or_else(|| Config::new(identity.cluster()));
+        if config.name.is_empty() {
+            identity.name().clone_into(&mut config.name);
+        }
+        config.few_links |= self.few_links;
+        check_names(identity, &config, &self.peers)?;
+        Ok(config)
+    }
+
+    /// Starts everything around the new engine. `has_root` tells whether its document is in the store.
+    pub(in crate::net) async fn start(
+        self,
+        engine: Arc<SharedMachine>,
+        has_root: bool,
+    ) -> Result<Arc<Hub>, StartError> {
+        let (listen, identity) = needed(self.listen, self.identity)?;
+        let liveness = Liveness { idle_timeout: self.net.idle_timeout, keep_alive: self.net.keep_alive };
+        let (trust, quic, server) = Trust::new(&identity, self.revoked, liveness)
+            .map_err(|error| StartError::Identity { reason: explain(&error) })?;
+        let allowed = networks(&self.allowed)?;
+        let store = match self.store {
+            Some(store) => Some(root::recover(engine.clone(), store, has_root).await?),
+            None => None,
+        };
+        let has_store = store.is_some();
+        let (archive, documents) = Archive::open(store).await.map_err(StartError::Store)?;
+        let opened = socket::open(listen, quic, server);
+        let (endpoint, replacement) =
+            opened.map_err(|error| StartError::Listen { address: listen, error })?;
+        let hub = Arc::new(Hub::new(
+            identity.name(),
+            engine,
+            (self.net, allowed),
+            (endpoint, trust),
+            archive,
+            (has_root, self.keeps_all, self.access),
+        ));
+        hub.documents.found(&hub.cluster, documents);
+        hub.shows(identity.validity());
+        if self.frozen {
+            hub.input(Machine::freeze);
+        }
+        hub.store.opened(has_store);
+        tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
+        spawn(&hub, named::sweep(hub.clone()));
+        spawn(&hub, accept::expire(hub.clone()));
+        #[cfg(feature = "metrics")]
+        crate::net::tasks::metrics::spawn(&hub);
+        spawn(&hub, accept::guard(hub.clone(), replacement));
+        spawn(&hub, accept::accept(hub.clone()));
+        spawn(&hub, link_members(hub.clone()));
+        // A node that starts with data, or without peers, has no data to wait for.
+        let has_data = hub.read(|engine| engine.status().updates > 0 && !engine.is_partial());
+        hub.root.joined.store(has_data || self.peers.is_empty(), Ordering::Relaxed);
+        for peer in self.peers {
+            dial_too(&hub, peer);
+        }
+        monitor::spawn(&hub);
+        tracing::info!(node = %hub.name, address = %hub.address(), "started");
+        Ok(hub)
+    }
+}
+
+fn networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {
+    let network = |text: &String| text.parse().map_err(|_| StartError::Network { text: text.clone() });
+    allowed.iter().map(network).collect()
+}
+
+/// Returns the two required settings, or an error if one is missing.
+fn needed<I>(listen: Option<SocketAddr>, identity: Option<I>) -> Result<(SocketAddr, I), StartError> {
+    let missing = |what| StartError::Missing { what };
+    let listen = listen.ok_or(missing("an address: Builder::listen"))?;
+    Ok((listen, identity.ok_or(missing("a certificate: Builder::identity"))?))
+}
+
+/// Refuses names that contradict each other, and invalid addresses. Later they would look like peers that
+/// refuse this node or never answer.
+fn check_names(identity: &Identity, config: &Config, peers: &[DialTarget]) -> Result<(), StartError> {
+    let names = [("cluster", &config.cluster, identity.cluster()), ("name", &config.name, identity.name())];
+    for (field, configured, certified) in names {
+        if configured != certified {
+            let (configured, certified) = (configured.clone(), certified.to_owned());
+            return Err(StartError::NotCertified { field, configured, certified });
+        }
+    }
+    if let Some(peer) = peers.iter().find(|peer| !peer.is_address()) {
+        return Err(StartError::PeerAddress { address: peer.host.clone() });
+    }
+    let mut expected = peers.iter().filter_map(|peer| peer.expected.as_deref());
+    Ok(expected.try_for_each(check_name)?)
+}

@@ -1,0 +1,231 @@
+//! A host: one process with any number of documents.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::host_builder::HostBuilder;
+use super::node::Node;
+use crate::net::Replicated;
+use crate::net::error::{NodeError, OpenError, ReloadError};
+use crate::net::hub::Hub;
+use crate::net::status::readiness::Readiness;
+use crate::net::status::report::NodeStatus;
+use crate::net::tls::certs::Identity;
+use crate::proto::{Machine, Member};
+
+/// Holds many documents behind one port, one certificate and one link to each peer.
+///
+/// Each document has a name and a type. [`open`](Host::open) returns a [`Node`] for it, with the same methods as
+/// a node of its own. Two hosts exchange a document if both have it open. A host that has never opened a
+/// document does not receive it.
+///
+/// This type is a handle. The host ends when its last handle and the last [`Node`] of its documents are dropped.
+///
+/// ```
+/// use crdt_core::{OrMap, OrSet, PnCounter};
+/// use crdt_sync::{Host, certs::Ca};
+/// use std::time::Duration;
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let (ca, any) = (Ca::generate("boards")?, "127.0.0.1:0".parse()?);
+/// let server = Host::builder().listen(any).identity(ca.issue("server")?).start().await?;
+/// let phone = Host::builder().listen(any).identity(ca.issue("phone")?);
+/// let phone = phone.peers([server.local_addr()]).start().await?;
+///
+/// type Board = OrMap<String, OrSet<String>>;
+/// let here = phone.open::<Board>("boards/42").await?;
+/// let there = server.open::<Board>("boards/42").await?;
+/// let votes = phone.open::<PnCounter>("votes/42").await?; // another document of another type
+/// votes.update(|votes| votes.add(1))?;
+///
+/// let written = here.update(|board| board.entry("to do").insert("tea".to_owned()))?;
+/// there.wait_for(&written.token, Duration::from_secs(10)).await?;
+/// assert!(there.read(|board| board.get("to do").is_some_and(|cards| cards.contains("tea")))?);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Host {
+    running: Arc<Running>,
+}
+
+/// Ends the host when its last handle is gone.
+pub(in crate::net) struct Running(pub(in crate::net) Arc<Hub>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.end("dropped");
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut host = f.debug_struct("Host");
+        host.field("name", &self.name()).field("address", &self.local_addr()).finish_non_exhaustive()
+    }
+}
+
+impl Host {
+    pub(in crate::net) fn new(running: Arc<Running>) -> Self {
+        Self { running }
+    }
+
+    /// Returns a builder for the settings of a host. They are those of a node.
+    pub fn builder() -> HostBuilder {
+        HostBuilder::default()
+    }
+
+    pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
+        &self.running.0
+    }
+
+    /// Opens a document and returns its content on this host at once, also offline.
+    ///
+    /// An empty document means that no peer has sent anything yet. The document stays on this host, and continues
+    /// to be exchanged, until [`forget`](Host::forget). If it is open already, the result is a handle of the same
+    /// document.
+    ///
+    /// Names have 1 to 255 bytes. All hosts must open a document with the same type.
+    ///
+    /// If the name begins with `volatile/`, no host writes the document to its store. Use this for presence and cursors.
+    /// The content is lost when all hosts that have it have stopped.
+    ///
+    /// # Errors
+    /// If the name is not possible, the document is open with another type, or the host was shut down.
+    pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
+        let (in_use, document) = self.hub().open::<T>(name).await?;
+        let node = Node::new(self.running.clone(), in_use, document);
+        if node.awake().is_first_use() {
+            self.hub().offer(name);
+        }
+        Ok(node)
+    }
+
+    /// Removes a document from this host only. Peers keep it, and [`open`](Host::open) gets it back from them. A host
+    /// with [`keep_all`](HostBuilder::keep_all) gets it back at the next link. Returns whether the host had it.
+    ///
+    /// # Errors
+    /// If the document is in use: drop its handles first. If this host has rights of a
+    /// [`BoundedCounter`](crdt_core::BoundedCounter) that no linked peer took: link one that has the document open. If the
+    /// host was shut down.
+    pub async fn forget(&self, name: &str) -> Result<bool, OpenError> {
+        self.hub().forget(name).await
+    }
+
+    /// Applies the rule of [`HostBuilder::access`] to all peers again. Call it after a change of the rule.
+    /// Peers without access get no new data from then on. They keep the data that they have.
+    #[doc(alias("revoke access", "recheck"))]
+    pub fn recheck_access(&self) {
+        self.hub().recheck_access();
+    }
+
+    /// Returns the other members of the cluster, with their addresses and whether they can be reached.
+    #[must_use]
+    pub fn members(&self) -> Vec<Member> {
+        self.hub().read(Machine::members)
+    }
+
+    /// Returns whether this host has a document, in memory or at rest.
+    #[must_use]
+    pub fn contains(&self, name: &str) -> bool {
+        self.hub().documents.contains(&self.hub().key_of(name))
+    }
+
+    /// Returns the number of named documents, in memory or at rest.
+    #[must_use]
+    pub fn document_count(&self) -> usize {
+        self.hub().documents.len()
+    }
+
+    /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
+    #[must_use]
+    pub fn documents(&self) -> Vec<String> {
+        self.hub().documents.names()
+    }
+
+    /// Returns how many documents are not in memory, because nobody uses them.
+    #[must_use]
+    pub fn resting(&self) -> usize {
+        self.hub().documents.resting()
+    }
+
+    /// Returns about how much memory the other documents take, in bytes: see
+    /// [`NetConfig::awake_bytes`](crate::NetConfig::awake_bytes).
+    #[must_use]
+    pub fn awake_bytes(&self) -> usize {
+        self.hub().documents.bytes()
+    }
+
+    /// Returns the name of the host, from its certificate.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.hub().name
+    }
+
+    /// Returns the address that the host listens on.
+    #[must_use]
+    pub fn local_addr(&self) -> SocketAddr {
+        self.hub().address()
+    }
+
+    /// Dials this peer too: see [`Node::add_peer`].
+    ///
+    /// # Errors
+    /// If the host was shut down, or the address has no port.
+    pub fn add_peer(&self, address: impl ToString) -> Result<bool, NodeError> {
+        self.hub().add_peer(address.to_string())
+    }
+
+    /// Stops dialling this address: see [`Node::remove_peer`].
+    pub fn remove_peer(&self, address: impl ToString) -> bool {
+        self.hub().remove_peer(&address.to_string())
+    }
+
+    /// Refuses the peer with this name from now on: see [`Node::revoke`].
+    pub fn revoke(&self, name: &str) -> bool {
+        self.hub().revoke(name)
+    }
+
+    /// Accepts the peer with this name again: see [`Node::reinstate`].
+    pub fn reinstate(&self, name: &str) -> bool {
+        self.hub().reinstate(name)
+    }
+
+    /// Replaces the certificate and the trusted authorities: see [`Node::reload`].
+    ///
+    /// # Errors
+    /// If the certificate belongs to another host, or cannot be used. Nothing was changed.
+    pub fn reload(&self, identity: &Identity) -> Result<(), ReloadError> {
+        self.hub().reload(identity)
+    }
+
+    /// Cuts the links to one peer, or to all peers, for a drill: see [`Node::cut`].
+    pub fn cut(&self, peer: Option<&str>) {
+        self.hub().cut(peer);
+    }
+
+    /// Ends all cuts: see [`Node::heal`].
+    pub fn heal(&self) {
+        self.hub().heal();
+    }
+
+    /// Returns the state of the host and its connections. Its field `engine` is about the document without a name.
+    /// [`Node::status`] returns the state of each open document.
+    #[must_use]
+    pub fn status(&self) -> NodeStatus {
+        self.hub().status()
+    }
+
+    /// Returns whether the host is ready, and all its problems: see [`Node::readiness`].
+    #[must_use]
+    pub fn readiness(&self) -> Readiness {
+        self.hub().readiness()
+    }
+
+    /// Stops the host and all its documents: see [`Node::shutdown`].
+    pub async fn shutdown(&self) -> bool {
+        self.hub().shutdown().await
+    }
+}

@@ -1,0 +1,123 @@
+//! Starting a host.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::builder::Builder;
+use super::host::{Host, Running};
+use crate::net::SharedMachine;
+use crate::net::config::NetConfig;
+use crate::net::document::access::Access;
+use crate::net::document::typed::keep_time;
+use crate::net::env;
+use crate::net::error::StartError;
+use crate::net::hub::spawn;
+use crate::net::tls::certs::Identity;
+use crate::proto::{Config, Machine, Now};
+use crate::store::Store;
+
+/// The settings of a host that is about to start, from [`Host::builder`].
+#[derive(Debug, Default)]
+#[must_use = "a builder does nothing until it is started"]
+pub struct HostBuilder {
+    /// The settings that a node has too. Its type is not used.
+    node: Builder<()>,
+}
+
+impl HostBuilder {
+    /// Sets the UDP address to listen on: see [`Builder::listen`]. Required.
+    pub fn listen(self, address: SocketAddr) -> Self {
+        Self { node: self.node.listen(address) }
+    }
+
+    /// Sets the certificate of the host: see [`Builder::identity`]. Required.
+    pub fn identity(self, identity: Identity) -> Self {
+        Self { node: self.node.identity(identity) }
+    }
+
+    /// Adds addresses of peers: see [`Builder::peers`].
+    pub fn peers<P: ToString>(self, peers: impl IntoIterator<Item = P>) -> Self {
+        Self { node: self.node.peers(peers) }
+    }
+
+    /// Adds the address of one peer, and its name: see [`Builder::peer`].
+    pub fn peer(self, address: impl ToString, name: impl Into<String>) -> Self {
+        Self { node: self.node.peer(address, name) }
+    }
+
+    /// Sets the limits and intervals of the protocol: see [`Builder::config`].
+    pub fn config(self, config: Config) -> Self {
+        Self { node: self.node.config(config) }
+    }
+
+    /// Refuses peers with these names: see [`Builder::revoked`].
+    pub fn revoked<N: Into<String>>(self, names: impl IntoIterator<Item = N>) -> Self {
+        Self { node: self.node.revoked(names) }
+    }
+
+    /// Accepts connections only from these networks: see [`Builder::allow_from`].
+    pub fn allow_from<N: ToString>(self, networks: impl IntoIterator<Item = N>) -> Self {
+        Self { node: self.node.allow_from(networks) }
+    }
+
+    /// Sets the store for all documents.
+    pub fn store(self, store: impl Store + 'static) -> Self {
+        Self { node: self.node.store(store) }
+    }
+
+    /// Links the host to about eight members instead of all: see [`Builder::few_links`].
+    pub fn few_links(self) -> Self {
+        Self { node: self.node.few_links() }
+    }
+
+    /// Sets the limits and intervals of the connections.
+    pub fn net(self, net: NetConfig) -> Self {
+        Self { node: self.node.net(net) }
+    }
+
+    /// Also keeps documents that this host never opened, for the peers that open them. Use it for servers.
+    ///
+    /// The host needs no types for this, if the documents are derived structs. It stores them, compares them, and
+    /// passes their updates on. A document of another type is exchanged only between hosts that have opened it.
+    #[doc(alias("relay", "hub", "server"))]
+    pub fn keep_all(mut self) -> Self {
+        self.node.settings.keeps_all = true;
+        self
+    }
+
+    /// Decides which peer may read or write which document. The rule gets the name of the peer from its
+    /// certificate, and the name of the document. Default: every member may write every document.
+    ///
+    /// Each host decides for itself. Set the rule on all hosts, also on devices, because members link to each other.
+    ///
+    /// The rule must answer quickly. If its answers change, call [`Host::recheck_access`]. It limits the exchange with a peer, not the authorship:
+    /// a peer that may write can also pass on updates of others.
+    ///
+    /// ```
+    /// use crdt_sync::{Access, Host};
+    ///
+    /// let builder = Host::builder().access(|peer, document| match document.split_once('/') {
+    ///     Some(("boards", _)) if peer.starts_with("server-") => Access::Write,
+    ///     Some(("public", _)) => Access::Read,
+    ///     _ => Access::None,
+    /// });
+    /// ```
+    #[doc(alias("permissions", "authorization", "acl"))]
+    pub fn access(mut self, rule: impl Fn(&str, &str) -> Access + Send + Sync + 'static) -> Self {
+        self.node.settings.access = Some(Box::new(rule));
+        self
+    }
+
+    /// Starts the host on the current tokio runtime. It has no documents until [`Host::open`].
+    ///
+    /// # Errors
+    /// As [`Builder::start`].
+    pub async fn start(self) -> Result<Host, StartError> {
+        let config = self.node.settings.check()?;
+        let engine = Machine::without_document(config, env::random(), Now::default())?;
+        let hub = self.node.settings.start(Arc::new(SharedMachine::new(engine)), false).await?;
+        let (root, timer) = (Arc::downgrade(&hub.root), hub.root.timer());
+        spawn(&hub, keep_time(hub.clone(), root, timer));
+        Ok(Host::new(Arc::new(Running(hub))))
+    }
+}

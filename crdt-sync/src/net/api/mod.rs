@@ -1,0 +1,23 @@
+//! The public handles and their builders.
+//!
+//! - `subscription`: events of a node
+//! - `node`: `Node`, one document
+//! - `host`: `Host`, many documents
+//! - `builder`: starts a node
+//! - `host_builder`: starts a host
+//! - `admin`: status, peers, drills and certificates
+//! - `retire`: retirement of members
+//! - `backup`: copies of the store
+//! - `undo`: undo and redo
+//! - `pipe`: links to guests
+
+pub(super) mod admin;
+pub(super) mod backup;
+pub(super) mod builder;
+pub(super) mod host;
+pub(super) mod host_builder;
+pub(super) mod node;
+pub(super) mod pipe;
+pub(super) mod retire;
+pub(super) mod subscription;
+pub(super) mod undo;

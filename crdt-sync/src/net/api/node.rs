@@ -1,0 +1,537 @@
+//! The handle of a running node.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crdt_core::{Delta, Doc, Dot, Observed};
+use tokio::sync::watch;
+
+use super::builder::Builder;
+use super::host::{Host, Running};
+use super::subscription::Subscription;
+use crate::net::Replicated;
+use crate::net::document::loaded::{Awake, Unlock};
+use crate::net::document::registry::Use;
+use crate::net::document::typed::Document;
+use crate::net::error::{NodeError, TryError, WaitError};
+use crate::net::hub::Hub;
+use crate::net::status::conflicts::ConflictRecord;
+use crate::net::tasks::wait::Inside;
+use crate::proto::{Machine, Now, Token, Typed, Written};
+
+/// A running node. All nodes of a cluster hold the same document.
+///
+/// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. The
+/// port and the store file then become free a moment later. To use them again, or to send all data before the
+/// process ends, await [`shutdown`](Node::shutdown) first.
+///
+/// Reads and writes are synchronous, wait for no peer, and work offline. A write is visible to every later
+/// read on this node. It is safe when other nodes have it, see [`replicated`](Node::replicated).
+///
+/// ```no_run
+/// use crdt_core::OrSet;
+/// use crdt_sync::{Identity, Node};
+///
+/// # async fn run(identity: Identity) -> Result<(), Box<dyn std::error::Error>> {
+/// let node = Node::<OrSet<String>>::builder()
+///     .listen("0.0.0.0:4433".parse()?)
+///     .identity(identity)
+///     .peers(["london.example.org:4433"])
+///     .start()
+///     .await?;
+/// node.update(|cart| cart.insert("apple".to_owned()))?;
+/// assert!(node.read(|cart| cart.contains("apple"))?);
+/// # Ok(())
+/// # }
+/// ```
+pub struct Node<T: Replicated> {
+    inner: Arc<Inner<T>>,
+}
+
+/// One use of a document.
+struct Inner<T: Replicated> {
+    document: Arc<Document<T>>,
+    /// Keeps the document in memory.
+    in_use: Use,
+    /// Closed with this use. Subscriptions then end.
+    dropped: watch::Sender<()>,
+    running: Arc<Running>,
+}
+
+impl<T: Replicated> Clone for Node<T> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone() }
+    }
+}
+
+impl<T: Replicated> fmt::Debug for Node<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The engine is not printed: the caller may be inside an `update`, which holds its lock.
+        let mut node = f.debug_struct("Node");
+        node.field("name", &self.name()).field("address", &self.local_addr()).finish_non_exhaustive()
+    }
+}
+
+impl<T: Replicated> Drop for Inner<T> {
+    fn drop(&mut self) {
+        self.in_use.dropped();
+    }
+}
+
+impl<T: Replicated> Node<T> {
+    pub(in crate::net) fn new(running: Arc<Running>, in_use: Use, document: Arc<Document<T>>) -> Self {
+        in_use.taken();
+        Self { inner: Arc::new(Inner { document, in_use, dropped: watch::Sender::new(()), running }) }
+    }
+
+    /// Returns a builder for the settings of a node.
+    pub fn builder() -> Builder<T> {
+        Builder::default()
+    }
+
+    pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
+        &self.inner.running.0
+    }
+
+    /// Returns the document in memory, without its type.
+    pub(in crate::net) fn awake(&self) -> &Arc<Awake> {
+        &self.inner.document.awake
+    }
+
+    /// Returns the host of this node. It opens more documents, on the same port and links.
+    ///
+    /// ```
+    /// use crdt_core::{OrSet, PnCounter};
+    /// use crdt_sync::{Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Node::<OrSet<String>>::builder()
+    ///     .listen("127.0.0.1:0".parse()?)
+    ///     .identity(Ca::generate("shop")?.issue("tokyo")?);
+    /// let node = node.start().await?;
+    /// let visits = node.host().open::<PnCounter>("visits").await?;
+    /// visits.update(|visits| visits.add(1))?;
+    /// assert_eq!(visits.local_addr(), node.local_addr());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn host(&self) -> Host {
+        Host::new(self.inner.running.clone())
+    }
+
+    /// Edits the document. Every node will receive the changes.
+    ///
+    /// All changes of one closure become visible together: here at once, and on other nodes when they arrive.
+    /// If the closure panics, nothing is written.
+    ///
+    /// [`Written::value`](crate::Written::value) is the return value of the closure. If that value is an
+    /// error, the changes are still written, and the compiler cannot warn if you ignore it. Use
+    /// [`try_update`](Node::try_update) for a closure that can fail.
+    ///
+    /// # Errors
+    /// If the update cannot be encoded or is larger than [`max_update_bytes`](crate::Config::max_update_bytes). If
+    /// the node is frozen, retired or shut down, or its runtime is gone. If the call comes from within the node's own
+    /// `update` or `read`. Nothing was written.
+    // The compiler suggests `update` to users who call one of these methods on a node.
+    #[doc(alias("transact", "write", "add", "clear", "entry", "insert", "push", "remove", "set"))]
+    pub fn update<R>(&self, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<Written<R>, NodeError> {
+        self.write(|engine, now| engine.update(now, None, edit))?.map_err(NodeError::Update)
+    }
+
+    /// Edits the document if the closure succeeds.
+    ///
+    /// ```
+    /// use crdt_core::{BoundedCounter, InsufficientRights, OrMap};
+    /// use crdt_sync::{Node, TryError, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let identity = Ca::generate("shop")?.issue("tokyo")?;
+    /// let node = Node::<OrMap<String, BoundedCounter>>::builder().listen("127.0.0.1:0".parse()?);
+    /// let node = node.identity(identity).start().await?;
+    /// node.update(|stock| stock.entry("pens").add(5))?;
+    ///
+    /// let refused = node.try_update(|stock| {
+    ///     stock.entry("ink").add(1);
+    ///     stock.entry("pens").sub(6)
+    /// });
+    /// assert_eq!(refused.unwrap_err(), TryError::Closure(InsufficientRights { asked: 6, held: 5 }));
+    /// assert!(!node.read(|stock| stock.contains_key("ink"))?, "all of it or nothing");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// If the node lacks rights of a [`BoundedCounter`](crdt_core::BoundedCounter), it asks its peers for
+    /// some. Try again when the document has [changed](Subscription::changed).
+    ///
+    /// # Errors
+    /// The closure's error, or the node's as in [`update`](Node::update). Nothing was written.
+    pub fn try_update<R, E>(
+        &self,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<Written<R>, TryError<E>> {
+        Ok(self.write(|engine, now| engine.try_update(now, None, edit))??)
+    }
+
+    /// Edits the document as it was when `observed` was taken. The closure neither sees nor removes later
+    /// changes.
+    ///
+    /// Use this for an edit from a stale screen. Call [`Doc::observe`] in the [`read`](Node::read) that fills
+    /// the screen, and keep the result with the form or the session. It is plain data and has the same
+    /// meaning on every node.
+    ///
+    /// # Errors
+    /// As [`update`](Node::update).
+    pub fn update_observed<R>(
+        &self,
+        observed: &Observed,
+        edit: impl FnOnce(T::Editor<'_>) -> R,
+    ) -> Result<Written<R>, NodeError> {
+        self.write(|engine, now| engine.update(now, Some(observed), edit))?.map_err(NodeError::Update)
+    }
+
+    /// Edits the document as it was when `observed` was taken, like
+    /// [`update_observed`](Node::update_observed), if the closure succeeds.
+    ///
+    /// # Errors
+    /// As [`try_update`](Node::try_update).
+    pub fn try_update_observed<R, E>(
+        &self,
+        observed: &Observed,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<Written<R>, TryError<E>> {
+        Ok(self.write(|engine, now| engine.try_update(now, Some(observed), edit))??)
+    }
+
+    /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.
+    ///
+    /// Reads continue. Writes fail with [`UpdateError::Frozen`](crate::proto::UpdateError::Frozen). The node
+    /// defers the updates of its peers: it keeps, stores and forwards them, but does not show them.
+    /// [`replicated`](Node::replicated) and [`durable`](Node::durable) count deferred updates, but
+    /// [`wait_for`](Node::wait_for) waits until they are applied. [`status`](Node::status) shows their number
+    /// and size. Updates beyond [`Config::held_bytes`](crate::proto::Config::held_bytes) are not kept and
+    /// arrive again later. The freeze ends with a restart; see [`Builder::frozen`].
+    ///
+    /// A frozen node neither requests nor gives rights of a [`BoundedCounter`](crdt_core::BoundedCounter). If it
+    /// has no store, thaw it before [`shutdown`](Node::shutdown), or its rights are lost.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Node::<OrSet<String>>::builder()
+    ///     .listen("127.0.0.1:0".parse()?)
+    ///     .identity(Ca::generate("shop")?.issue("tokyo")?);
+    /// let node = node.start().await?;
+    /// node.freeze()?;
+    /// assert!(node.status()?.engine.frozen);
+    /// assert!(node.update(|set| set.insert("apple".to_owned())).is_err());
+    /// node.thaw().await?;
+    /// assert!(node.update(|set| set.insert("apple".to_owned())).is_ok());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    #[doc(alias("pause", "read-only"))]
+    pub fn freeze(&self) -> Result<(), NodeError> {
+        self.act(|engine, now| engine.any_mut().freeze(now))?;
+        tracing::info!(node = %self.name(), "frozen");
+        Ok(())
+    }
+
+    /// Applies all deferred updates in the order of their arrival, and accepts writes again.
+    ///
+    /// Readers and other tasks can run in between. If the future is dropped early, the node stays frozen,
+    /// with fewer updates left to apply.
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    pub async fn thaw(&self) -> Result<(), NodeError> {
+        while self.act(|engine, now| engine.any_mut().thaw(now))? {
+            tokio::task::yield_now().await;
+        }
+        tracing::info!(node = %self.name(), "thawed");
+        Ok(())
+    }
+
+    /// Runs a write on the engine.
+    pub(in crate::net) fn write<R>(
+        &self,
+        write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
+    ) -> Result<R, NodeError> {
+        self.awake().check_writable()?;
+        if self.hub().is_retired() {
+            return Err(NodeError::Retired);
+        }
+        self.act(write)
+    }
+
+    /// Does the same for an input that changes no data. It also works if this host may only read.
+    fn act<R>(&self, write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R) -> Result<R, NodeError> {
+        let (hub, awake) = (self.hub(), self.awake());
+        let _inside = Inside::enter(awake)?;
+        hub.check_running()?;
+        awake.check_open()?;
+        awake.visited();
+        Ok(awake.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
+    }
+
+    fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
+        let _inside = Inside::enter(self.awake())?;
+        self.awake().visited();
+        Ok(read(&self.inner.document.engine.read()))
+    }
+
+    /// Reads the document. Keep the closure short, because writes wait for it.
+    ///
+    /// The node stays locked while the closure runs. If the closure calls another node of the same process,
+    /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn read<R>(&self, read: impl FnOnce(&Doc<T>) -> R) -> Result<R, NodeError> {
+        self.engine(|engine| read(engine.doc()))
+    }
+
+    /// Returns the changes of one update, for example after [`Event::Applied`](crate::proto::Event::Applied):
+    /// its entries, each with its path, and the dots of the entries that it removed.
+    ///
+    /// Returns `None` if the log has dropped the update or merged it into a group. A newly applied update is
+    /// available, unless it arrived in a group, which can happen if the node was away for long. Updates that
+    /// are deferred while the node is [frozen](Node::freeze) are available too. Read the document if there is
+    /// no delta, and after a state transfer.
+    ///
+    /// A removal contains only the dots of the removed entries. To know their content, keep each entry when
+    /// it arrives.
+    ///
+    /// ```
+    /// # use crdt_core::LwwMap;
+    /// use crdt_sync::{Event, Node, Notice, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let identity = Ca::generate("shop")?.issue("tokyo")?;
+    /// let node = Node::<LwwMap<String, u8>>::builder().listen("127.0.0.1:0".parse()?);
+    /// let node = node.identity(identity).start().await?;
+    /// let mut changes = node.subscribe();
+    /// node.update(|settings| settings.insert("volume".to_owned(), 11))?;
+    ///
+    /// if let Some(Notice::Event(Event::Applied { update, .. })) = changes.next().await {
+    ///     let delta = node.delta_of(update)?.expect("it was just written");
+    ///     let (_, (key, written)) = &delta.entries()[0];
+    ///     assert_eq!((key.as_str(), written.value), ("volume", Some(11)));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn delta_of(&self, update: Dot) -> Result<Option<Delta<T>>, NodeError> {
+        self.engine(|engine| engine.delta_of(update))
+    }
+
+    /// Returns the last conflicts that writes of peers caused on this node, oldest first. There are at most
+    /// 256, and their values have at most one mebibyte together.
+    ///
+    /// A conflict needs no action: every node shows the same result. The list tells people which write lost.
+    /// [`NodeStatus::conflicts`](crate::NodeStatus::conflicts) counts all conflicts.
+    /// [`Doc::find_conflicts`](crdt_core::Doc::find_conflicts) finds the open ones, including those from a
+    /// state transfer.
+    ///
+    /// ```
+    /// use crdt_core::LwwMap;
+    /// use crdt_sync::{ConflictKind, Node, certs::Ca};
+    /// use std::time::Duration;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// type Prices = LwwMap<String, u32>;
+    /// let builder = || Node::<Prices>::builder().listen(any);
+    /// let tokyo = builder().identity(ca.issue("tokyo")?).start().await?;
+    /// let london = builder().identity(ca.issue("london")?).start().await?;
+    /// tokyo.update(|prices| prices.insert("tea".to_owned(), 3))?;
+    /// let later = london.update(|prices| prices.insert("tea".to_owned(), 4))?;
+    /// tokyo.add_peer(london.local_addr())?;
+    /// tokyo.wait_for(&later.token, Duration::from_secs(10)).await?;
+    ///
+    /// while tokyo.conflicts().is_empty() {
+    ///     tokio::time::sleep(Duration::from_millis(1)).await; // it is noted a moment later
+    /// }
+    /// let conflict = tokyo.conflicts().remove(0);
+    /// assert!(matches!(conflict.kind, ConflictKind::Replaced | ConflictKind::Outdone));
+    /// let (_, (key, lost)) = &conflict.writes.expect("the values are small").others[0];
+    /// println!("{key}: {:?} lost, written at {:?}", lost.value, lost.stamp);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("audit", "history"))]
+    #[must_use]
+    pub fn conflicts(&self) -> Vec<ConflictRecord<T::Entry>> {
+        self.inner.document.journal.records()
+    }
+
+    /// Returns a token for everything that this node has applied so far. Pass it to
+    /// [`wait_for`](Node::wait_for) on another node. Later reads there include at least the same data.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn token(&self) -> Result<Token, NodeError> {
+        self.awake().ask(Machine::token)
+    }
+
+    /// Returns a hash of the document. It is equal on nodes that show the same data.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn fingerprint(&self) -> Result<u128, NodeError> {
+        self.awake().ask(Machine::fingerprint)
+    }
+
+    /// Waits until this node shows all updates of the token.
+    ///
+    /// # Errors
+    /// [`WaitError::Timeout`] after the limit, with the number of missing updates.
+    #[doc(alias("read your writes", "causal"))]
+    pub async fn wait_for(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
+        self.awake().wait_for(self.hub(), token, limit).await
+    }
+
+    /// Waits until all updates of the token are in this node's store. They then survive a crash of the
+    /// process or the machine, and the node starts with them again.
+    ///
+    /// ```
+    /// # #[cfg(feature = "redb")]
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Node, certs::Ca, store::RedbStore};
+    /// use std::time::Duration;
+    ///
+    /// # let path = std::env::temp_dir().join(format!("crdt-sync-durable-{}.redb", std::process::id()));
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// let start = async || -> Result<_, Box<dyn std::error::Error>> {
+    ///     let node = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?);
+    ///     Ok(node.store(RedbStore::open(&path)?).start().await?)
+    /// };
+    /// let tokyo = start().await?;
+    /// let written = tokyo.update(|cart| cart.insert("apple".to_owned()))?;
+    /// tokyo.durable(&written.token, Duration::from_secs(10)).await?;
+    /// tokyo.shutdown().await;
+    ///
+    /// let tokyo = start().await?;
+    /// assert!(tokyo.read(|cart| cart.contains("apple"))?);
+    /// # drop(tokyo);
+    /// # std::fs::remove_file(path).ok();
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "redb"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// # Errors
+    /// [`WaitError::Volatile`] at once if the node has no store that outlives its process.
+    /// [`WaitError::NotDurable`] after the limit, with the state of the store. The data stays in the node,
+    /// which writes it when the store can.
+    #[doc(alias("fsync", "flush"))]
+    pub async fn durable(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
+        self.awake().durable(self.hub(), token, limit).await
+    }
+
+    /// Waits until `count` *other* nodes have reported all updates of the token: in their stores, or in
+    /// memory if they have no store. The write then survives the loss of this node.
+    ///
+    /// # Errors
+    /// [`WaitError::NotReplicated`] after the limit, with the number of nodes that have the updates and the
+    /// number of linked nodes. The data stays and continues to spread.
+    #[doc(alias("quorum", "acknowledged"))]
+    pub async fn replicated(&self, token: &Token, count: usize, limit: Duration) -> Result<(), WaitError> {
+        self.awake().replicated(self.hub(), token, count, limit).await
+    }
+
+    /// Waits until this node has received everything that a peer had. Returns `false` if the limit passes first.
+    ///
+    /// A document that was just opened is empty until a peer answers. Use this method if an empty document and an
+    /// unknown one differ for your application. There is no answer "not found": a peer with the document can
+    /// connect later.
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    #[doc(alias("synced", "ready", "loaded"))]
+    pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
+        self.awake().asked(self.hub(), limit).await
+    }
+
+    /// Subscribes to the events of the node from now on: applied updates, peers that connect or disconnect,
+    /// state transfers, clock skew, divergence, and refused members. A slow subscriber loses events and
+    /// receives [`Notice::Lagged`](crate::Notice::Lagged).
+    ///
+    /// Use [`Subscription::changed`] to show the whole document again after a change. Use
+    /// [`delta_of`](Node::delta_of) to follow single changes.
+    #[doc(alias("watch", "on_change"))]
+    #[must_use]
+    pub fn subscribe(&self) -> Subscription<T> {
+        Subscription::new(self.hub(), self.awake(), self.inner.dropped.subscribe())
+    }
+
+    /// Returns the name of the document. It is empty for a node from [`builder`](Node::builder).
+    #[must_use]
+    pub fn document(&self) -> &str {
+        &self.awake().name
+    }
+
+    /// Returns the name of the node, from its certificate.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.hub().name
+    }
+
+    /// Returns the name of the cluster, from the certificate of the node.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        &self.hub().cluster
+    }
+
+    /// Returns the address that the node listens on.
+    #[must_use]
+    pub fn local_addr(&self) -> SocketAddr {
+        self.hub().address()
+    }
+
+    /// Stops the node after all its data is on every linked peer and in its store, or after
+    /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts when it has reported the
+    /// data as applied.
+    ///
+    /// Returns `true` if no data depends on this process any more: all linked peers and the store have
+    /// everything. Returns `false` if one of them lacks data, or if there is neither a linked peer nor a
+    /// store. In that case the last handle may hold the only copy of some data.
+    ///
+    /// The rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next start from it
+    /// has them again. A node without a store first gives them to a linked peer. Without a linked peer, they are
+    /// lost: no node can use them any more. They are also lost if such a node crashes, or is dropped without a
+    /// shutdown.
+    ///
+    /// From now on writes are refused, and reads continue. The store is closed, unless its disk hangs. The
+    /// port becomes free when the last handle is gone and QUIC has stopped waiting for peers that do not
+    /// answer, after about three seconds.
+    ///
+    /// This also ends the [host](Node::host) and its other documents, if the node was started by a
+    /// [`builder`](Node::builder). For a document from [`Host::open`], only the document is shut down: its
+    /// handles refuse writes until it is opened again.
+    #[doc(alias("stop", "close"))]
+    pub async fn shutdown(&self) -> bool {
+        match self.awake().is_root() {
+            true => self.hub().shutdown().await,
+            false => self.awake().shutdown(self.hub()).await,
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Links to replicas outside the cluster, over a transport of the application.
+
+use std::error::Error;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::node::Node;
+use crate::net::Replicated;
+use crate::net::document::loaded::{Awake, Outlet};
+use crate::net::document::registry::Use;
+use crate::net::env;
+use crate::net::error::NodeError;
+use crate::net::hub::Hub;
+use crate::proto::{PeerError, PeerId};
+
+/// The size of a message if the engine can choose it.
+const MESSAGE: usize = 16 << 10;
+/// After this many small messages within [`MOMENT`], the next ones wait for the rest of it. One message then
+/// carries all updates of that time. This reduces the cost of many guests.
+const SMALL_MESSAGES: u32 = 8;
+/// A browser draws about once in this time.
+const MOMENT: Duration = Duration::from_millis(15);
+
+/// A link to a replica outside the cluster, such as a browser. The application carries its messages, usually over
+/// a WebSocket.
+///
+/// The transport must deliver messages whole, in order and once. The application authenticates the replica and
+/// encrypts the transport. Send the messages of [`next`](Pipe::next), and pass received ones to
+/// [`take`](Pipe::take), in two loops. Close the transport if one of them fails. The link ends when this value is
+/// dropped.
+///
+/// The replica runs a [`proto::Engine`](crate::proto::Engine) with the same document type and cluster name. Here it
+/// is a [guest](crate::proto::Engine::connected_guest): its updates reach all nodes, but it does not count as a copy.
+///
+/// A slow replica costs one message and a position in the log. If it sends too fast, `take` waits.
+///
+/// ```
+/// use crdt_core::OrSet;
+/// use crdt_sync::proto::{Config, Engine, Now, PeerId};
+/// use crdt_sync::{Node, certs::Ca};
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let identity = Ca::generate("shop")?.issue("tokyo")?;
+/// # let node = Node::<OrSet<String>>::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?;
+/// let pipe = node.attach("alice")?;
+/// node.update(|set| set.insert("book".to_owned()))?;
+///
+/// // The other end of the transport.
+/// let (link, now) = (PeerId(0), Now::default());
+/// let mut browser = Engine::<OrSet<String>>::new(Config::new("shop"), [1; 32], now)?;
+/// browser.connected(link, node.name(), now);
+/// while !browser.doc().contains("book") {
+///     while let Some(message) = browser.poll_message(link, 1_200, now) {
+///         pipe.take(&message).await?;
+///     }
+///     browser.handle_message(link, &pipe.next().await?, now)?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+pub struct Pipe {
+    hub: Arc<Hub>,
+    document: Use,
+    peer: PeerId,
+    end: Arc<End>,
+}
+
+/// This node's end of a pipe.
+struct End {
+    /// Wakes [`Pipe::next`] when there may be something to send.
+    wake: Notify,
+    state: Mutex<State>,
+}
+
+struct State {
+    refused: Option<PeerError>,
+    /// The start of the current moment, and the number of small messages since then.
+    since: Instant,
+    small: u32,
+}
+
+impl Outlet for End {
+    fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    fn refuse(&self, _: &Hub, error: &PeerError) {
+        self.refused(error);
+    }
+}
+
+impl<T: Replicated> Node<T> {
+    /// Attaches a replica outside the cluster, for example a browser. `name` appears in status and logs.
+    ///
+    /// [`NodeStatus::engine`](crate::NodeStatus::engine) lists attached replicas as `guests`. The limit is
+    /// [`Config::max_guests`](crate::proto::Config::max_guests). [`Node::cut`] does not affect them.
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    #[doc(alias("browser", "websocket", "guest"))]
+    pub fn attach(&self, name: &str) -> Result<Pipe, NodeError> {
+        Pipe::new(self.hub(), self.awake(), name, true)
+    }
+
+    /// Attaches a replica that may only read. Its first update fails with [`PeerError::ReadOnly`]. An engine of
+    /// this project learns its access from the hello and sends none.
+    ///
+    /// # Errors
+    /// As [`attach`](Node::attach).
+    pub fn attach_reader(&self, name: &str) -> Result<Pipe, NodeError> {
+        Pipe::new(self.hub(), self.awake(), name, false)
+    }
+}
+
+impl Pipe {
+    fn new(hub: &Arc<Hub>, document: &Arc<Awake>, name: &str, may_write: bool) -> Result<Self, NodeError> {
+        hub.check_running()?;
+        document.ask(|_| ())?;
+        let state = State { refused: None, since: env::instant(), small: 0 };
+        let end = Arc::new(End { wake: Notify::new(), state: Mutex::new(state) });
+        let document = Use::new(document.clone());
+        document.taken();
+        let pipe = Self { hub: hub.clone(), document, peer: hub.next_peer(), end };
+        pipe.document.attach(hub, pipe.peer, pipe.end.clone(), |engine, now| {
+            engine.connected_guest(pipe.peer, name, may_write, now);
+        });
+        Ok(pipe)
+    }
+
+    /// Waits for the next message to the replica. If the future is dropped early, no message is lost.
+    ///
+    /// # Errors
+    /// If the link is refused or the node has stopped.
+    pub async fn next(&self) -> Result<Vec<u8>, PipeError> {
+        let mut ended = self.hub.ended();
+        loop {
+            let pause = self.end.lock().pause();
+            if let Some(pause) = pause {
+                sleep(pause).await;
+            }
+            self.check()?;
+            let message =
+                self.document.output(&self.hub, |engine, now| engine.poll_message(self.peer, MESSAGE, now));
+            if let Some(message) = message {
+                self.end.lock().count(message.len());
+                return Ok(message);
+            }
+            tokio::select! {
+                () = self.end.wake.notified() => {}
+                _ = ended.wait_for(|ended| *ended) => {}
+            }
+        }
+    }
+
+    /// Applies a message from the replica. Waits if the replica sends too many messages without new data. Read the
+    /// next message from the transport only after that.
+    ///
+    /// # Errors
+    /// If the message is refused, or the link was refused before, or the node has stopped.
+    pub async fn take(&self, message: &[u8]) -> Result<(), PipeError> {
+        self.check()?;
+        let (taken, pause) = self.document.input(&self.hub, |engine, now| {
+            let taken = engine.handle_message(self.peer, message, now);
+            (taken, engine.pause(self.peer, now))
+        });
+        if let Err(error) = taken {
+            self.end.refused(&error);
+            return Err(PipeError::Refused(error));
+        }
+        if let Some(pause) = pause {
+            sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the largest message in either direction, in bytes. Configure the transport to refuse larger ones.
+    #[must_use]
+    pub fn max_message_bytes(&self) -> usize {
+        self.hub.max_frame
+    }
+
+    fn check(&self) -> Result<(), PipeError> {
+        let refused = self.end.lock().refused.clone();
+        if let Some(error) = refused {
+            return Err(PipeError::Refused(error));
+        }
+        if *self.hub.ended().borrow() { Err(PipeError::Stopped) } else { Ok(()) }
+    }
+}
+
+impl fmt::Debug for Pipe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pipe").field("peer", &self.peer).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Pipe {
+    fn drop(&mut self) {
+        self.document.detach(&self.hub, self.peer);
+        self.document.dropped();
+    }
+}
+
+impl End {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    fn refused(&self, error: &PeerError) {
+        self.lock().refused = Some(error.clone());
+        self.wake.notify_one();
+    }
+}
+
+impl State {
+    fn count(&mut self, bytes: usize) {
+        if self.since.elapsed() >= MOMENT {
+            (self.since, self.small) = (env::instant(), 0);
+        }
+        self.small += u32::from(bytes < MESSAGE / 2);
+    }
+
+    /// Returns how long the next message waits, so that it can carry more.
+    fn pause(&self) -> Option<Duration> {
+        let left = MOMENT.saturating_sub(self.since.elapsed());
+        (self.small > SMALL_MESSAGES && !left.is_zero()).then_some(left)
+    }
+}
+
+/// The reason why a [`Pipe`] has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PipeError {
+    /// The node refuses the replica. Tell the replica the text of this error, and close the transport.
+    Refused(PeerError),
+    /// The node has stopped. The replica can connect to another node.
+    Stopped,
+}
+
+impl fmt::Display for PipeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(error) => write!(f, "the link was refused: {error}"),
+            Self::Stopped => f.write_str("the node has stopped"),
+        }
+    }
+}
+
+impl Error for PipeError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Self::Refused(error) => Some(error),
+            Self::Stopped => None,
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Retirement of members.
+
+use std::sync::atomic::Ordering;
+
+use super::host::Host;
+use super::node::Node;
+use crate::net::Replicated;
+use crate::net::error::NodeError;
+use crate::net::hub::Hub;
+use crate::net::tasks::dial::configured::GOOD_LINK;
+use crate::net::tasks::wait::Inside;
+use crate::proto::GoneForGood;
+
+impl<T: Replicated> Node<T> {
+    /// Retires a member that has stopped for good. All members refuse this name from now on, also after a restart of
+    /// the whole cluster, and they tell the refused node why. That node then refuses writes. The name never returns: give the machine a new name and
+    /// an empty store.
+    ///
+    /// The member's rights of a [`BoundedCounter`](crdt_core::BoundedCounter) move to this node, as soon as all other
+    /// members have agreed. [`Status::blockers`](crate::Status::blockers) names members that are missing for this.
+    /// They also keep the nodes from freeing the memory of removed keys.
+    ///
+    /// In the named documents of a [`Host`](crate::Host), this happens when a program opens them. The rights move to a
+    /// member that has the document open.
+    ///
+    /// Read [`GoneForGood`] before you confirm: if the member still runs somewhere, units can be sold twice.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{GoneForGood, Node, certs::Ca};
+    /// use std::time::Duration;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// let london = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("london")?).start().await?;
+    /// let tokyo = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?);
+    /// let tokyo = tokyo.peers([london.local_addr()]).start().await?;
+    /// let written = tokyo.update(|cart| cart.insert("apple".to_owned()))?;
+    /// tokyo.replicated(&written.token, 1, Duration::from_secs(10)).await?;
+    /// assert!(london.retire("tokyo", GoneForGood).is_err(), "it is running");
+    ///
+    /// tokyo.shutdown().await;
+    /// while london.retire("tokyo", GoneForGood).is_err() {
+    ///     tokio::time::sleep(Duration::from_millis(10)).await; // the link ends
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the member is linked to this node or unknown, or is this node itself, or if this node was shut down.
+    /// Nothing has changed.
+    #[doc(alias("decommission", "forget", "removenode"))]
+    pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
+        self.hub().retire(member)
+    }
+
+    /// Retires all nodes that no member knows. Only clusters with data from version 0.1.0 need this call, once, after
+    /// all nodes run a newer version and have been linked. See
+    /// [`Blocker::Unlisted`](crate::Blocker::Unlisted).
+    ///
+    /// # Errors
+    /// If this node was shut down, or the call comes from within its own `update` or `read`.
+    pub fn retire_unlisted(&self, _: GoneForGood) -> Result<(), NodeError> {
+        let hub = self.hub();
+        let _inside = Inside::enter(&hub.root)?;
+        hub.check_running()?;
+        hub.root.input(hub, |engine, now| engine.retire_unlisted(now));
+        tracing::info!(node = %self.name(), "unlisted members retired");
+        Ok(())
+    }
+}
+
+impl Host {
+    /// Retires a member that has stopped for good: see [`Node::retire`].
+    ///
+    /// # Errors
+    /// As [`Node::retire`].
+    #[doc(alias("decommission", "removenode"))]
+    pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
+        self.hub().retire(member)
+    }
+}
+
+impl Hub {
+    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So one lasting link
+    /// outweighs the word of another peer, and no single peer can stop the writes of a linked node.
+    pub(in crate::net) fn is_retired(&self) -> bool {
+        self.is_called_retired.load(Ordering::Acquire)
+            && self.links().live.values().all(|link| link.since.elapsed() < GOOD_LINK)
+    }
+
+    fn retire(&self, member: &str) -> Result<(), NodeError> {
+        let _inside = Inside::enter(&self.root)?;
+        self.check_running()?;
+        self.root.input(self, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
+        tracing::info!(node = %self.name, member, "member retired");
+        Ok(())
+    }
+}

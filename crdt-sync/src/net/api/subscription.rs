@@ -1,0 +1,115 @@
+//! Subscriptions to the events of a node.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::{Arc, Weak};
+
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::sync::watch;
+
+use crate::net::Replicated;
+use crate::net::document::loaded::Awake;
+use crate::net::hub::Hub;
+use crate::net::status::notice::Notice;
+use crate::proto::{Event, Machine};
+
+/// A bounded stream of a node's events, from [`Node::subscribe`](crate::Node::subscribe).
+pub struct Subscription<T: Replicated> {
+    notices: Receiver<Notice>,
+    /// Sees the end of the host.
+    ended: watch::Receiver<bool>,
+    /// Sees the end of the last handle of the document.
+    dropped: watch::Receiver<()>,
+    document: Weak<Awake>,
+    /// The name of the node.
+    node: String,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T: Replicated> Subscription<T> {
+    pub(in crate::net) fn new(hub: &Hub, document: &Arc<Awake>, dropped: watch::Receiver<()>) -> Self {
+        Self {
+            notices: document.subscribe(hub.subscriber_events()),
+            ended: hub.ended(),
+            dropped,
+            document: Arc::downgrade(document),
+            node: hub.name.clone(),
+            value: PhantomData,
+        }
+    }
+
+    /// Returns the next event, or `None` after the node was shut down or dropped.
+    ///
+    /// Safe to cancel: no event is lost.
+    pub async fn next(&mut self) -> Option<Notice> {
+        let told = tokio::select! {
+            // Events from before the end are still delivered.
+            biased;
+            told = self.notices.recv() => told,
+            // The end is a separate signal, because the subscriber may hold a handle that keeps the node
+            // alive.
+            _ = self.ended.wait_for(|ended| *ended) => return None,
+            _ = self.dropped.changed() => return None,
+        };
+        let missed = match told {
+            // The engine had more events at once than it keeps.
+            Ok(Notice::Event(Event::Lost { events })) => events,
+            Ok(notice) => return Some(notice),
+            Err(RecvError::Lagged(missed)) => missed,
+            Err(RecvError::Closed) => return None,
+        };
+        let resume = self.document.upgrade()?.read(Machine::token);
+        Some(Notice::Lagged { missed, resume })
+    }
+
+    /// Waits until the document has changed since the subscription or the last call. Several changes count as
+    /// one, and all other events until then are skipped. Returns `false` if the node has ended.
+    ///
+    /// Use this to show the whole document again after each change. Safe to cancel: the next call reports a
+    /// change that this one did not report.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let identity = Ca::generate("shop")?.issue("tokyo")?;
+    /// let node = Node::<OrSet<u32>>::builder().listen("127.0.0.1:0".parse()?);
+    /// let node = node.identity(identity).start().await?;
+    /// let mut changes = node.subscribe(); // before the first reading, so that nothing is missed
+    /// let screen = tokio::spawn({
+    ///     let node = node.clone();
+    ///     async move {
+    ///         while node.read(|set| set.len())? < 100 {
+    ///             assert!(changes.changed().await);
+    ///         }
+    ///         Ok::<(), crdt_sync::NodeError>(())
+    ///     }
+    /// });
+    /// for n in 0..100 {
+    ///     node.update(|set| set.insert(n))?;
+    /// }
+    /// screen.await??;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn changed(&mut self) -> bool {
+        loop {
+            match self.next().await {
+                None => return false,
+                Some(notice) if notice.is_change() => break,
+                Some(_) => {}
+            }
+        }
+        while !matches!(self.notices.try_recv(), Err(TryRecvError::Empty | TryRecvError::Closed)) {}
+        true
+    }
+}
+
+impl<T: Replicated> fmt::Debug for Subscription<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Subscription").field("node", &self.node).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,59 @@
+//! Undo and redo on a node.
+
+use crdt_core::UndoLog;
+
+use crate::net::error::NodeError;
+use crate::net::{Node, Replicated};
+use crate::proto::Written;
+
+/// Undo and redo of a user's own changes: see [`UndoLog`].
+impl<T: Replicated> Node<T> {
+    /// Edits the document like [`update`](Node::update), and keeps the change in `log`.
+    ///
+    /// A program has one log for each user or window. It can keep all of them for one node.
+    ///
+    /// ```
+    /// use crdt_core::{Text, UndoLog};
+    /// use crdt_sync::{Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Node::<Text>::builder().listen("127.0.0.1:0".parse()?);
+    /// let node = node.identity(Ca::generate("notes")?.issue("tokyo")?).start().await?;
+    /// let mut undo = UndoLog::default();
+    /// node.update_undoable(&mut undo, |note| note.push_str("hello"))?;
+    /// assert!(node.undo(&mut undo)?.is_some());
+    /// assert!(node.read(|note| note.is_empty())?);
+    /// node.redo(&mut undo)?;
+    /// assert_eq!(node.read(|note| note.to_string())?, "hello");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`update`](Node::update). The log is then unchanged.
+    pub fn update_undoable<R>(
+        &self,
+        log: &mut UndoLog<T>,
+        edit: impl FnOnce(T::Editor<'_>) -> R,
+    ) -> Result<Written<R>, NodeError> {
+        self.write(|engine, now| engine.update_undoable(now, log, edit))?.map_err(NodeError::Update)
+    }
+
+    /// Takes back the last change of `log`, and leaves the changes of all others. Returns `None` if there is nothing
+    /// to take back.
+    ///
+    /// # Errors
+    /// As [`update`](Node::update). The change can then be undone later.
+    pub fn undo(&self, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, NodeError> {
+        self.write(|engine, now| engine.undo(now, log))?.map_err(NodeError::Update)
+    }
+
+    /// Makes the last undone change of `log` again. Returns `None` if no change was undone.
+    ///
+    /// # Errors
+    /// As [`update`](Node::update). The change can then be made again later.
+    pub fn redo(&self, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, NodeError> {
+        self.write(|engine, now| engine.redo(now, log))?.map_err(NodeError::Update)
+    }
+}

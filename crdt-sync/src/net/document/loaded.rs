@@ -1,0 +1,513 @@
+//! A document in memory: its engine, its peers, and the signals for waiting tasks.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard, RwLockWriteGuard};
+use tokio::sync::{broadcast, watch};
+use tokio::time::Instant;
+
+use crate::net::SharedMachine;
+use crate::net::env;
+use crate::net::error::NodeError;
+use crate::net::hub::Hub;
+use crate::net::status::conflicts::ConflictWatch;
+use crate::net::status::notice::Notice;
+use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId, Rested, UpdateError};
+
+/// The other end of one peer of an engine, such as a QUIC link.
+pub(in crate::net) trait Outlet: Send + Sync {
+    /// The engine may have a frame or a datagram for the peer.
+    fn wake(&self);
+
+    /// The engine refuses the peer.
+    fn refuse(&self, hub: &Hub, error: &PeerError);
+}
+
+/// A document in memory. It does not depend on the type of the document.
+///
+/// Its locks are held only for a moment, and never two at once.
+pub(in crate::net) struct Awake {
+    /// The name of the document. It is empty for the document of [`Node::builder`](crate::Node::builder).
+    pub(in crate::net) name: String,
+    /// Whether the type of the document is a struct, so that hosts without the type can keep it.
+    pub(in crate::net) is_struct: bool,
+    pub(in crate::net) conflicts: Arc<ConflictWatch>,
+    /// Whether the node had data when it started, or has since received all data of its peers.
+    pub(in crate::net) joined: AtomicBool,
+    engine: Arc<SharedMachine>,
+    /// The number of uses that keep the document in memory: handles, conversations and tasks.
+    uses: AtomicUsize,
+    /// The number of handles that the application has, without their clones.
+    handles: AtomicUsize,
+    /// The state hash at the last time when a peer had the same document, or 0.
+    compared: AtomicU64,
+    /// Whether a peer that has the document may have no conversation about it. The next change then opens one.
+    is_quiet: AtomicBool,
+    /// Whether the document waits for the store.
+    pub(in crate::net) is_unstored: AtomicBool,
+    /// The last known activity, and its time.
+    active: Mutex<((u64, u64, u64), Instant)>,
+    /// Counts the peers that were connected.
+    attached: AtomicU64,
+    /// The memory that the document takes, in bytes, and the number of updates when it was measured.
+    size: Mutex<(usize, u64)>,
+    /// Whether the application had a handle since the document is in memory.
+    was_used: AtomicBool,
+    /// Whether each peer that answered lets this host write, by name.
+    grants: Mutex<BTreeMap<String, bool>>,
+    /// Whether the document was shut down and not opened since.
+    is_shut: AtomicBool,
+    /// The peers of the engine.
+    outlets: Mutex<BTreeMap<PeerId, Arc<dyn Outlet>>>,
+    /// The number of times the user has accessed the engine.
+    visits: AtomicU64,
+    /// Counts the inputs of the engine. Tasks that wait for an update or a report watch it.
+    progress: watch::Sender<u64>,
+    /// The latest time for the next call of the engine.
+    timer: watch::Sender<Option<Instant>>,
+    /// Exists from the first subscription on, because it allocates room for all its events.
+    notices: OnceLock<broadcast::Sender<Notice>>,
+}
+
+/// The way in which an input releases the lock of the engine.
+#[derive(Clone, Copy)]
+pub(in crate::net) enum Unlock {
+    /// A waiting thread gets the lock next. Otherwise a busy link would take it again before that thread wakes up.
+    Fair,
+    /// The same thread can take the lock again at once. The application can then write in a loop without a pause.
+    Fast,
+}
+
+/// Returns an engine without the type of its document.
+type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
+
+/// The actions that an engine requests.
+struct Wanted {
+    refused: Vec<(PeerId, PeerError)>,
+    ready: Vec<PeerId>,
+    due: Option<Duration>,
+    /// Whether an update was applied.
+    is_changed: bool,
+    /// Members without a conversation that the others wait for.
+    missing: Vec<String>,
+    /// Whether there is something for the store, and whether it is urgent.
+    store: Option<bool>,
+    /// Whether a write lacked rights that no peer of the engine could give.
+    lacks_peers: bool,
+}
+
+impl Awake {
+    pub(in crate::net) fn new(name: &str, is_struct: bool, engine: Arc<SharedMachine>) -> Self {
+        Machine::will_ask_to_save(&mut *engine.write());
+        Self {
+            name: name.to_owned(),
+            is_struct,
+            conflicts: Arc::default(),
+            joined: AtomicBool::new(false),
+            engine,
+            uses: AtomicUsize::new(0),
+            handles: AtomicUsize::new(0),
+            compared: AtomicU64::new(0),
+            is_quiet: AtomicBool::new(true),
+            is_unstored: AtomicBool::new(false),
+            active: Mutex::new(((0, 0, 0), env::instant())),
+            attached: AtomicU64::new(0),
+            size: Mutex::default(),
+            was_used: AtomicBool::new(false),
+            grants: Mutex::default(),
+            is_shut: AtomicBool::new(false),
+            outlets: Mutex::default(),
+            visits: AtomicU64::new(0),
+            progress: watch::Sender::new(0),
+            timer: watch::Sender::new(None),
+            notices: OnceLock::new(),
+        }
+    }
+
+    /// Returns whether this is the document of the empty name.
+    pub(in crate::net) fn is_root(&self) -> bool {
+        self.name.is_empty()
+    }
+
+    /// Counts a use. The document stays in memory until [`unused`](Awake::unused).
+    pub(in crate::net) fn used(&self) {
+        self.uses.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(in crate::net) fn unused(&self) {
+        self.uses.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    pub(in crate::net) fn is_used(&self) -> bool {
+        self.uses.load(Ordering::Acquire) > 0
+    }
+
+    /// Counts a handle of the application.
+    pub(in crate::net) fn taken(&self) {
+        self.handles.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns whether this is the first handle since the document is in memory.
+    pub(in crate::net) fn is_first_use(&self) -> bool {
+        !self.was_used.swap(true, Ordering::AcqRel)
+    }
+
+    /// Counts the end of a handle.
+    pub(in crate::net) fn dropped(&self) {
+        self.handles.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    /// Returns whether the engine has peers.
+    pub(in crate::net) fn has_peers(&self) -> bool {
+        !self.outlets().is_empty()
+    }
+
+    pub(in crate::net) fn has_handles(&self) -> bool {
+        self.handles.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns how long there was no access of the application, no new update and no new peer, as far as this method
+    /// was called.
+    pub(in crate::net) fn idle(&self) -> Duration {
+        let updates = self.read(|engine| engine.vector().len());
+        let activity = (self.visits(), updates, self.attached.load(Ordering::Relaxed));
+        let mut active = self.active.lock();
+        if active.0 != activity {
+            *active = (activity, env::instant());
+        }
+        active.1.elapsed()
+    }
+
+    /// Returns about how much memory the document takes, in bytes. Measures it again after many updates, because that
+    /// reads the whole document.
+    pub(in crate::net) fn measure(&self) -> usize {
+        let updates = self.read(|engine| engine.vector().len());
+        let (size, then) = *self.size.lock();
+        if size > 0 && updates <= then + then / 8 + 16 {
+            return size;
+        }
+        let size = self.read(Machine::memory);
+        *self.size.lock() = (size, updates);
+        size
+    }
+
+    /// Notes that a conversation about the document has ended, and that the peer may lack the next update.
+    pub(in crate::net) fn quiet(&self) {
+        self.is_quiet.store(true, Ordering::SeqCst);
+    }
+
+    /// Notes that a peer has the document with this state hash.
+    pub(in crate::net) fn compared(&self, state: u64) {
+        self.compared.store(state, Ordering::Relaxed);
+        self.progressed();
+    }
+
+    /// Returns whether a peer had the same document since it is in memory.
+    pub(in crate::net) fn was_shared(&self) -> bool {
+        self.compared.load(Ordering::Relaxed) != 0
+    }
+
+    /// Returns whether the document has not changed since a peer had the same.
+    pub(in crate::net) fn is_shared(&self) -> bool {
+        self.compared.load(Ordering::Relaxed) == self.read(Machine::state_hash)
+    }
+
+    /// Removes the right to write from an unused engine and returns it with the state hash. Returns `None` if
+    /// the engine has to stay.
+    pub(in crate::net) fn rest(&self) -> Option<(u64, Option<Rested>)> {
+        let mut engine = self.engine.try_write()?;
+        let engine: &mut Machine = &mut *engine;
+        engine.can_rest().then(|| (engine.state_hash(), engine.rest()))
+    }
+
+    /// Refuses writes from now on.
+    pub(in crate::net) fn shut(&self) {
+        self.is_shut.store(true, Ordering::Release);
+    }
+
+    /// Accepts writes again.
+    pub(in crate::net) fn reopen(&self, hub: &Hub) {
+        if self.is_shut.swap(false, Ordering::AcqRel) {
+            self.input(hub, |engine, now| engine.stay(now));
+        }
+    }
+
+    /// Notes whether a peer lets this host write the document.
+    pub(in crate::net) fn granted(&self, peer: &str, may_write: bool) {
+        let mut grants = self.grants.lock();
+        grants.insert(peer.to_owned(), may_write);
+    }
+
+    /// Returns an error if the document was shut down.
+    pub(in crate::net) fn check_open(&self) -> Result<(), NodeError> {
+        if self.is_shut.load(Ordering::Acquire) { Err(NodeError::Stopped) } else { Ok(()) }
+    }
+
+    /// Returns an error if all peers that answered let this host read only.
+    pub(in crate::net) fn check_writable(&self) -> Result<(), NodeError> {
+        if self.is_root() {
+            // All members may write it.
+            return Ok(());
+        }
+        let grants = self.grants.lock();
+        let is_read_only = !grants.is_empty() && grants.values().all(|may_write| !may_write);
+        if is_read_only { Err(NodeError::Update(UpdateError::ReadOnly)) } else { Ok(()) }
+    }
+
+    fn outlets(&self) -> MutexGuard<'_, BTreeMap<PeerId, Arc<dyn Outlet>>> {
+        self.outlets.lock()
+    }
+
+    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
+    /// for the peer. The caller takes this data with [`output`](Awake::output) and passes received frames to
+    /// [`input`](Awake::input).
+    pub(in crate::net) fn attach(
+        &self,
+        hub: &Hub,
+        peer: PeerId,
+        outlet: Arc<dyn Outlet>,
+        connect: impl FnOnce(&mut Machine, Now),
+    ) {
+        self.outlets().insert(peer, outlet);
+        self.attached.fetch_add(1, Ordering::Relaxed);
+        self.input(hub, connect);
+    }
+
+    /// Disconnects a peer from the engine.
+    pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
+        self.outlets().remove(&peer);
+        self.input(hub, |engine, now| engine.disconnected(peer, now));
+    }
+
+    /// Reads the engine.
+    pub(in crate::net) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+        read(&*self.engine.read())
+    }
+
+    /// Reads the engine, or returns `None` if its lock is not free within the limit.
+    pub(in crate::net) fn try_read<R>(&self, limit: Duration, read: impl FnOnce(&Machine) -> R) -> Option<R> {
+        self.engine.try_read_for(limit).map(|engine| read(&*engine))
+    }
+
+    /// Counts an access of the user to the engine, for a write or a read.
+    pub(in crate::net) fn visited(&self) {
+        self.visits.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of accesses so far.
+    pub(in crate::net) fn visits(&self) -> u64 {
+        self.visits.load(Ordering::Relaxed)
+    }
+
+    /// Passes an input of a task to the engine, and performs the actions that it requests.
+    pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        let engine = self.engine.try_write().unwrap_or_else(|| {
+            let _waits = hub.inbound.wait();
+            self.engine.write()
+        });
+        self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
+    }
+
+    /// Passes an input to the locked engine, releases the lock, and performs the actions that the engine requests.
+    /// `untyped` drops the type of the document.
+    pub(in crate::net) fn drive<D: ?Sized, R>(
+        &self,
+        hub: &Hub,
+        (mut engine, untyped): (RwLockWriteGuard<'_, Machine<D>>, Untyped<D>),
+        unlock: Unlock,
+        input: impl FnOnce(&mut Machine<D>, Now) -> R,
+    ) -> R {
+        let now = hub.now();
+        let result = input(&mut engine, now);
+        let wanted = self.wanted(hub, untyped(&mut engine), now);
+        match unlock {
+            Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
+            Unlock::Fast => drop(engine),
+        }
+        self.fulfil(hub, &wanted);
+        result
+    }
+
+    /// Returns the actions that the engine requests after an input at this time. Publishes its events under
+    /// the lock, so that subscribers see them in the right order.
+    fn wanted(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Wanted {
+        let is_changed = self.publish(hub, engine);
+        let missing = engine.take_missing();
+        let refused = std::iter::from_fn(|| engine.poll_refused()).collect();
+        let store = if self.is_root() { None } else { engine.wants_store() };
+        let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
+        Wanted {
+            refused,
+            ready: engine.ready(now),
+            due: engine.poll_timeout(),
+            is_changed,
+            missing,
+            store,
+            lacks_peers,
+        }
+    }
+
+    /// Performs the requested actions after the lock is released.
+    fn fulfil(&self, hub: &Hub, wanted: &Wanted) {
+        for (peer, error) in &wanted.refused {
+            let outlet = self.outlets().get(peer).cloned();
+            if let Some(outlet) = outlet {
+                outlet.refuse(hub, error);
+            }
+        }
+        self.set_timer(hub, wanted.due);
+        if let Some(is_urgent) = wanted.store {
+            hub.unstored.add(self, is_urgent);
+        }
+        let lacks_members = !wanted.missing.is_empty() && !self.is_root();
+        let seeks_members = lacks_members && hub.are_linked(&wanted.missing);
+        if lacks_members && !seeks_members && hub.few_links {
+            hub.input(|engine, now| engine.seek_members(&wanted.missing, now));
+        }
+        if wanted.is_changed && self.is_quiet.swap(false, Ordering::SeqCst) || seeks_members {
+            hub.changed(&self.name);
+        }
+        if wanted.lacks_peers {
+            // Silent hosts give rights in a new conversation.
+            hub.offer(&self.name);
+        }
+        if !wanted.ready.is_empty() {
+            let outlets = self.outlets();
+            wanted.ready.iter().filter_map(|peer| outlets.get(peer)).for_each(|outlet| outlet.wake());
+        }
+        self.progressed();
+    }
+
+    /// Takes an output from the engine. A waiting thread gets the lock next.
+    pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        let mut guard = self.engine.write();
+        let engine: &mut Machine = &mut *guard;
+        let result = output(engine, hub.now());
+        self.publish(hub, engine);
+        let due = engine.poll_timeout();
+        RwLockWriteGuard::unlock_fair(guard);
+        self.set_timer(hub, due);
+        result
+    }
+
+    /// Sets the time of the next call of the engine. An earlier time stays: an early call does no harm, and
+    /// setting a timer costs time.
+    fn set_timer(&self, hub: &Hub, due: Option<Duration>) {
+        // A time beyond the range of the clock never comes.
+        let Some(due) = due.and_then(|due| hub.started.checked_add(due)) else { return };
+        self.timer.send_if_modified(|timer| {
+            let earlier = timer.is_none_or(|timer| due < timer);
+            if earlier {
+                *timer = Some(due);
+            }
+            earlier
+        });
+    }
+
+    /// Calls the engine when its timer is due. The engine then sets the timer again.
+    pub(in crate::net) fn timeout(&self, hub: &Hub) {
+        self.timer.send_replace(None);
+        self.input(hub, |engine, now| engine.handle_timeout(now));
+    }
+
+    /// Returns a receiver for the time of the next call of the engine.
+    pub(in crate::net) fn timer(&self) -> watch::Receiver<Option<Instant>> {
+        self.timer.subscribe()
+    }
+
+    /// Passes on the events of the engine. Returns whether the document has changed.
+    fn publish(&self, hub: &Hub, engine: &mut Machine) -> bool {
+        let mut is_changed = false;
+        while let Some(event) = engine.poll_event() {
+            is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
+            self.note(hub, &event);
+            self.notify(Notice::Event(event));
+        }
+        is_changed
+    }
+
+    /// Wakes all waiting tasks.
+    pub(in crate::net) fn progressed(&self) {
+        if self.progress.receiver_count() > 0 {
+            self.progress.send_modify(|count| *count = count.wrapping_add(1));
+        }
+    }
+
+    /// Returns a receiver that sees every input from now on.
+    pub(in crate::net) fn progress(&self) -> watch::Receiver<u64> {
+        self.progress.subscribe()
+    }
+
+    /// Sends a notice to all subscribers.
+    pub(in crate::net) fn notify(&self, notice: Notice) {
+        if let Some(notices) = self.notices.get() {
+            // It is no error if there are no subscribers.
+            let _ = notices.send(notice);
+        }
+    }
+
+    /// Returns a receiver that can be this many notices behind.
+    pub(in crate::net) fn subscribe(&self, room: usize) -> broadcast::Receiver<Notice> {
+        self.notices.get_or_init(|| broadcast::Sender::new(room)).subscribe()
+    }
+
+    /// Logs the events that matter to operators.
+    fn note(&self, hub: &Hub, event: &Event) {
+        let document = (!self.name.is_empty()).then_some(self.name.as_str());
+        match event {
+            // Conversations about named documents begin and end all the time, while their link stays.
+            Event::PeerUp { peer, name } | Event::PeerDown { peer, name } if document.is_some() => {
+                tracing::trace!(document, peer = %name, link = peer.0, "conversation changed");
+            }
+            Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
+            Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
+            // The dialling tasks now read the table of members.
+            Event::Member(member) => {
+                if self.is_root() && member.state == MemberState::Retired {
+                    hub.retired().push(member.name.clone());
+                }
+                hub.links_changed();
+            }
+            Event::Diverged { peer, ours, theirs } => {
+                tracing::error!(
+                    document,
+                    link = peer.0,
+                    ours,
+                    theirs,
+                    "replicas diverged: same updates, different state"
+                );
+            }
+            Event::Drift { ahead, .. } => {
+                hub.clock.stamp_ahead(*ahead);
+                tracing::warn!(document, ?ahead, "timestamp ahead of the local clock");
+            }
+            Event::NearLimit { limit, used, allowed } => {
+                tracing::warn!(document, limit, used, allowed, "80 % of a limit in use");
+            }
+            Event::TooLarge { peer, name, update, size, allowed } => {
+                tracing::warn!(document, link = peer.0, peer = %name, ?update, size, allowed, "data above the limit of a peer");
+            }
+            // The texts come from peers: `Debug` escapes them.
+            Event::Unreadable { path, reason, entries, .. } => {
+                tracing::warn!(document, ?path, ?reason, entries, "value not readable by this build");
+            }
+            Event::Conflict { update, dot } => self.conflicts.found(*update, *dot),
+            Event::WalkStarted { peer, role } => {
+                tracing::info!(document, link = peer.0, ?role, "state transfer started");
+            }
+            Event::WalkFinished { peer, role, outcome } => {
+                tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
+            }
+            _ => tracing::trace!(document, ?event, "event"),
+        }
+    }
+}
+
+impl Drop for Awake {
+    fn drop(&mut self) {
+        self.conflicts.end();
+    }
+}

@@ -1,0 +1,15 @@
+//! One loaded document, and the table of all documents. Nothing here uses a connection or starts a task.
+//!
+//! - `access`: the rights of peers for documents
+//! - `store`: the open store of a host
+//! - `untyped`: documents whose type the program does not know
+//! - `loaded`: an engine with its peers and signals
+//! - `typed`: a loaded document with its type
+//! - `registry`: all named documents, loaded or evicted
+
+pub(super) mod access;
+pub(super) mod loaded;
+pub(super) mod registry;
+pub(super) mod store;
+pub(super) mod typed;
+pub(super) mod untyped;

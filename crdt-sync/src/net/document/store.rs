@@ -1,0 +1,81 @@
+//! The open store of a host, for all its documents.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+
+use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
+
+/// Returns whether no host writes this document to its store. The name decides, so all hosts agree without a setting.
+pub(in crate::net) fn is_volatile(document: &str) -> bool {
+    document.starts_with("volatile/")
+}
+
+/// A store that several tasks use, one at a time.
+pub(in crate::net) struct Archive {
+    /// `None` after it was closed.
+    store: Mutex<Option<Box<dyn Store>>>,
+    pub(in crate::net) place: String,
+    /// How long updates may gather for it.
+    pub(in crate::net) wait: Duration,
+    pub(in crate::net) is_volatile: bool,
+    /// Whether the program has set it. Otherwise it only holds resting documents.
+    pub(in crate::net) is_given: bool,
+    /// Whether it can hold named documents.
+    pub(in crate::net) has_names: bool,
+}
+
+impl Archive {
+    /// Returns the store, and its named documents. Without a store, resting documents stay
+    /// in memory, as bytes.
+    pub(in crate::net) async fn open(
+        store: Option<Box<dyn Store>>,
+    ) -> Result<(Arc<Self>, BTreeMap<String, DocumentInfo>), StoreError> {
+        let is_given = store.is_some();
+        let store = store.unwrap_or_else(|| Box::new(MemoryStore::default()));
+        let (place, wait, is_volatile) = (store.place(), store.longest_wait(), store.is_volatile());
+        let list = move || {
+            let mut store = store;
+            (store.documents(), store)
+        };
+        let (documents, store) = spawn_blocking(list).await.map_err(|_| panicked(&place))?;
+        let (documents, store) = (documents?, Mutex::new(Some(store)));
+        let has_names = documents.is_some();
+        let archive = Self { store, place, wait, is_volatile, is_given, has_names };
+        Ok((Arc::new(archive), documents.unwrap_or_default()))
+    }
+
+    /// Returns a store in memory for the volatile documents.
+    pub(in crate::net) fn in_memory() -> Arc<Self> {
+        let store = MemoryStore::default();
+        let (place, wait) = (store.place(), Duration::ZERO);
+        let store = Mutex::new(Some(Box::new(store) as _));
+        Arc::new(Self { store, place, wait, is_volatile: true, is_given: false, has_names: true })
+    }
+
+    /// Uses the store on a thread that may block. Returns `None` if the store is closed or has panicked.
+    pub(in crate::net) async fn with<R: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&mut dyn Store) -> R + Send + 'static,
+    ) -> Option<R> {
+        let this = self.clone();
+        let work = move || this.store.lock().ok()?.as_mut().map(|store| work(&mut **store));
+        spawn_blocking(work).await.ok().flatten()
+    }
+
+    /// Closes the store. This can write, too.
+    pub(in crate::net) async fn close(self: &Arc<Self>) {
+        let this = self.clone();
+        let close = move || drop(this.store.lock().map(|mut store| store.take()));
+        let _ = spawn_blocking(close).await;
+    }
+}
+
+/// Returns the error of a store that can no longer be used.
+pub(in crate::net) fn panicked(place: &str) -> StoreError {
+    let (kind, reason) = (ErrorKind::Other, "the store panicked".to_owned());
+    StoreError::new(place, StoreFault::Disk { kind, reason })
+}

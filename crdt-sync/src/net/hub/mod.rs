@@ -1,0 +1,469 @@
+//! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::SharedMachine;
+use super::config::NetConfig;
+use super::document::access::{Access, Rule};
+use super::document::loaded::Awake;
+use super::document::registry::{Documents, Use};
+use super::document::store::Archive;
+use super::env;
+use super::error::NodeError;
+use super::link::connection::Link;
+use super::link::peer_table::PeerTable;
+use super::status::clock::ClockWatch;
+use super::status::inbound::Inbound;
+use super::status::notice::Notice;
+use super::status::report::{Connections, Traffic};
+use super::status::store_health::StoreHealth;
+use super::tasks::persist::named::Unstored;
+use super::tls::validity::Validity;
+use super::transport::admission::Admission;
+use super::transport::allowlist::{Door, Network};
+use super::transport::link_error::{Close, LinkError};
+use super::transport::trust::Trust;
+use crate::proto::{Batch, Machine, Now, PeerId};
+
+/// The interval between two warnings about failed handshakes of strangers.
+const SELDOM: Duration = Duration::from_secs(1);
+/// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
+/// of them.
+const SUBSCRIBER_EVENTS: usize = 1 << 20;
+
+/// The state that all tasks of one host share. It does not depend on the types of the documents.
+///
+/// The table of links has its own lock. No task holds a lock across an await, or this one together with that of
+/// an engine. The locks inside `trust` are held only to copy or replace a value.
+pub(super) struct Hub {
+    pub(super) name: String,
+    pub(super) cluster: String,
+    /// A random value from the start. It tells a restarted peer from a peer that dials twice.
+    pub(super) incarnation: [u8; 16],
+    pub(super) net: NetConfig,
+    pub(super) endpoint: quinn::Endpoint,
+    pub(super) trust: Trust,
+    pub(super) runtime: Handle,
+    pub(super) max_frame: usize,
+    pub(super) admission: Door,
+    pub(super) store: StoreHealth,
+    pub(super) clock: ClockWatch,
+    pub(super) inbound: Inbound,
+    /// Whether the system has closed the socket, and there is no new one yet.
+    pub(super) socket_lost: AtomicBool,
+    /// The validity of the current certificate.
+    validity: Mutex<Option<Validity>>,
+    /// The document of the empty name. Its engine also keeps the table of members.
+    pub(super) root: Arc<Awake>,
+    /// Whether the program has a document of the empty name.
+    pub(super) has_root: bool,
+    /// The documents with a name.
+    pub(super) documents: Documents,
+    /// Wakes the task that looks for idle documents.
+    pub(super) documents_changed: Notify,
+    pub(super) unstored: Unstored,
+    pub(super) archive: Arc<Archive>,
+    /// The place where volatile documents rest.
+    pub(super) memory: Arc<Archive>,
+    /// Whether the host also keeps documents that it never opened.
+    pub(super) keeps_all: bool,
+    /// Whether the node links to its neighbours only.
+    pub(super) few_links: bool,
+    access: Option<Rule>,
+    /// The names of all retired members.
+    retired: Mutex<Vec<String>>,
+    /// Whether a peer has refused this node as retired.
+    pub(super) is_called_retired: AtomicBool,
+    links: Mutex<Links>,
+    pub(super) started: Instant,
+    next_peer: AtomicU64,
+    stopping: AtomicBool,
+    /// Whether the runtime is gone, and all tasks of the node with it.
+    orphaned: AtomicBool,
+    ended: watch::Sender<bool>,
+    /// Counts the changes of the table of links. Dialling tasks watch it.
+    link_changes: watch::Sender<u64>,
+    /// Ends the pauses between attempts to dial.
+    hurry: watch::Sender<()>,
+}
+
+/// The connections of a node.
+#[derive(Default)]
+pub(super) struct Links {
+    /// The current links by the name of the peer.
+    pub(super) live: BTreeMap<String, Arc<Link>>,
+    /// Names whose links are cut for a test.
+    pub(super) cut: BTreeSet<String>,
+    /// Whether all links are cut.
+    pub(super) all_cut: bool,
+    /// The addresses of the peers whose links were cut.
+    pub(super) cut_off: BTreeMap<String, SocketAddr>,
+    /// Names with a connection that is being settled.
+    pub(super) settling: BTreeSet<String>,
+    /// The known state of each peer.
+    pub(super) peers: PeerTable,
+    /// Counts of connections. The number of open ones is not kept here.
+    pub(super) counts: Connections,
+    /// The traffic of closed links.
+    pub(super) past: Traffic,
+    /// The numbers of links that calls need at the moment.
+    pub(super) demands: Vec<usize>,
+    /// The time of the last warning about a failed handshake.
+    told: Option<Instant>,
+}
+
+impl Links {
+    /// Registers this link for its peer, and returns the previous one.
+    pub(super) fn link(&mut self, link: &Arc<Link>) -> Option<Arc<Link>> {
+        self.counts.made += 1;
+        let old = self.live.insert(link.name.clone(), link.clone());
+        let Self { peers, live, .. } = self;
+        peers.linked(&link.name, link.connection.remote_address(), |name| live.contains_key(name));
+        old
+    }
+
+    /// Counts a failed incoming handshake. Returns whether to log a warning. The warnings are limited,
+    /// because strangers can cause any number of failures.
+    pub(super) fn incoming_failed(&mut self) -> bool {
+        self.counts.incoming_failed += 1;
+        let tell = self.told.is_none_or(|told| told.elapsed() >= SELDOM);
+        if tell {
+            self.told = Some(env::instant());
+        }
+        tell
+    }
+
+    /// Returns how many links the node should have at least.
+    pub(super) fn demand(&self) -> usize {
+        self.demands.iter().copied().max().unwrap_or(0)
+    }
+
+    fn fail(&mut self, name: &str, address: SocketAddr, error: LinkError) {
+        let Self { peers, live, counts, .. } = self;
+        counts.refused += u64::from(error.is_refusal());
+        counts.duplicate_names += u64::from(matches!(error, LinkError::DuplicateName { .. }));
+        peers.failed(name, address, error, |name| live.contains_key(name));
+    }
+}
+
+impl Hub {
+    /// Must be called on a tokio runtime.
+    pub(super) fn new(
+        name: &str,
+        engine: Arc<SharedMachine>,
+        (net, allowed): (NetConfig, Vec<Network>),
+        (endpoint, trust): (quinn::Endpoint, Trust),
+        archive: Arc<Archive>,
+        (has_root, keeps_all, access): (bool, bool, Option<Rule>),
+    ) -> Self {
+        let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
+        let few_links = config.few_links;
+        // Members that both use a document may have no link to each other.
+        let keeps_all = keeps_all || few_links && archive.has_names;
+        let begin = Now { mono: Duration::ZERO, wall_ms: env::wall_ms() };
+        Self {
+            name: name.to_owned(),
+            cluster: config.cluster,
+            incarnation: env::random(),
+            admission: Door::new(allowed, Admission::new(net.handshakes_per_ip)),
+            store: StoreHealth::default(),
+            clock: ClockWatch::new(begin, config.max_drift),
+            inbound: Inbound::default(),
+            socket_lost: AtomicBool::new(false),
+            validity: Mutex::default(),
+            net,
+            endpoint,
+            trust,
+            runtime: Handle::current(),
+            max_frame: config.max_frame,
+            root: Arc::new(Awake::new("", false, engine)),
+            documents: Documents::default(),
+            documents_changed: Notify::new(),
+            unstored: Unstored::default(),
+            archive,
+            memory: Archive::in_memory(),
+            has_root,
+            keeps_all,
+            few_links,
+            access,
+            retired: Mutex::new(retired),
+            is_called_retired: AtomicBool::new(false),
+            links: Mutex::default(),
+            started: env::instant(),
+            next_peer: AtomicU64::new(0),
+            stopping: AtomicBool::new(false),
+            orphaned: AtomicBool::new(false),
+            ended: watch::Sender::new(false),
+            link_changes: watch::Sender::new(0),
+            hurry: watch::Sender::new(()),
+        }
+    }
+
+    /// Returns the span that names the node in its log messages.
+    pub(super) fn span(&self) -> tracing::Span {
+        tracing::info_span!(parent: None, "node", node = %self.name)
+    }
+
+    /// Returns the current time for the engine. Call it under the engine's lock. A time that was read before
+    /// waiting for the lock could be earlier than the engine's last one.
+    pub(super) fn now(&self) -> Now {
+        let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms() };
+        if let Some(by_ms) = self.clock.compare(now) {
+            tracing::warn!(node = %self.name, by_ms, "this machine's clock was set");
+        }
+        now
+    }
+
+    /// Reads the engine of the document of the empty name.
+    pub(super) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+        self.root.read(read)
+    }
+
+    /// Passes an input to the engine of the document of the empty name.
+    pub(super) fn input<R>(&self, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        self.root.input(self, input)
+    }
+
+    pub(super) fn links(&self) -> MutexGuard<'_, Links> {
+        self.links.lock()
+    }
+
+    /// Returns the names of all retired members. Named documents learn of them from here.
+    pub(super) fn retired(&self) -> MutexGuard<'_, Vec<String>> {
+        self.retired.lock()
+    }
+
+    /// Returns whether this host has a link to each of these members.
+    pub(super) fn are_linked(&self, names: &[String]) -> bool {
+        let links = self.links();
+        names.iter().all(|name| links.live.contains_key(name))
+    }
+
+    /// Returns the next batch for the store.
+    pub(super) fn next_batch(&self) -> Option<Batch> {
+        let has_root = self.has_root;
+        let poll =
+            |engine: &mut Machine, _| if has_root { engine.poll_persist() } else { engine.poll_roll() };
+        let batch = self.root.output(self, poll);
+        self.store.given(batch.is_some());
+        batch
+    }
+
+    /// Adds to the batch. Returns whether more pieces of a state follow.
+    pub(super) fn extend_batch(&self, batch: &mut Batch) -> bool {
+        self.root.output(self, |engine, _| engine.extend_persist(batch))
+    }
+
+    /// Closes a link whose peer broke a rule, unless it is closed already.
+    pub(super) fn refuse_link(&self, link: &Link, error: LinkError) {
+        if link.connection.close_reason().is_none() {
+            link.close(Close::refusal(&error), &error.to_string());
+            self.report(&link.name, link.connection.remote_address(), error);
+        }
+    }
+
+    /// Closes a link if its peer is no longer acceptable.
+    pub(super) fn recheck(&self, link: &Link) -> Result<(), Close> {
+        let Err(error) = self.trust.allows(&link.connection) else { return Ok(()) };
+        if link.connection.close_reason().is_none() {
+            let error = LinkError::Untrusted { reason: error.to_string() };
+            link.close(Close::Untrusted, &error.to_string());
+            self.report(&link.name, link.connection.remote_address(), error);
+        }
+        Err(Close::Untrusted)
+    }
+
+    /// Closes all links whose peers are no longer acceptable.
+    pub(super) fn recheck_all(&self) {
+        let links: Vec<_> = self.links().live.values().cloned().collect();
+        // New links are checked again in `keep`.
+        for link in links {
+            let _ = self.recheck(&link);
+        }
+    }
+
+    /// Records an error between this node and a member. Notifies subscribers if a person should look.
+    pub(super) fn report(&self, name: &str, address: SocketAddr, error: LinkError) {
+        match &error {
+            LinkError::DuplicateName { .. } => tracing::error!(peer = %name, %address, %error, "refused"),
+            error if error.is_refusal() => tracing::warn!(peer = %name, %address, %error, "refused"),
+            error => tracing::debug!(peer = %name, %address, %error, "not linked"),
+        }
+        if matches!(error, LinkError::Retired { .. }) {
+            self.is_called_retired.store(true, Ordering::Release);
+        }
+        self.links().fail(name, address, error.clone());
+        if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
+            self.root.input(self, |engine, now| engine.refused_as_double(name, now));
+        }
+        if error.is_refusal() {
+            self.notify(&Notice::Refused { name: name.to_owned(), address, error });
+        }
+    }
+
+    /// Records that a document is not exchanged with a peer. The link and its other documents continue.
+    pub(super) fn fault(&self, link: &Link, document: &Awake, error: LinkError) {
+        let (name, address) = (link.name.clone(), link.address());
+        tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
+        document.notify(Notice::Refused { name, address, error });
+    }
+
+    /// Returns a receiver that sees every change of the table of links from now on.
+    pub(super) fn link_changes(&self) -> watch::Receiver<u64> {
+        self.link_changes.subscribe()
+    }
+
+    pub(super) fn links_changed(&self) {
+        self.link_changes.send_modify(|count| *count = count.wrapping_add(1));
+    }
+
+    /// Returns a receiver that sees every request to dial at once from now on.
+    pub(super) fn hurries(&self) -> watch::Receiver<()> {
+        self.hurry.subscribe()
+    }
+
+    /// Ends all pauses between attempts to dial, because the cause of earlier failures may be gone.
+    pub(super) fn hurry(&self) {
+        self.hurry.send_replace(());
+        self.links_changed();
+    }
+
+    /// Returns the rights of a peer for a named document.
+    pub(super) fn access(&self, peer: &str, document: &str) -> Access {
+        self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
+    }
+
+    pub(super) fn may_see(&self, peer: &str, document: &str) -> bool {
+        self.access(peer, document) != Access::None
+    }
+
+    /// Returns all documents in memory.
+    pub(super) fn awake(&self) -> Vec<Use> {
+        std::iter::once(Use::new(self.root.clone())).chain(self.documents.awake()).collect()
+    }
+
+    /// Calls `each` with every link, without the lock on their table.
+    pub(super) fn each_link(&self, each: impl FnMut(&Arc<Link>)) {
+        let links: Vec<_> = self.links().live.values().cloned().collect();
+        links.iter().for_each(each);
+    }
+
+    /// Sends a notice to the subscribers of all documents.
+    pub(super) fn notify(&self, notice: &Notice) {
+        self.awake().iter().for_each(|document| document.notify(notice.clone()));
+    }
+
+    /// Returns how many notices a subscriber can be behind.
+    pub(super) fn subscriber_events(&self) -> usize {
+        self.net.subscriber_events.min(SUBSCRIBER_EVENTS)
+    }
+
+    /// Returns an id for a new connection. Ids are never used again.
+    pub(super) fn next_peer(&self) -> PeerId {
+        PeerId(self.next_peer.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns whether the node refuses new work: it was shut down, or its runtime is gone.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopped() || self.is_orphaned()
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_orphaned(&self) -> bool {
+        self.orphaned.load(Ordering::Acquire)
+    }
+
+    /// Returns an error if the node refuses new work.
+    pub(super) fn check_running(&self) -> Result<(), NodeError> {
+        match (self.is_stopped(), self.is_orphaned()) {
+            (true, _) => Err(NodeError::Stopped),
+            (false, true) => Err(NodeError::NoRuntime),
+            (false, false) => Ok(()),
+        }
+    }
+
+    /// Records that the runtime dropped the tasks of the node. If the node has not ended, it refuses new work
+    /// from now on.
+    pub(super) fn orphan(&self) {
+        if *self.ended.borrow() {
+            return;
+        }
+        self.orphaned.store(true, Ordering::Release);
+        tracing::error!(node = %self.name, "the runtime of the node is gone");
+        self.awake().iter().for_each(|document| document.progressed());
+    }
+
+    pub(super) fn validity(&self) -> Option<Validity> {
+        *self.validity.lock()
+    }
+
+    /// Records the validity of the current certificate.
+    pub(super) fn shows(&self, validity: Option<Validity>) {
+        *self.validity.lock() = validity;
+    }
+
+    /// Refuses writes and new links from now on. Existing links stay.
+    pub(super) fn stop(&self) {
+        self.stopping.store(true, Ordering::Release);
+        self.links().live.values().for_each(|link| link.wake.notify_one());
+        self.awake().iter().for_each(|document| document.progressed());
+        self.links_changed();
+    }
+
+    /// Closes all links and ends all tasks.
+    pub(super) fn end(&self, words: &str) {
+        self.stop();
+        self.endpoint.close(Close::Bye.code(), words.as_bytes());
+        if !self.ended.send_replace(true) {
+            tracing::info!(node = %self.name, why = words, "stopped");
+        }
+    }
+
+    /// Returns a receiver that sees the end of the node.
+    pub(super) fn ended(&self) -> watch::Receiver<bool> {
+        self.ended.subscribe()
+    }
+
+    /// Returns whether links to this peer, or to all peers, are forbidden.
+    pub(super) fn is_barred(&self, name: Option<&str>) -> bool {
+        let links = self.links();
+        let cut = links.all_cut || name.is_some_and(|name| links.cut.contains(name));
+        drop(links);
+        cut || name.is_some_and(|name| self.trust.is_revoked(name))
+    }
+
+    /// Returns whether there is a link to this name, or to this address.
+    pub(super) fn is_linked(&self, name: Option<&str>, address: Option<SocketAddr>) -> bool {
+        let links = self.links();
+        let there = |link: &Arc<Link>| Some(link.connection.remote_address()) == address;
+        name.is_some_and(|name| links.live.contains_key(name)) || links.live.values().any(there)
+    }
+}
+
+/// Runs a task until the node ends. A task that slept longer would keep the node's port in use.
+///
+/// The task runs on the runtime that started the node, because users call from any thread. Its log messages
+/// name the node.
+pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'static) {
+    let mut ended = hub.ended();
+    let until_end = async move {
+        tokio::select! {
+            () = task => {}
+            _ = ended.wait_for(|ended| *ended) => {}
+        }
+    };
+    hub.runtime.spawn(until_end.instrument(hub.span()));
+}

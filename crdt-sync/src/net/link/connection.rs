@@ -1,0 +1,201 @@
+//! One connection to a peer, and the test whether the peer still answers.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quinn::Connection;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::net::document::loaded::Outlet;
+use crate::net::env;
+use crate::net::hub::Hub;
+use crate::net::status::report::{LinkStatus, Traffic};
+use crate::net::tasks::substreams::Talks;
+use crate::net::transport::link_error::{Close, LinkError};
+use crate::net::transport::quic::DATAGRAM_BUFFER;
+use crate::net::transport::socket::canonical;
+use crate::proto::{PeerError, PeerId};
+
+/// An old connection has this long to answer before a new one replaces it.
+pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
+/// The number of probes in that time, since datagrams can be lost.
+const PROBES: u32 = 4;
+/// The interval between checks for received packets.
+const LISTEN: Duration = Duration::from_secs(1);
+/// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
+/// differs.
+const OURS: u8 = 0;
+const PING: u8 = 0;
+const PONG: u8 = 1;
+
+/// A connection that both sides agreed to keep.
+pub(in crate::net) struct Link {
+    pub(in crate::net) peer: PeerId,
+    pub(in crate::net) name: String,
+    /// Identifies one start of the peer.
+    pub(in crate::net) incarnation: [u8; 16],
+    pub(in crate::net) connection: Connection,
+    /// Whether this node dialled it.
+    pub(in crate::net) dialled: bool,
+    /// The time at which both sides agreed.
+    pub(in crate::net) since: Instant,
+    /// Wakes the writer when there may be something to send.
+    pub(in crate::net) wake: Notify,
+    pub(in crate::net) frames_sent: AtomicU64,
+    pub(in crate::net) frames_received: AtomicU64,
+    /// Bytes that the stream has not accepted yet.
+    pub(in crate::net) waiting: AtomicUsize,
+    /// The conversations about named documents.
+    pub(in crate::net) talks: Talks,
+    heard: Mutex<Heard>,
+    /// The number of the last probe. `answered` has the number of the last probe that the peer answered.
+    asked: AtomicU64,
+    answered: watch::Sender<u64>,
+}
+
+/// The time of the last received packet.
+struct Heard {
+    at: Instant,
+    /// The number of received packets at that time.
+    packets: u64,
+}
+
+/// The link is a peer of the document of the empty name.
+impl Outlet for Link {
+    fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    fn refuse(&self, hub: &Hub, error: &PeerError) {
+        hub.refuse_link(self, LinkError::Protocol(error.clone()));
+    }
+}
+
+impl Link {
+    pub(in crate::net) fn new(
+        (peer, name): (PeerId, String),
+        incarnation: [u8; 16],
+        connection: Connection,
+        (keeps_all, max_frame): (bool, usize),
+    ) -> Arc<Self> {
+        let dialled = connection.side().is_client();
+        Arc::new(Self {
+            peer,
+            name,
+            incarnation,
+            dialled,
+            talks: Talks::new(dialled, keeps_all, max_frame),
+            connection,
+            wake: Notify::new(),
+            frames_sent: AtomicU64::new(0),
+            frames_received: AtomicU64::new(0),
+            waiting: AtomicUsize::new(0),
+            heard: Mutex::new(Heard { at: env::instant(), packets: 0 }),
+            since: env::instant(),
+            asked: AtomicU64::new(0),
+            answered: watch::Sender::new(0),
+        })
+    }
+
+    /// Returns the address of the peer.
+    pub(in crate::net) fn address(&self) -> SocketAddr {
+        canonical(self.connection.remote_address())
+    }
+
+    pub(in crate::net) fn close(&self, reason: Close, words: &str) {
+        self.connection.close(reason.code(), words.as_bytes());
+    }
+
+    /// Returns the bytes and frames on this link so far.
+    pub(in crate::net) fn traffic(&self) -> Traffic {
+        let stats = self.connection.stats();
+        Traffic {
+            bytes_sent: stats.udp_tx.bytes,
+            bytes_received: stats.udp_rx.bytes,
+            frames_sent: self.frames_sent.load(Ordering::Relaxed),
+            frames_received: self.frames_received.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Returns the time of the last received packet, as of the last check.
+    pub(in crate::net) fn heard(&self) -> Instant {
+        let packets = self.connection.stats().udp_rx.datagrams;
+        let mut heard = self.heard.lock();
+        if heard.packets != packets {
+            *heard = Heard { at: env::instant(), packets };
+        }
+        heard.at
+    }
+
+    /// Checks regularly for received packets. QUIC itself closes a silent connection.
+    pub(in crate::net) async fn listen(self: Arc<Self>) {
+        loop {
+            self.heard();
+            sleep(LISTEN).await;
+        }
+    }
+
+    pub(in crate::net) fn status(&self) -> LinkStatus {
+        LinkStatus {
+            name: self.name.clone(),
+            address: self.address(),
+            dialled: self.dialled,
+            round_trip: self.connection.rtt(),
+            since_heard: self.heard().elapsed(),
+            waiting_bytes: self.waiting.load(Ordering::Relaxed) + self.talks.waiting.load(Ordering::Relaxed),
+            waiting_datagram_bytes: DATAGRAM_BUFFER
+                .saturating_sub(self.connection.datagram_send_buffer_space()),
+            traffic: self.traffic(),
+        }
+    }
+
+    /// Returns whether the peer answers on this connection now. Received packets do not prove that: the
+    /// process that sent them may have died since.
+    pub(in crate::net) async fn answers(&self) -> bool {
+        let question = self.asked.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut answered = self.answered.subscribe();
+        let heard = async {
+            for _ in 0..PROBES {
+                let _ = self.connection.send_datagram(own_datagram(PING, question).into());
+                if timeout(PROBE / PROBES, answered.wait_for(|last| *last >= question)).await.is_ok() {
+                    return true;
+                }
+            }
+            false
+        };
+        tokio::select! {
+            heard = heard => heard,
+            _ = self.connection.closed() => false,
+        }
+    }
+
+    /// Handles a datagram of the driver. Returns false if it belongs to the engine.
+    pub(in crate::net) fn handle_datagram(&self, datagram: &[u8]) -> bool {
+        match datagram {
+            [OURS, PING, question @ ..] => {
+                if let Ok(question) = <[u8; 8]>::try_from(question) {
+                    let answer = own_datagram(PONG, u64::from_le_bytes(question));
+                    let _ = self.connection.send_datagram(answer.into());
+                }
+                true
+            }
+            [OURS, PONG, question @ ..] => {
+                if let Ok(question) = <[u8; 8]>::try_from(question) {
+                    self.answered.send_replace(u64::from_le_bytes(question));
+                }
+                true
+            }
+            _ => false,
+        }
+    }
+}
+
+fn own_datagram(kind: u8, question: u64) -> Vec<u8> {
+    let mut datagram = vec![OURS, kind];
+    datagram.extend_from_slice(&question.to_le_bytes());
+    datagram
+}

@@ -1,0 +1,503 @@
+//! The peer table: addresses to dial, and peers that were linked before.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::net::env;
+use crate::net::transport::link_error::LinkError;
+use crate::net::transport::socket::canonical;
+use crate::proto::PeerError;
+
+/// The maximum number of known peers. A new one replaces the unlinked peer whose entry is the oldest.
+const REMEMBERED: usize = 1024;
+
+/// The number of addresses of one host name that the node dials.
+const ADDRESSES: usize = 64;
+
+/// The node refuses new links from a flooding peer for this long.
+const BANISHED: Duration = Duration::from_secs(10);
+
+/// The addresses to dial, and the known peers.
+#[derive(Default)]
+pub(in crate::net) struct PeerTable {
+    /// The addresses to dial, by numbers that are never reused.
+    targets: BTreeMap<u64, DialTarget>,
+    next_target: u64,
+    /// Peers that the application removed, each with the number of the next target at that time. The node dials
+    /// them again when a later target leads to them.
+    removed: BTreeMap<String, u64>,
+    /// The peers that showed a certificate, by the name in it.
+    met: BTreeMap<String, Met>,
+    /// Test addresses of host names. They replace a lookup by the system.
+    #[cfg(test)]
+    pub(in crate::net) names: BTreeMap<String, Vec<SocketAddr>>,
+}
+
+/// An address that this node dials.
+#[derive(Clone, Debug)]
+pub(in crate::net) struct DialTarget {
+    /// `host:port`.
+    pub(in crate::net) host: String,
+    /// The name that the peer must have, if one was configured.
+    pub(in crate::net) expected: Option<String>,
+    /// The address of the host. It is unknown until the first lookup.
+    pub(in crate::net) address: Option<SocketAddr>,
+    /// The configured target, if this one is a further address of the same host.
+    further: Option<u64>,
+    /// Whether a node with few links should dial this target once.
+    is_visited: bool,
+    /// Ends the pause between attempts if the address has changed or the target was removed.
+    pub(in crate::net) moved: Arc<Notify>,
+    /// The name of the peer at this address, if known.
+    pub(in crate::net) name: Option<String>,
+    /// Whether the peer was found at another address later. Another peer may have this address now.
+    pub(in crate::net) doubtful: bool,
+    pub(in crate::net) phase: Phase,
+    pub(in crate::net) failure: Option<Failure>,
+}
+
+/// The state of dialling.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::net) enum Phase {
+    /// The node does not dial: there is a link, or links to the peer are not allowed.
+    #[default]
+    Idle,
+    Dialling,
+    /// The node waits before the next attempt.
+    Pausing,
+    /// The address is this node's own.
+    Own,
+}
+
+/// A peer that has shown its certificate.
+#[derive(Clone, Debug)]
+pub(in crate::net) struct Met {
+    /// The last known address.
+    pub(in crate::net) address: SocketAddr,
+    /// The number of connections to this peer that were kept.
+    pub(in crate::net) made: u64,
+    /// The time of the last packet on a connection that has ended.
+    pub(in crate::net) heard: Option<Instant>,
+    pub(in crate::net) failure: Option<Failure>,
+    /// The time of the last change of this entry.
+    touched: Instant,
+}
+
+/// The last error, and its time.
+#[derive(Clone, Debug)]
+pub(in crate::net) struct Failure {
+    pub(in crate::net) error: LinkError,
+    pub(in crate::net) at: Instant,
+}
+
+impl Failure {
+    fn new(error: LinkError) -> Self {
+        Self { error, at: env::instant() }
+    }
+}
+
+impl DialTarget {
+    pub(in crate::net) fn new(host: String, expected: Option<String>) -> Self {
+        Self {
+            address: host.parse().ok().map(canonical),
+            host,
+            name: expected.clone(),
+            expected,
+            further: None,
+            is_visited: true,
+            moved: Arc::default(),
+            doubtful: false,
+            phase: Phase::Idle,
+            failure: None,
+        }
+    }
+
+    /// Changes the address. Returns whether the target had none before.
+    fn move_to(&mut self, address: SocketAddr) -> bool {
+        let is_first = self.address.replace(address).is_none();
+        // The peer at the old address may be linked, and another one can be at the new address.
+        self.doubtful = self.name.is_some() && self.expected.is_none();
+        self.moved.notify_one();
+        is_first
+    }
+
+    /// Returns whether the host is an IP address with a port, or a name with a port.
+    pub(in crate::net) fn is_address(&self) -> bool {
+        let is_name = |(host, port): (&str, &str)| {
+            !host.is_empty()
+                && !host.contains([':', '[', ']'])
+                && port.parse::<u16>().is_ok_and(|port| port > 0)
+        };
+        let address = self.host.parse::<SocketAddr>();
+        address.map_or_else(|_| self.host.rsplit_once(':').is_some_and(is_name), |at| at.port() > 0)
+    }
+}
+
+impl PeerTable {
+    /// Adds a target and returns its number. Returns `None` if the same target exists.
+    pub(in crate::net) fn add(&mut self, new: DialTarget) -> Option<u64> {
+        if self.targets.values().any(|target| (&target.host, &target.expected) == (&new.host, &new.expected))
+        {
+            return None;
+        }
+        if let Some(name) = &new.expected {
+            self.removed.remove(name);
+        }
+        Some(self.insert(new))
+    }
+
+    fn insert(&mut self, new: DialTarget) -> u64 {
+        let number = self.next_target;
+        self.next_target += 1;
+        self.targets.insert(number, new);
+        number
+    }
+
+    /// Replaces the addresses of a target's host by the found ones. Each address gets a target of its own.
+    /// Returns the targets that no task dials yet.
+    ///
+    /// An address that stays keeps its target. A new address takes over the target of one that is gone.
+    pub(in crate::net) fn locate(&mut self, target: u64, found: &[SocketAddr]) -> Vec<u64> {
+        let Some(configured) = self.targets.get(&target).cloned() else { return Vec::new() };
+        let (mut free, mut known) = (Vec::new(), Vec::new());
+        for (number, other) in &self.targets {
+            if *number == target || other.further == Some(target) {
+                match other.address.filter(|address| found.contains(address)) {
+                    Some(address) => known.push(address),
+                    None => free.push(*number),
+                }
+            }
+        }
+        let room = ADDRESSES.saturating_sub(known.len());
+        let mut fresh = found.iter().copied().filter(|address| !known.contains(address)).take(room);
+        let mut begun = Vec::new();
+        free.retain(|number| {
+            let Some(address) = fresh.next() else { return true };
+            if let Some(target) = self.targets.get_mut(number)
+                && target.move_to(address)
+            {
+                begun.push(*number);
+            }
+            false
+        });
+        for address in fresh {
+            let (name, phase, failure) = (configured.expected.clone(), Phase::Idle, None);
+            let (further, moved) = (Some(target), Arc::default());
+            let address = Some(address);
+            let (doubtful, is_visited) = (false, false);
+            let configured = configured.clone();
+            let new = DialTarget {
+                address,
+                name,
+                phase,
+                failure,
+                further,
+                moved,
+                doubtful,
+                is_visited,
+                ..configured
+            };
+            begun.push(self.insert(new));
+        }
+        self.leave(target, &free);
+        begun
+    }
+
+    /// Removes the targets of a host that have no address any more. If the configured target is one of them, it
+    /// takes over the address of another target.
+    fn leave(&mut self, configured: u64, free: &[u64]) {
+        for number in free.iter().filter(|number| **number != configured) {
+            if let Some(target) = self.targets.remove(number) {
+                target.moved.notify_one();
+            }
+        }
+        let another = self.targets.iter().find(|(_, target)| target.further == Some(configured));
+        if let Some(another) = another.map(|(number, _)| *number).filter(|_| free.contains(&configured))
+            && let Some(another) = self.targets.remove(&another)
+            && let Some(target) = self.targets.get_mut(&configured)
+        {
+            another.moved.notify_one();
+            target.moved.notify_one();
+            (target.address, target.name, target.doubtful) =
+                (another.address, another.name, another.doubtful);
+        }
+    }
+
+    /// Removes all targets of a host. The node stops dialling the peers that were found there, and the peer that is
+    /// `linked` from there. Returns whether it dialled any.
+    pub(in crate::net) fn remove(&mut self, host: &str, linked: Option<String>) -> bool {
+        let before = self.targets.len();
+        let mut names: BTreeSet<String> = linked.into_iter().collect();
+        self.targets.retain(|_, target| {
+            if target.host == host {
+                target.moved.notify_one();
+                names.extend(target.name.clone());
+            }
+            target.host != host
+        });
+        // Another configured address can lead to the same peer.
+        let is_dialled =
+            |name: &String| self.targets.values().any(|target| target.name.as_ref() == Some(name));
+        names.retain(|name| !self.removed.contains_key(name) && !is_dialled(name));
+        let removed = self.targets.len() < before || !names.is_empty();
+        let next = self.next_target;
+        self.removed.extend(names.into_iter().map(|name| (name, next)));
+        removed
+    }
+
+    /// Returns whether the application removed this peer and has not added it again.
+    pub(in crate::net) fn is_removed(&self, name: &str) -> bool {
+        self.removed.contains_key(name)
+    }
+
+    /// Returns the targets to report: one for each peer that was found at a configured host, or the host if
+    /// no peer was found.
+    pub(in crate::net) fn targets(&self) -> impl Iterator<Item = &DialTarget> {
+        let host = |number: u64, target: &DialTarget| target.further.unwrap_or(number);
+        let is_reported = move |number: u64, target: &DialTarget| {
+            let mut others = self.targets.iter().filter(|(other, line)| {
+                **other != number && host(**other, line) == host(number, target) && line.name.is_some()
+            });
+            match &target.name {
+                Some(_) => !others.any(|(other, line)| *other < number && line.name == target.name),
+                None => target.further.is_none() && others.next().is_none(),
+            }
+        };
+        self.targets
+            .iter()
+            .filter(move |(number, target)| is_reported(**number, target))
+            .map(|(_, target)| target)
+    }
+
+    /// Returns the targets at the addresses of a configured host.
+    pub(in crate::net) fn places(&self, configured: u64) -> impl Iterator<Item = &DialTarget> {
+        let is_there =
+            move |number, target: &DialTarget| number == configured || target.further == Some(configured);
+        self.targets
+            .iter()
+            .filter(move |(number, target)| is_there(**number, target))
+            .map(|(_, target)| target)
+    }
+
+    /// Returns all targets with their numbers.
+    pub(in crate::net) fn numbered(&self) -> impl Iterator<Item = (u64, &DialTarget)> {
+        self.targets.iter().map(|(number, target)| (*number, target))
+    }
+
+    /// Returns whether this target is a further address of a host.
+    pub(in crate::net) fn is_further(&self, target: u64) -> bool {
+        self.targets.get(&target).is_some_and(|target| target.further.is_some())
+    }
+
+    /// Makes the task of this target dial once.
+    pub(in crate::net) fn visit(&mut self, target: u64) {
+        if let Some(target) = self.targets.get_mut(&target) {
+            target.is_visited = true;
+            target.moved.notify_one();
+        }
+    }
+
+    /// Returns whether to dial this target once. The answer is `true` only one time.
+    pub(in crate::net) fn take_visit(&mut self, target: u64) -> bool {
+        self.targets.get_mut(&target).is_some_and(|target| std::mem::take(&mut target.is_visited))
+    }
+
+    pub(in crate::net) fn target(&self, target: u64) -> Option<&DialTarget> {
+        self.targets.get(&target)
+    }
+
+    pub(in crate::net) fn target_mut(&mut self, target: u64) -> Option<&mut DialTarget> {
+        self.targets.get_mut(&target)
+    }
+
+    /// Records which peer answered at this target. Another peer may now be at the address where this one was found
+    /// before.
+    pub(in crate::net) fn found(&mut self, target: u64, name: &str) {
+        let configured = self.targets.get(&target).map_or(0, |found| found.further.unwrap_or(target));
+        if self.removed.get(name).is_some_and(|removed| configured >= *removed) {
+            self.removed.remove(name);
+        }
+        let is_new = self.targets.get(&target).is_some_and(|target| target.name.as_deref() != Some(name));
+        for (at, other) in &mut self.targets {
+            if *at == target {
+                (other.name, other.doubtful) = (Some(name.to_owned()), false);
+            } else if other.name.as_deref() == Some(name) {
+                other.doubtful |= is_new && other.expected.is_none();
+            }
+        }
+    }
+
+    /// Records a failed attempt to dial. Returns the host if the error differs from the previous one.
+    pub(in crate::net) fn dial_failed(&mut self, target: u64, error: LinkError) -> Option<&str> {
+        let target = self.targets.get_mut(&target)?;
+        let is_news = target.failure.as_ref().is_none_or(|before| before.error != error);
+        target.failure = Some(Failure::new(error));
+        is_news.then_some(target.host.as_str())
+    }
+
+    pub(in crate::net) fn met(&self) -> &BTreeMap<String, Met> {
+        &self.met
+    }
+
+    /// Returns whether the peer flooded this node within the last [`BANISHED`].
+    pub(in crate::net) fn is_banished(&self, name: &str) -> bool {
+        let failure = self.met.get(name).and_then(|met| met.failure.as_ref());
+        failure.is_some_and(|Failure { error, at }| {
+            matches!(error, LinkError::Protocol(PeerError::Flood { .. })) && at.elapsed() < BANISHED
+        })
+    }
+
+    /// Returns the entry of a peer. Adds the entry if it is missing. Entries of linked peers stay.
+    fn meet(&mut self, name: &str, address: SocketAddr, is_linked: impl Fn(&str) -> bool) -> &mut Met {
+        if !self.met.contains_key(name) && self.met.len() >= REMEMBERED {
+            let others = self.met.iter().filter(|(name, _)| !is_linked(name));
+            let oldest = others.min_by_key(|(_, met)| met.touched).map(|(name, _)| name.clone());
+            oldest.and_then(|name| self.met.remove(&name));
+        }
+        let touched = env::instant();
+        let new = Met { address: canonical(address), made: 0, heard: None, failure: None, touched };
+        let met = self.met.entry(name.to_owned()).or_insert(new);
+        met.touched = touched;
+        met
+    }
+
+    /// Records a new connection that is kept.
+    pub(in crate::net) fn linked(
+        &mut self,
+        name: &str,
+        address: SocketAddr,
+        is_linked: impl Fn(&str) -> bool,
+    ) {
+        let met = self.meet(name, address, is_linked);
+        met.address = canonical(address);
+        met.made += 1;
+    }
+
+    /// Records the end of a connection.
+    pub(in crate::net) fn unlinked(&mut self, name: &str, heard: Instant) {
+        if let Some(met) = self.met.get_mut(name) {
+            met.heard = Some(heard);
+            met.touched = env::instant();
+        }
+    }
+
+    /// Records that a connection was lost or refused.
+    pub(in crate::net) fn failed(
+        &mut self,
+        name: &str,
+        address: SocketAddr,
+        error: LinkError,
+        is_linked: impl Fn(&str) -> bool,
+    ) {
+        self.meet(name, address, is_linked).failure = Some(Failure::new(error));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_a_host_and_a_port() {
+        let is_address = |host: &str| DialTarget::new(host.to_owned(), None).is_address();
+        for host in ["london.example:4433", "localhost:1", "10.0.0.1:65535", "[::1]:4433", "[fe80::1%2]:4433"]
+        {
+            assert!(is_address(host), "{host}");
+        }
+        for host in ["", ":4433", "london", "london:", "london:0", "london:65536", "10.0.0.1", "10.0.0.1:0"] {
+            assert!(!is_address(host), "{host}");
+        }
+        for host in ["::1", "::1:4433", "[::1]", "[::1]:0", "[london]:1", "quic://london:4433"] {
+            assert!(!is_address(host), "{host}");
+        }
+    }
+
+    #[test]
+    fn a_failure_is_news_until_it_is_known_and_again_when_it_is_another() {
+        let mut table = PeerTable::default();
+        let target = table.add(DialTarget::new("london:4433".to_owned(), None)).unwrap();
+        let failed = |table: &mut PeerTable, error| table.dial_failed(target, error).map(str::to_owned);
+        assert_eq!(failed(&mut table, LinkError::Timeout).as_deref(), Some("london:4433"));
+        assert_eq!(failed(&mut table, LinkError::Timeout), None);
+        assert!(failed(&mut table, LinkError::Unresolved).is_some());
+        assert!(table.remove("london:4433", None));
+        assert_eq!(failed(&mut table, LinkError::Timeout), None, "nobody asks for it any more");
+    }
+
+    /// Tests all histories of three lookups, each of which finds some of four addresses.
+    #[test]
+    fn each_address_of_a_host_is_dialled_and_no_other() {
+        let address = |n: u16| SocketAddr::from(([10, 0, 0, 1], n));
+        let some = |set: u16| (1..5).filter(|n| set >> n & 1 == 1).map(address).collect::<Vec<_>>();
+        for history in 0..4096 {
+            let mut table = PeerTable::default();
+            let target = table.add(DialTarget::new("london:4433".to_owned(), None)).unwrap();
+            let mut dialled = Vec::new();
+            for lookup in 0..3 {
+                let found = some((history >> (4 * lookup) & 15) << 1);
+                if found.is_empty() {
+                    continue;
+                }
+                let begun = table.locate(target, &found);
+                assert!(begun.iter().all(|number| !dialled.contains(number)), "each is dialled by one task");
+                dialled.extend(begun);
+                let mut places: Vec<_> = table.places(target).map(|place| place.address.unwrap()).collect();
+                places.sort();
+                assert_eq!(places, found, "{history:x}");
+                assert!(table.targets.keys().all(|number| dialled.contains(number)));
+                assert_eq!(table.targets().count(), 1, "nobody was found there yet");
+            }
+            assert!(table.remove("london:4433", None) && table.targets.is_empty());
+        }
+    }
+
+    #[test]
+    fn of_many_addresses_some_are_dialled_and_those_stay() {
+        let mut table = PeerTable::default();
+        let target = table.add(DialTarget::new("london:4433".to_owned(), None)).unwrap();
+        let all: Vec<_> = (1..1000).map(|n| SocketAddr::from(([10, 0, 0, 1], n))).collect();
+        assert_eq!(table.locate(target, &all).len(), ADDRESSES);
+        let reversed: Vec<_> = all.iter().rev().copied().collect();
+        assert!(table.locate(target, &reversed).is_empty());
+        assert!(
+            table.places(target).all(|place| place.address.is_some_and(|at| all[..ADDRESSES].contains(&at)))
+        );
+    }
+
+    #[test]
+    fn an_old_address_is_doubtful_until_its_peer_answers_there_again() {
+        let mut table = PeerTable::default();
+        let mut add = |host: &str, expected: Option<&str>| {
+            table.add(DialTarget::new(host.to_owned(), expected.map(str::to_owned))).unwrap()
+        };
+        let (one, other, _) = (add("one:1", None), add("other:1", None), add("third:1", Some("b")));
+        let doubts =
+            |table: &PeerTable| table.targets.values().map(|target| target.doubtful).collect::<Vec<_>>();
+        table.found(one, "a");
+        table.found(other, "b");
+        assert_eq!(doubts(&table), [false; 3]);
+        table.found(one, "b");
+        assert_eq!(doubts(&table), [false, true, false], "who is expected stays so");
+        table.found(other, "b");
+        table.found(one, "b");
+        assert_eq!(doubts(&table), [false; 3], "b is at both");
+    }
+
+    #[test]
+    fn the_longest_silent_stranger_is_forgotten_for_a_new_one() {
+        let (mut table, address) = (PeerTable::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
+        let is_linked = |name: &str| name == "n0";
+        for n in 0..REMEMBERED + 2 {
+            table.failed(&format!("n{n}"), address, LinkError::Cut, is_linked);
+        }
+        assert_eq!(table.met().len(), REMEMBERED);
+        assert!(table.met().contains_key("n0"), "it is linked");
+        assert!(!table.met().contains_key("n1") && !table.met().contains_key("n2"));
+        assert!(table.met().contains_key(&format!("n{}", REMEMBERED + 1)));
+    }
+}

@@ -1,0 +1,17 @@
+//! The types that a node can replicate, and their shared engine.
+
+use crdt_core::codec::Wire;
+use parking_lot::RwLock;
+
+use crate::proto::{Document, Machine};
+
+/// A type that a node can replicate: any type that can be encoded and shared between threads.
+///
+/// All such types implement this trait. It is a short name for bounds on four types.
+pub trait Replicated: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync {}
+
+impl<T: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync> Replicated for T {}
+
+/// The engine of a document of any type. All tasks share it. A panic in a user's closure does not damage it,
+/// because edits happen in a scratch.
+pub(super) type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;

@@ -1,0 +1,89 @@
+//! Notices that the clock of the machine is wrong.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::net::env;
+use crate::proto::Now;
+
+/// Remembers the last problem of this machine's clock, and of the clocks of other writers.
+pub(in crate::net) struct ClockWatch {
+    /// A change of the difference between wall clock and monotonic time beyond this is a step.
+    tolerance_ms: i64,
+    /// Wall clock less monotonic time, in milliseconds.
+    offset: AtomicI64,
+    noticed: Mutex<Noticed>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::net) struct Noticed {
+    /// The last step of this machine's clock: by how many milliseconds, and when.
+    pub(in crate::net) step: Option<(i64, Instant)>,
+    /// How far the last stamp was ahead that was too far ahead, and when it came.
+    pub(in crate::net) ahead: Option<(Duration, Instant)>,
+}
+
+impl ClockWatch {
+    pub(in crate::net) fn new(now: Now, tolerance: Duration) -> Self {
+        let tolerance_ms = i64::try_from(tolerance.as_millis()).unwrap_or(i64::MAX);
+        Self { tolerance_ms, offset: AtomicI64::new(offset(now)), noticed: Mutex::default() }
+    }
+
+    /// Compares the two clocks. Slow corrections pass; a step is noted and returned, in milliseconds.
+    pub(in crate::net) fn compare(&self, now: Now) -> Option<i64> {
+        let (new, old) = (offset(now), self.offset.load(Ordering::Relaxed));
+        // Rounding changes the offset twice in each millisecond, and all threads read it.
+        if new.abs_diff(old) <= 1 {
+            return None;
+        }
+        self.offset.store(new, Ordering::Relaxed);
+        let by = new.saturating_sub(old);
+        if by.saturating_abs() <= self.tolerance_ms {
+            return None;
+        }
+        self.noticed.lock().step = Some((by, env::instant()));
+        Some(by)
+    }
+
+    /// A stamp came that is too far ahead.
+    pub(in crate::net) fn stamp_ahead(&self, ahead: Duration) {
+        let mut noticed = self.noticed.lock();
+        noticed.ahead = Some((ahead, env::instant()));
+    }
+
+    pub(in crate::net) fn noticed(&self) -> Noticed {
+        *self.noticed.lock()
+    }
+}
+
+fn offset(now: Now) -> i64 {
+    let ms = |ms: u128| i64::try_from(ms).unwrap_or(i64::MAX);
+    ms(now.wall_ms.into()).saturating_sub(ms(now.mono.as_millis()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(mono_ms: u64, wall_ms: u64) -> Now {
+        Now { mono: Duration::from_millis(mono_ms), wall_ms }
+    }
+
+    #[test]
+    fn a_step_is_noticed_in_both_directions_and_a_slow_correction_is_none() {
+        let clock = ClockWatch::new(at(0, 1_000_000), Duration::from_secs(60));
+        assert_eq!(clock.compare(at(5_000, 1_005_000)), None, "it runs");
+        for minute in 1..100 {
+            let slowly = minute * 59_000;
+            assert_eq!(clock.compare(at(5_000, 1_005_000 + slowly)), None, "it is corrected slowly");
+        }
+        let right = 1_005_000 + 99 * 59_000;
+        assert_eq!(clock.compare(at(6_000, right + 3_600_000 + 1_000)), Some(3_600_000));
+        assert_eq!(clock.compare(at(9_000, right + 4_000)), Some(-3_600_000));
+        assert_eq!(clock.noticed().step.map(|(by, _)| by), Some(-3_600_000));
+        assert_eq!(clock.compare(at(9_000, 0)), Some(-((right + 4_000) as i64)), "the battery is empty");
+    }
+}

@@ -1,0 +1,258 @@
+//! Conflicts that a node saw: counted by kind, and the last ones in full.
+
+use std::collections::VecDeque;
+use std::time::{Duration, SystemTime};
+
+use crdt_core::codec::Writer;
+use crdt_core::{Conflict, Doc, Dot};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use crate::net::env;
+use crate::net::{Replicated, SharedMachine};
+use crate::proto::Typed;
+
+/// Conflicts that are kept in full.
+const KEPT: usize = 256;
+/// The most bytes that the encoded values of all listed conflicts may take.
+const KEPT_BYTES: usize = 1 << 20;
+/// Conflicts that may wait to be looked at. Those beyond it are only counted.
+const WAITING: usize = 4_096;
+/// Conflicts that are looked at while others wait for the document.
+const AT_ONCE: usize = 32;
+/// How often it is looked whether a conflict is settled.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// How a conflict was decided, from the point of view of the node that had one write and received another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ConflictKind {
+    /// The write that arrived shows now. The one that showed here before lost.
+    Replaced,
+    /// The write that arrived lost. The earlier one still shows.
+    Outdone,
+    /// The type shows all of them, as [`MvRegister`](crdt_core::MvRegister) does, so that somebody can choose.
+    AllShown,
+    /// A later write had settled it before the node looked, or too many came at once.
+    Unseen,
+}
+
+/// A write of a peer that contradicts another one: neither writer knew of the other's.
+///
+/// `E` is the entry of the document's type: a path and a value.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ConflictRecord<E> {
+    /// When it was noticed, by the clock of this machine.
+    pub at: SystemTime,
+    /// The update that brought the write.
+    pub update: Dot,
+    /// The write that arrived.
+    pub dot: Dot,
+    /// How it was decided.
+    pub kind: ConflictKind,
+    /// All writes at that place as they were then, the losers too. Nothing if the kind is
+    /// [`Unseen`](ConflictKind::Unseen), or if they take more than a mebibyte.
+    pub writes: Option<Conflict<E>>,
+    /// How long it took until a later write had seen all of them and replaced them. Nothing while they
+    /// contradict each other.
+    pub settled_after: Option<Duration>,
+}
+
+/// How many conflicts a node saw since its start, in [`NodeStatus`](crate::NodeStatus).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConflictCounts {
+    /// The write that arrived shows now.
+    pub replaced: u64,
+    /// The write that arrived lost.
+    pub outdone: u64,
+    /// All writes are shown.
+    pub all_shown: u64,
+    /// They were settled before the node looked, or too many came at once.
+    pub unseen: u64,
+    /// The number of unsettled conflicts in [`Node::conflicts`](crate::Node::conflicts).
+    pub open: usize,
+    /// How many listed ones were settled by a later write.
+    pub settled: u64,
+    /// How long these were open, all together.
+    pub settled_after: Duration,
+    /// The largest number of writes in one unsettled conflict.
+    pub most_siblings: usize,
+}
+
+/// Conflicts that wait to be looked at, and their counts, for a document of any type.
+#[derive(Default)]
+pub(in crate::net) struct ConflictWatch {
+    state: Mutex<Waiting>,
+    news: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// The update and the write of each conflict that was not looked at yet.
+    found: VecDeque<(Dot, Dot)>,
+    counts: ConflictCounts,
+}
+
+impl ConflictWatch {
+    fn state(&self) -> MutexGuard<'_, Waiting> {
+        self.state.lock()
+    }
+
+    pub(in crate::net) fn found(&self, update: Dot, dot: Dot) {
+        let mut state = self.state();
+        if state.found.len() < WAITING {
+            state.found.push_back((update, dot));
+        } else {
+            state.counts.unseen += 1;
+        }
+        drop(state);
+        self.news.notify_one();
+    }
+
+    /// Ends the task that looks at conflicts, if the document is gone.
+    pub(in crate::net) fn end(&self) {
+        self.news.notify_one();
+    }
+
+    pub(in crate::net) fn counts(&self) -> ConflictCounts {
+        self.state().counts
+    }
+
+    fn take(&self) -> Vec<(Dot, Dot)> {
+        let mut state = self.state();
+        let count = state.found.len().min(AT_ONCE);
+        state.found.drain(..count).collect()
+    }
+}
+
+/// The last conflicts of one document.
+pub(in crate::net) struct Journal<T: Replicated> {
+    lines: Mutex<VecDeque<Line<T::Entry>>>,
+}
+
+struct Line<E> {
+    record: ConflictRecord<E>,
+    since: Instant,
+    /// The encoded size of its values.
+    bytes: usize,
+}
+
+impl<T: Replicated> Default for Journal<T> {
+    fn default() -> Self {
+        Self { lines: Mutex::default() }
+    }
+}
+
+impl<T: Replicated> Journal<T> {
+    fn lines(&self) -> MutexGuard<'_, VecDeque<Line<T::Entry>>> {
+        self.lines.lock()
+    }
+
+    /// Returns the last conflicts, the oldest first.
+    pub(in crate::net) fn records(&self) -> Vec<ConflictRecord<T::Entry>> {
+        self.lines().iter().map(|line| line.record.clone()).collect()
+    }
+
+    /// Adds a line. The oldest give way if there are too many, or they are too large.
+    fn add(&self, line: Line<T::Entry>) {
+        let mut lines = self.lines();
+        lines.push_back(line);
+        while lines.len() > KEPT || lines.iter().map(|line| line.bytes).sum::<usize>() > KEPT_BYTES {
+            lines.pop_front();
+        }
+    }
+
+    /// Notes which conflicts are settled, given whether a write still takes part in one.
+    fn settle(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
+        (counts.open, counts.most_siblings) = (0, 0);
+        for line in self.lines().iter_mut().filter(|line| line.record.settled_after.is_none()) {
+            if is_open(line.record.dot) {
+                counts.open += 1;
+                let others = line.record.writes.as_ref().map_or(1, |writes| writes.others.len());
+                counts.most_siblings = counts.most_siblings.max(others + 1);
+            } else {
+                let after = line.since.elapsed();
+                line.record.settled_after = Some(after);
+                counts.settled += 1;
+                counts.settled_after = counts.settled_after.saturating_add(after);
+            }
+        }
+    }
+}
+
+impl ConflictWatch {
+    /// Waits for a new conflict, or until it is time to check whether the open ones are settled.
+    pub(in crate::net) async fn due(&self) {
+        if self.counts().open == 0 {
+            self.news.notified().await;
+        } else {
+            let _ = timeout(EVERY, self.news.notified()).await;
+        }
+    }
+}
+
+/// Examines new conflicts, and the unsettled ones again. Returns whether there are more.
+pub(in crate::net) fn look_at_some<T: Replicated>(
+    watch: &ConflictWatch,
+    engine: &SharedMachine<Typed<T>>,
+    journal: &Journal<T>,
+) -> bool {
+    let found = watch.take();
+    let engine = engine.read();
+    let lines: Vec<_> = found.iter().map(|found| look(engine.doc(), *found)).collect();
+    let mut counts = watch.counts();
+    let before = counts.unseen;
+    for line in lines {
+        counts.count(line.record.kind);
+        journal.add(line);
+    }
+    journal.settle(&mut counts, |dot| engine.doc().is_contested(dot));
+    drop(engine);
+    let mut state = watch.state();
+    // Conflicts without room in the queue were only counted.
+    counts.unseen += state.counts.unseen - before;
+    state.counts = counts;
+    found.len() == AT_ONCE
+}
+
+impl ConflictCounts {
+    fn count(&mut self, kind: ConflictKind) {
+        *match kind {
+            ConflictKind::Replaced => &mut self.replaced,
+            ConflictKind::Outdone => &mut self.outdone,
+            ConflictKind::AllShown => &mut self.all_shown,
+            ConflictKind::Unseen => &mut self.unseen,
+        } += 1;
+    }
+}
+
+/// Describes a conflict.
+fn look<T: Replicated>(doc: &Doc<T>, (update, dot): (Dot, Dot)) -> Line<T::Entry> {
+    let writes = doc.conflict_of(dot);
+    let kind = match &writes {
+        None => ConflictKind::Unseen,
+        Some(writes) if T::stamp(&writes.shown.1).is_none() => ConflictKind::AllShown,
+        Some(writes) if writes.shown.0 == dot => ConflictKind::Replaced,
+        Some(_) => ConflictKind::Outdone,
+    };
+    let bytes = writes.as_ref().map_or(0, size::<T>);
+    let writes = writes.filter(|_| bytes <= KEPT_BYTES);
+    let bytes = if writes.is_some() { bytes } else { 0 };
+    // A conflict that is settled already was open for less than a moment.
+    let settled_after = (kind == ConflictKind::Unseen).then_some(Duration::ZERO);
+    let record = ConflictRecord { at: env::wall(), update, dot, kind, writes, settled_after };
+    Line { record, since: env::instant(), bytes }
+}
+
+/// Returns the bytes of all writes of a conflict.
+fn size<T: Replicated>(conflict: &Conflict<T::Entry>) -> usize {
+    let mut bytes = Writer::default();
+    for (_, entry) in std::iter::once(&conflict.shown).chain(&conflict.others) {
+        // An entry of a document can be encoded: it came in bytes, or was checked when it was written.
+        let _ = T::encode_entry(entry, &mut bytes);
+    }
+    bytes.len()
+}

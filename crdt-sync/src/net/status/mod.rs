@@ -1,0 +1,17 @@
+//! The values that a node reports. Other layers fill them.
+//!
+//! - `clock`: steps of the clock, and timestamps from the future
+//! - `inbound`: frames that wait for a document
+//! - `conflicts`: counts and records of conflicts
+//! - `store_health`: whether the store works
+//! - `readiness`: the problems of a node
+//! - `notice`: the messages to subscribers
+//! - `report`: peers, connections and traffic
+
+pub(super) mod clock;
+pub(super) mod conflicts;
+pub(super) mod inbound;
+pub(super) mod notice;
+pub(super) mod readiness;
+pub(super) mod report;
+pub(super) mod store_health;

@@ -1,0 +1,179 @@
+//! The status of a node: its peers, connections and traffic.
+
+use std::net::SocketAddr;
+use std::ops::AddAssign;
+use std::time::{Duration, SystemTime};
+
+use super::conflicts::ConflictCounts;
+use super::inbound::InboundStatus;
+use super::store_health::Health;
+use crate::net::transport::link_error::LinkError;
+use crate::proto::{Member, MemberState, Status};
+
+/// The state of one node, from [`Node::status`](crate::Node::status).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// The name of the node.
+    pub name: String,
+    /// The address that the node listens on.
+    pub address: SocketAddr,
+    /// Whether the store works.
+    pub health: Health,
+    /// The protocol: updates, log, state transfers, and the lag of each peer.
+    pub engine: Status,
+    /// The open connections.
+    pub links: Vec<LinkStatus>,
+    /// All configured peers, and those met since the start. Of the peers that are neither configured nor
+    /// linked, the list has at most 1,024.
+    pub peers: Vec<KnownPeer>,
+    /// The known members of the cluster, linked or not, except this node.
+    pub members: Vec<Member>,
+    /// Names that are refused, see [`Node::revoke`](crate::Node::revoke).
+    pub revoked: Vec<String>,
+    /// How many connections were opened, attempted and refused.
+    pub connections: Connections,
+    /// All traffic since the start, including closed connections.
+    pub traffic: Traffic,
+    /// The time when the node's own certificate expires: see [`Identity::ends`](crate::Identity::ends).
+    pub certificate_ends: Option<SystemTime>,
+    /// The number of conflicts by kind. [`Node::conflicts`](crate::Node::conflicts) lists the last ones.
+    pub conflicts: ConflictCounts,
+    /// Data from peers that waits for the document.
+    pub inbound: InboundStatus,
+}
+
+impl NodeStatus {
+    /// Returns whether this is the name of the node itself, or of a member that others can reach.
+    ///
+    /// Use it for presence: store the activity of each user in the document, by the name of the node, and
+    /// hide the values of members that are away.
+    #[doc(alias("online", "presence"))]
+    #[must_use]
+    pub fn is_here(&self, name: &str) -> bool {
+        let is_here = |member: &Member| member.name == name && member.state == MemberState::Here;
+        self.name == name || self.members.iter().any(is_here)
+    }
+}
+
+/// One connection.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LinkStatus {
+    /// The name of the peer, from its certificate.
+    pub name: String,
+    /// The address of the peer.
+    pub address: SocketAddr,
+    /// Whether this node dialled.
+    pub dialled: bool,
+    /// The round-trip time that QUIC estimates.
+    pub round_trip: Duration,
+    /// The time since the last packet from the peer, including keep-alives, to a second.
+    pub since_heard: Duration,
+    /// Bytes of encoded frames that the stream does not accept yet. At most a batch of 64 KiB, or one frame.
+    /// Data that is not encoded yet counts in `lag_bytes` of [`PeerStatus`](crate::proto::PeerStatus).
+    pub waiting_bytes: usize,
+    /// Bytes of datagrams that wait to be sent. At most 64 KiB; further datagrams are lost.
+    pub waiting_datagram_bytes: usize,
+    /// The traffic of this connection.
+    pub traffic: Traffic,
+}
+
+/// A peer that is configured, or was met since the start.
+///
+/// A peer that is configured at two addresses has two entries.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KnownPeer {
+    /// The name from the configuration or the certificate, or `None` while it is unknown.
+    pub name: Option<String>,
+    /// The address to dial, as it was configured, or `None` if only the peer dials.
+    pub configured: Option<String>,
+    /// The last known address.
+    pub address: Option<SocketAddr>,
+    /// The state of the connection, or of the attempts to open one.
+    pub state: LinkState,
+    /// The number of connections after the first one.
+    pub reconnects: u64,
+    /// The last error with this peer. The peer may work again since then.
+    pub last_error: Option<LinkError>,
+    /// The time since the last error.
+    pub since_error: Option<Duration>,
+    /// The time since the last packet from the peer, or `None` if there was none.
+    pub since_heard: Option<Duration>,
+    /// The number of updates that this node has and the peer has not reported, or `None` while it is unknown.
+    /// It continues to grow while there is no link.
+    pub lag_updates: Option<u64>,
+}
+
+/// The state of the connection to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum LinkState {
+    /// Connected. [`PeerStatus::state`](crate::proto::PeerStatus) shows the progress of the exchange.
+    Up,
+    /// Not connected. An attempt is under way.
+    Dialling,
+    /// Not connected. The next attempt follows after a pause.
+    Pausing,
+    /// Not connected. The peer has to dial.
+    Down,
+    /// Cut for a drill, on this node.
+    Cut,
+    /// The name is revoked on this node. The connection is closed or closing.
+    Revoked,
+    /// Only this node itself answered at the configured address. The node dials the address again after the
+    /// longest pause, because addresses can move to other machines.
+    Own,
+}
+
+/// Counts of connections and attempts since the start of the node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Connections {
+    /// Connections that are open now.
+    pub open: usize,
+    /// Connections that were made known to the protocol.
+    pub made: u64,
+    /// Attempts to dial.
+    pub dialled: u64,
+    /// Attempts to dial that are under way.
+    pub dialling: usize,
+    /// Attempts to dial without a completed handshake between members.
+    pub dials_failed: u64,
+    /// Handshakes that peers began.
+    pub incoming: u64,
+    /// Incoming handshakes that were not completed between members.
+    pub incoming_failed: u64,
+    /// Senders that had to prove their address before their handshake.
+    pub asked_for_proof: u64,
+    /// Attempts that were refused before a handshake, because too many were under way or had just failed.
+    pub turned_away: u64,
+    /// Connections with members that one side refused, at the start or later.
+    pub refused: u64,
+    /// Refused connections because another live process has the same name.
+    pub duplicate_names: u64,
+}
+
+/// Sums of the network traffic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Traffic {
+    /// Bytes sent as UDP payload, including acknowledgements and handshakes.
+    pub bytes_sent: u64,
+    /// Bytes received as UDP payload.
+    pub bytes_received: u64,
+    /// Protocol frames sent.
+    pub frames_sent: u64,
+    /// Protocol frames received.
+    pub frames_received: u64,
+}
+
+impl AddAssign for Traffic {
+    fn add_assign(&mut self, other: Self) {
+        self.bytes_sent += other.bytes_sent;
+        self.bytes_received += other.bytes_received;
+        self.frames_sent += other.frames_sent;
+        self.frames_received += other.frames_received;
+    }
+}

@@ -1,0 +1,89 @@
+//! Whether the store works.
+
+use std::fmt;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::net::env;
+use crate::store::StoreError;
+
+/// Whether a node can store its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Health {
+    /// The store works, or the node has no store.
+    Healthy,
+    /// The store fails. Reads, writes and gossip continue, but no further data becomes durable. The node
+    /// tries the store again until it works.
+    StoreFailing {
+        /// The time since the first failure.
+        since: Duration,
+        /// The last error.
+        error: StoreError,
+    },
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Healthy => f.write_str("the store works"),
+            Self::StoreFailing { since, error } => write!(f, "the store has failed for {since:?}: {error}"),
+        }
+    }
+}
+
+/// The state of the store.
+#[derive(Default)]
+pub(in crate::net) struct StoreHealth {
+    failing: watch::Sender<Option<(Instant, StoreError)>>,
+    open: watch::Sender<bool>,
+    /// Since when the store has been writing a batch.
+    writing: Mutex<Option<Instant>>,
+}
+
+impl StoreHealth {
+    pub(in crate::net) fn health(&self) -> Health {
+        match &*self.failing.borrow() {
+            None => Health::Healthy,
+            Some((begin, error)) => {
+                Health::StoreFailing { since: env::instant() - *begin, error: error.clone() }
+            }
+        }
+    }
+
+    /// Records a success or a failure. Returns whether the state or the error is new.
+    pub(in crate::net) fn set(&self, failure: Option<StoreError>) -> bool {
+        self.given(false);
+        self.failing.send_if_modified(|failing| match (failing.as_mut(), failure) {
+            (None, None) => false,
+            (Some((_, old)), Some(new)) => std::mem::replace(old, new.clone()) != new,
+            (_, failure) => {
+                *failing = failure.map(|error| (env::instant(), error));
+                true
+            }
+        })
+    }
+
+    /// Records whether the store is writing a batch from now on.
+    pub(in crate::net) fn given(&self, batch: bool) {
+        *self.writing.lock() = batch.then(env::instant);
+    }
+
+    /// Returns how long the store has been writing the current batch.
+    pub(in crate::net) fn writing(&self) -> Option<Duration> {
+        self.writing.lock().map(|since| since.elapsed())
+    }
+
+    pub(in crate::net) fn opened(&self, open: bool) {
+        self.open.send_replace(open);
+    }
+
+    /// Waits until there is no open store.
+    pub(in crate::net) async fn closed(&self) {
+        // The sender is this very value.
+        let _ = self.open.subscribe().wait_for(|open| !open).await;
+    }
+}

@@ -1,0 +1,230 @@
+//! Dials the configured peers, and peers that were linked before.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::dns::follow;
+use crate::net::env::{self, spread_below};
+use crate::net::hub::{Hub, Links, spawn};
+use crate::net::link::peer_table::{DialTarget, Phase};
+use crate::net::tasks::accept::{in_time, serve};
+use crate::net::tasks::handshake::{Greeted, Unmet, Whom, greet};
+use crate::net::transport::link_error::{Close, LinkError};
+
+/// The server name that clients send. Nodes are identified by the name in their certificate instead.
+const SERVER_NAME: &str = "node.crdt";
+/// The first address of a host name is dialled this much earlier than the others, if the node has few links.
+const HEAD_START: Duration = Duration::from_secs(1);
+/// After a link that lasted at least this long, dialling starts again with the shortest pause.
+pub(in crate::net) const GOOD_LINK: Duration = Duration::from_secs(5);
+
+/// Starts to dial this peer. Returns false if the node dials it already.
+pub(in crate::net) fn dial_too(hub: &Arc<Hub>, target: DialTarget) -> bool {
+    let (host, is_literal) = (target.host.clone(), target.address.is_some());
+    let Some(target) = hub.links().peers.add(target) else { return false };
+    if is_literal {
+        spawn(hub, dial(hub.clone(), target));
+    } else {
+        spawn(hub, follow(hub.clone(), target, host));
+    }
+    true
+}
+
+/// Keeps a link to this target until it is removed. Either side may have dialled the link.
+pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
+    let (mut changes, mut hurries) = (hub.link_changes(), hub.hurries());
+    let mut backoff = hub.net.dial_backoff_min;
+    if hub.few_links && hub.links().peers.is_further(target) {
+        // Usually the first address of a host name is enough.
+        sleep(spread_below(HEAD_START)).await;
+    }
+    while !hub.is_stopping() {
+        changes.mark_unchanged();
+        hurries.mark_unchanged();
+        let Some((known, address)) = hub.target(target) else { return };
+        if !hub.wants(target, &known) {
+            // The peer was reachable, so the next attempt after a lost link is fast.
+            backoff = hub.net.dial_backoff_min;
+            hub.set_phase(target, Phase::Idle);
+            tokio::select! {
+                changed = changes.changed() => if changed.is_err() { return },
+                () = known.moved.notified() => {}
+            }
+            continue;
+        }
+        let begun = env::instant();
+        let own = attempt(&hub, target, address, known.expected).await == Some(Close::Own);
+        if own {
+            // The address can belong to another node later, so the node tries again, but rarely.
+            backoff = hub.net.dial_backoff_max;
+        } else if begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max) {
+            backoff = hub.net.dial_backoff_min;
+        }
+        if own && known.phase != Phase::Own {
+            tracing::info!(peer = %known.host, %address, "peer address leads to this node");
+        }
+        hub.set_phase(target, if own { Phase::Own } else { Phase::Pausing });
+        // Also ends the pause for changes that came during the attempt.
+        let hurry = async {
+            tokio::select! {
+                _ = hurries.changed() => {}
+                () = known.moved.notified() => {}
+            }
+        };
+        let hurried = timeout(spread_below(backoff), hurry).await.is_ok();
+        let longer = (backoff * 2).min(hub.net.dial_backoff_max);
+        backoff = if hurried { hub.net.dial_backoff_min } else { longer };
+    }
+}
+
+/// Dials a former peer once, unless it is linked already or the application removed it. If this fails, the peer
+/// has to dial.
+pub(in crate::net) async fn call(hub: Arc<Hub>, name: String, address: SocketAddr) {
+    if hub.is_linked(Some(&name), None) || hub.links().peers.is_removed(&name) {
+        return;
+    }
+    let under_way = UnderWay::begin(&hub);
+    let greeted = in_time(&hub, reach(&hub, address, Whom::Member(&name))).await;
+    drop(under_way);
+    match greeted {
+        Ok(greeted) => drop(serve(&hub, greeted, None).await),
+        Err(unmet) => {
+            tracing::debug!(peer = %name, %address, error = %unmet.error, "former peer not reached");
+            hub.links().counts.dials_failed += 1;
+        }
+    }
+}
+
+/// Dials, and serves the link while it lasts. If it was not kept, returns the reason.
+async fn attempt(
+    hub: &Arc<Hub>,
+    target: u64,
+    address: SocketAddr,
+    expected: Option<String>,
+) -> Option<Close> {
+    hub.set_phase(target, Phase::Dialling);
+    let under_way = UnderWay::begin(hub);
+    let whom = expected.as_deref().map_or(Whom::Anybody, Whom::Configured);
+    let greeted = in_time(hub, reach(hub, address, whom)).await;
+    drop(under_way);
+    match greeted {
+        Ok(greeted) => {
+            hub.links().peers.found(target, &greeted.name);
+            serve(hub, greeted, None).await.err()
+        }
+        Err(unmet) => {
+            if unmet.close == Some(Close::Own) {
+                hub.links().peers.found(target, &hub.name);
+            } else {
+                hub.dial_failed(target, Some(address), unmet.name, unmet.error);
+            }
+            unmet.close
+        }
+    }
+}
+
+pub(in crate::net) async fn reach(hub: &Hub, address: SocketAddr, whom: Whom<'_>) -> Result<Greeted, Unmet> {
+    let connecting = hub
+        .endpoint
+        .connect_with(hub.trust.client(), address, SERVER_NAME)
+        .map_err(|error| LinkError::handshake(&error))?;
+    let connection = connecting.await.map_err(|error| LinkError::handshake(&error))?;
+    greet(connection, hub.incarnation, whom).await
+}
+
+/// An attempt to dial. It is counted until this value is dropped.
+pub(in crate::net) struct UnderWay<'a>(&'a Hub);
+
+impl<'a> UnderWay<'a> {
+    pub(in crate::net) fn begin(hub: &'a Hub) -> Self {
+        let counts = &mut hub.links().counts;
+        counts.dialled += 1;
+        counts.dialling += 1;
+        Self(hub)
+    }
+}
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.0.links().counts.dialling -= 1;
+    }
+}
+
+impl Links {
+    /// Returns whether this target has a link.
+    fn reach(&self, target: &DialTarget) -> bool {
+        let name = target.name.as_ref().filter(|_| !target.doubtful);
+        if name.is_some_and(|name| self.live.contains_key(name)) {
+            return true;
+        }
+        // An expected peer can be linked from another address. Any other peer at this address does not count.
+        target.expected.is_none() && self.live.values().any(|link| Some(link.address()) == target.address)
+    }
+
+    /// Makes the node dial one of the targets without a link.
+    pub(in crate::net) fn visit(&mut self, random: u64) {
+        let unlinked =
+            self.peers.numbered().filter(|(_, target)| target.phase == Phase::Idle && !self.reach(target));
+        let unlinked: Vec<u64> = unlinked.map(|(number, _)| number).collect();
+        if !unlinked.is_empty() {
+            self.peers.visit(unlinked[random as usize % unlinked.len()]);
+        }
+    }
+
+    /// Returns whether all addresses of a configured host have a link, or belong to this node.
+    pub(in crate::net) fn reach_all(&self, configured: u64) -> bool {
+        self.peers.places(configured).all(|target| target.phase == Phase::Own || self.reach(target))
+    }
+}
+
+impl Hub {
+    /// Returns a target and its address.
+    fn target(&self, target: u64) -> Option<(DialTarget, SocketAddr)> {
+        let target = self.links().peers.target(target).cloned()?;
+        let address = target.address?;
+        Some((target, address))
+    }
+
+    /// Returns whether the node should dial a target. With few links, it needs only one to find all members. It visits the
+    /// others now and then.
+    fn wants(&self, number: u64, target: &DialTarget) -> bool {
+        if self.is_barred(target.name.as_deref()) {
+            return false;
+        }
+        let mut links = self.links();
+        let is_visit = links.peers.take_visit(number);
+        !links.reach(target) && (is_visit || !self.few_links || links.live.is_empty())
+    }
+
+    pub(in crate::net) fn set_phase(&self, target: u64, phase: Phase) {
+        if let Some(target) = self.links().peers.target_mut(target) {
+            target.phase = phase;
+        }
+    }
+
+    pub(in crate::net) fn dial_failed(
+        &self,
+        target: u64,
+        address: Option<SocketAddr>,
+        name: Option<String>,
+        error: LinkError,
+    ) {
+        let mut links = self.links();
+        links.counts.dials_failed += 1;
+        let news = links.peers.dial_failed(target, error.clone()).map(str::to_owned);
+        drop(links);
+        let at = address.map(tracing::field::display);
+        match news {
+            Some(peer) => tracing::warn!(%peer, address = at, %error, "peer unreachable, retrying"),
+            None => tracing::debug!(number = target, %error, "dialling failed again"),
+        }
+        if let (Some(address), Some(name)) = (address, name)
+            && error.is_refusal()
+        {
+            self.report(&name, address, error);
+        }
+    }
+}

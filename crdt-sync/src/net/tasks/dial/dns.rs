@@ -1,0 +1,244 @@
+//! Follows host names to all their addresses that the socket can reach. The addresses change over time.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::net::lookup_host;
+use tokio::time::sleep_until;
+
+use super::configured::dial;
+use crate::net::env::{self, spread_below};
+use crate::net::hub::{Hub, spawn};
+use crate::net::link::peer_table::Phase;
+use crate::net::transport::link_error::LinkError;
+use crate::net::transport::socket::canonical;
+
+/// Looks up the host of a target again and again, and dials each address.
+///
+/// If a lookup fails, the node continues to dial the known addresses.
+pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
+    let (mut changes, mut hurries) = (hub.link_changes(), hub.hurries());
+    let mut pause = hub.net.dial_backoff_min;
+    while hub.links().peers.target(target).is_some() && !hub.is_stopping() {
+        changes.mark_unchanged();
+        hurries.mark_unchanged();
+        let found = look_up(&hub, &host).await.unwrap_or_default();
+        let found = usable(&found, hub.address());
+        if found.is_empty() {
+            hub.unresolved(target);
+        } else {
+            let begun = hub.links().peers.locate(target, &found);
+            begun.into_iter().for_each(|target| spawn(&hub, dial(hub.clone(), target)));
+        }
+        let was_complete = hub.links().reach_all(target);
+        if was_complete {
+            pause = hub.net.dial_backoff_max;
+        }
+        let due = env::instant() + spread_below(pause);
+        pause = (2 * pause).min(hub.net.dial_backoff_max);
+        loop {
+            let is_over = tokio::select! {
+                () = sleep_until(due) => true,
+                _ = hurries.changed() => true,
+                // A lost peer may return at another address.
+                changed = changes.changed() => {
+                    changed.is_err() || hub.is_stopping() || was_complete != hub.links().reach_all(target)
+                }
+            };
+            if is_over {
+                break;
+            }
+        }
+        if was_complete && !hub.links().reach_all(target) {
+            pause = hub.net.dial_backoff_min;
+        }
+    }
+}
+
+/// Returns all addresses of `host:port`.
+pub(in crate::net) async fn look_up(hub: &Hub, host: &str) -> io::Result<Vec<SocketAddr>> {
+    #[cfg(test)]
+    if let Some(found) = hub.links().peers.names.get(host) {
+        return Ok(found.clone());
+    }
+    let _ = hub;
+    Ok(lookup_host(host).await?.collect())
+}
+
+/// Returns the addresses that a socket at `own` can send to. If no address is usable, returns all addresses,
+/// so that the attempt to dial reports the cause.
+pub(in crate::net) fn usable(found: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
+    let own = canonical(own);
+    let is_usable = |address: &SocketAddr| {
+        let takes_both = own.is_ipv6() && own.ip().is_unspecified();
+        takes_both || own.is_ipv4() == address.is_ipv4()
+    };
+    let mut all: Vec<SocketAddr> = Vec::new();
+    for address in found.iter().copied().map(canonical) {
+        if !all.contains(&address) {
+            all.push(address);
+        }
+    }
+    let (usable, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_usable);
+    if usable.is_empty() { others } else { usable }
+}
+
+impl Hub {
+    /// Records a failed lookup if no lookup of the host has succeeded yet.
+    fn unresolved(&self, target: u64) {
+        let is_known = self.links().peers.target(target).is_none_or(|target| target.address.is_some());
+        if !is_known {
+            self.links().counts.dialled += 1;
+            self.set_phase(target, Phase::Pausing);
+            self.dial_failed(target, None, None, LinkError::Unresolved);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crdt_core::OrSet;
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::certs::Ca;
+    use crate::{LinkState, NetConfig, Node};
+
+    type Set = OrSet<String>;
+
+    const POD: &str = "pods.test:4433";
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    async fn start(ca: &Ca, name: &str, listen: &str) -> Node<Set> {
+        let mut net = NetConfig::default();
+        (net.dial_backoff_min, net.dial_backoff_max) =
+            (Duration::from_millis(20), Duration::from_millis(200));
+        let node = Node::builder().listen(listen.parse().unwrap()).identity(ca.issue(name).unwrap()).net(net);
+        node.start().await.unwrap()
+    }
+
+    /// Sets the addresses of the name. The node looks it up again by itself.
+    fn resolve(node: &Node<Set>, addresses: &[SocketAddr]) {
+        node.hub().links().peers.names.insert(POD.to_owned(), addresses.to_vec());
+    }
+
+    fn linked(node: &Node<Set>) -> Vec<String> {
+        node.status().unwrap().links.into_iter().map(|link| link.name).collect()
+    }
+
+    async fn until(what: &str, condition: impl Fn() -> bool) {
+        let held = async {
+            while !condition() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        assert!(timeout(LIMIT, held).await.is_ok(), "in vain: {what}");
+    }
+
+    /// Returns an address without a node.
+    fn nobody() -> (std::net::UdpSocket, SocketAddr) {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        (socket, address)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn nodes_that_share_one_name_are_all_linked_though_one_address_is_dead() {
+        let ca = Ca::generate("test").unwrap();
+        let (_silent, dead) = nobody();
+        let mut pods = Vec::new();
+        for name in ["a", "b", "c"] {
+            pods.push(start(&ca, name, "127.0.0.1:0").await);
+        }
+        let mut addresses = vec![dead];
+        addresses.extend(pods.iter().map(Node::local_addr));
+        for pod in &pods {
+            resolve(pod, &addresses);
+            pod.add_peer(POD).unwrap();
+        }
+        until("all are linked", || pods.iter().all(|pod| linked(pod).len() == 2)).await;
+        let is_own = |pod: &Node<Set>| {
+            let peers = pod.status().unwrap().peers;
+            peers.iter().any(|peer| peer.state == LinkState::Own && peer.name.as_deref() == Some(pod.name()))
+        };
+        until("each finds itself under the name", || pods.iter().all(is_own)).await;
+
+        // The other pods can find this one only through the name.
+        let late = start(&ca, "d", "127.0.0.1:0").await;
+        addresses[0] = late.local_addr();
+        resolve(&pods[0], &addresses);
+        until("the name is looked up again", || linked(&pods[0]).contains(&"d".to_owned())).await;
+        let reported = pods[0].status().unwrap().peers;
+        let names: Vec<_> = reported.iter().filter(|peer| peer.configured.as_deref() == Some(POD)).collect();
+        assert_eq!(names.len(), 4, "one line for each peer that was found there: {names:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_name_whose_first_address_is_of_another_family_leads_to_the_second() {
+        let ca = Ca::generate("test").unwrap();
+        let one = start(&ca, "one", "127.0.0.1:0").await;
+        let port = one.local_addr().port();
+        let other = start(&ca, "other", "127.0.0.1:0").await;
+        resolve(&other, &[SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], port)), one.local_addr()]);
+        other.add_peer(POD).unwrap();
+        until("linked", || linked(&other) == ["one"]).await;
+        let peers = other.status().unwrap().peers;
+        assert_eq!(peers.len(), 1, "{peers:?}");
+        assert_eq!((peers[0].configured.as_deref(), peers[0].state), (Some(POD), LinkState::Up));
+        assert_eq!(other.status().unwrap().connections.dialled, 1);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_host_that_moves_is_found_at_its_new_address_and_keeps_its_line() {
+        let ca = Ca::generate("test").unwrap();
+        let (here, there) = (start(&ca, "a", "127.0.0.1:0").await, start(&ca, "b", "127.0.0.1:0").await);
+        resolve(&here, &[there.local_addr()]);
+        here.add_peer(POD).unwrap();
+        until("linked", || linked(&here) == ["b"]).await;
+        there.shutdown().await;
+        drop(there);
+        let there = start(&ca, "b", "127.0.0.1:0").await;
+        resolve(&here, &[there.local_addr()]);
+        until("linked again", || linked(&here) == ["b"]).await;
+        let peers = here.status().unwrap().peers;
+        assert_eq!((peers.len(), peers[0].name.as_deref(), peers[0].state), (1, Some("b"), LinkState::Up));
+
+        resolve(&here, &[]);
+        sleep(Duration::from_millis(500)).await;
+        assert_eq!(linked(&here), ["b"], "a lookup that fails changes nothing");
+        assert!(here.remove_peer(POD) && here.status().unwrap().peers[0].configured.is_none());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_that_takes_both_families_knows_its_ipv4_peers_by_their_addresses() {
+        let ca = Ca::generate("test").unwrap();
+        let both = start(&ca, "both", "[::]:0").await;
+        let four = start(&ca, "four", "127.0.0.1:0").await;
+        four.add_peer(SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()))).unwrap();
+        until("linked", || linked(&both) == ["four"]).await;
+        assert_eq!(both.status().unwrap().links[0].address, four.local_addr());
+        both.add_peer(four.local_addr()).unwrap();
+        // Wait several times as long as the longest pause.
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(both.status().unwrap().connections.dialled, 0, "the peer is linked");
+    }
+
+    fn addresses(list: &[&str]) -> Vec<SocketAddr> {
+        list.iter().map(|address| address.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn only_addresses_that_the_socket_can_reach_are_dialled() {
+        let found = addresses(&["[::1]:1", "127.0.0.1:1", "[::ffff:127.0.0.1]:1", "[2001:db8::1]:1"]);
+        let at = |own: &str| usable(&found, own.parse().unwrap());
+        assert_eq!(at("127.0.0.1:5"), addresses(&["127.0.0.1:1"]));
+        assert_eq!(at("0.0.0.0:5"), addresses(&["127.0.0.1:1"]));
+        assert_eq!(at("[::1]:5"), addresses(&["[::1]:1", "[2001:db8::1]:1"]));
+        assert_eq!(at("[::]:5"), addresses(&["[::1]:1", "127.0.0.1:1", "[2001:db8::1]:1"]));
+        let foreign = addresses(&["[::1]:1"]);
+        assert_eq!(usable(&foreign, "0.0.0.0:5".parse().unwrap()), foreign, "the error names it");
+    }
+}

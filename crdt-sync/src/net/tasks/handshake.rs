@@ -1,0 +1,311 @@
+//! From a handshake to the one connection that both sides keep.
+//!
+//! The dialler opens the stream. Each side sends its preface: the version of the framing, and 16 random bytes
+//! that identify this start of the node. Then **the node with the lower name decides**. It sends one byte if
+//! it keeps the connection, and closes the connection otherwise. If both nodes dial at the same time, this
+//! one decision leaves one connection. Neither engine learns of the other one, so links do not flap.
+//!
+//! An older connection to the same name stays as long as the peer answers on it. A node therefore refuses a
+//! second process with the name of a linked peer. A restarted process replaces its own dead connection.
+
+use std::sync::Arc;
+
+use quinn::{Connection, RecvStream, SendStream};
+use tokio::time::timeout;
+
+use crate::net::hub::Hub;
+use crate::net::link::connection::{Link, PROBE};
+use crate::net::tls::certs::node_of;
+use crate::net::transport::link_error::{Close, LinkError};
+use crate::net::transport::socket::canonical;
+use crate::net::transport::trust::chain_of;
+
+const PREFACE: usize = 17;
+const FRAMING: u8 = 1;
+const KEEP: u8 = 1;
+
+/// A connection whose two sides have exchanged their prefaces.
+pub(in crate::net) struct Greeted {
+    pub(in crate::net) name: String,
+    incarnation: [u8; 16],
+    pub(in crate::net) connection: Connection,
+    send: SendStream,
+    receive: RecvStream,
+    pending: Pending,
+}
+
+/// Which node must be at the other end.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::net) enum Whom<'a> {
+    /// Any member.
+    Anybody,
+    /// The member that was configured for this address. If another one answers, that is an error.
+    Configured(&'a str),
+    /// The member that was at this address before. Another one may have the address now.
+    Member(&'a str),
+}
+
+/// Exchanges the prefaces if the peer is the expected one.
+pub(in crate::net) async fn greet(
+    connection: Connection,
+    incarnation: [u8; 16],
+    whom: Whom<'_>,
+) -> Result<Greeted, Unmet> {
+    let nameless = || LinkError::handshake(&"the certificate of the peer names no node");
+    let name = peer_name(&connection).ok_or_else(nameless)?;
+    match whom {
+        Whom::Configured(expected) if expected != name => {
+            return Err(wrong_name(&connection, name, expected, Close::WrongName));
+        }
+        Whom::Member(expected) if expected != name => {
+            return Err(wrong_name(&connection, name, expected, Close::Redundant));
+        }
+        _ => {}
+    }
+    let pending = Pending(Some(connection.clone()));
+    let dialled = connection.side().is_client();
+    let stream = if dialled { connection.open_bi().await } else { connection.accept_bi().await };
+    let (mut send, mut receive) = stream.map_err(|error| Unmet::by_peer(&name, &error))?;
+    let mut preface = [FRAMING; PREFACE];
+    preface[1..].copy_from_slice(&incarnation);
+    let sent = send.write_all(&preface).await;
+    let received = receive.read_exact(&mut preface).await;
+    if sent.is_err() || received.is_err() || preface[0] != FRAMING {
+        // Read the reason first: closing the connection deletes it.
+        let reason = connection.close_reason();
+        connection.close(Close::Refused.code(), b"no preface");
+        return Err(match reason {
+            Some(reason) => Unmet::by_peer(&name, &reason),
+            None => LinkError::handshake(&"no preface").into(),
+        });
+    }
+    let mut incarnation = [0; 16];
+    incarnation.copy_from_slice(&preface[1..]);
+    Ok(Greeted { name, incarnation, connection, send, receive, pending })
+}
+
+/// Closes a connection that was given up before the decision, because it took too long or another one was
+/// first. Without this, the transport would close it with the code of a node that stops.
+struct Pending(Option<Connection>);
+
+impl Pending {
+    fn done(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        if let Some(connection) = &self.0 {
+            connection.close(Close::Redundant.code(), b"given up");
+        }
+    }
+}
+
+fn wrong_name(connection: &Connection, found: String, expected: &str, close: Close) -> Unmet {
+    let error = LinkError::WrongName { expected: expected.to_owned(), found: found.clone() };
+    connection.close(close.code(), error.to_string().as_bytes());
+    Unmet { name: Some(found), close: Some(close), error }
+}
+
+/// A connection that failed before the exchange of prefaces was complete.
+pub(in crate::net) struct Unmet {
+    /// The name in the peer's certificate, if there is one. The peer may still reject the certificate of this
+    /// node.
+    pub(in crate::net) name: Option<String>,
+    /// The peer's reason for closing, if it gave one.
+    pub(in crate::net) close: Option<Close>,
+    pub(in crate::net) error: LinkError,
+}
+
+impl From<LinkError> for Unmet {
+    fn from(error: LinkError) -> Self {
+        Self { name: None, close: None, error }
+    }
+}
+
+impl Unmet {
+    fn by_peer(name: &str, error: &quinn::ConnectionError) -> Self {
+        let close = Close::of(error);
+        // Before the prefaces, a peer reports a duplicate name only for its own name.
+        let said = close.and_then(|_| Close::explain(error, name));
+        let error = said.unwrap_or_else(|| LinkError::handshake(error));
+        Self { name: Some(name.to_owned()), close, error }
+    }
+}
+
+/// Returns the name in the certificate that the handshake verified.
+fn peer_name(connection: &Connection) -> Option<String> {
+    node_of(chain_of(connection)?.first()?).map(|(_, name)| name)
+}
+
+/// A connection in the table of links that the engine knows. Dropping this value removes it from both.
+pub(in crate::net) struct Kept {
+    hub: Arc<Hub>,
+    pub(in crate::net) link: Arc<Link>,
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        // If the connection is closed already, this does nothing.
+        let reason = if self.hub.is_stopping() { Close::Bye } else { Close::Redundant };
+        self.link.close(reason, "over");
+        let mut links = self.hub.links();
+        links.past += self.link.traffic();
+        links.peers.unlinked(&self.link.name, self.link.heard());
+        if links.live.get(&self.link.name).is_some_and(|live| Arc::ptr_eq(live, &self.link)) {
+            links.live.remove(&self.link.name);
+        }
+        drop(links);
+        self.hub.root.detach(&self.hub, self.link.peer);
+        self.link.talks.end(&self.hub);
+        self.hub.links_changed();
+    }
+}
+
+/// A connection that is not kept.
+struct Unkept {
+    close: Close,
+    /// The error that the peer or the transport reported.
+    error: Option<LinkError>,
+}
+
+impl From<Close> for Unkept {
+    fn from(close: Close) -> Self {
+        Self { close, error: None }
+    }
+}
+
+impl Unkept {
+    /// The peer or the transport closed the connection.
+    fn by_peer(connection: &Connection, own_name: &str) -> Self {
+        let reason = connection.close_reason();
+        let close = reason.as_ref().and_then(Close::of).unwrap_or(Close::Redundant);
+        Self { close, error: reason.and_then(|reason| Close::explain(&reason, own_name)) }
+    }
+}
+
+/// The right to settle a connection to this name. Only one connection per name is settled at a time.
+struct Turn<'a> {
+    hub: &'a Hub,
+    name: &'a str,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.hub.links().settling.remove(self.name);
+    }
+}
+
+impl Hub {
+    /// Keeps the connection, or closes it and returns the reason.
+    pub(in crate::net) async fn settle(
+        self: &Arc<Self>,
+        greeted: Greeted,
+    ) -> Result<(Kept, SendStream, RecvStream), Close> {
+        let (name, connection) = (greeted.name.clone(), greeted.connection.clone());
+        let decided = timeout(self.net.handshake_timeout + PROBE, self.decide(greeted)).await;
+        let unkept = match decided {
+            Ok(Ok(kept)) => return Ok(kept),
+            Ok(Err(unkept)) => unkept,
+            Err(_) => Close::Redundant.into(),
+        };
+        let error = match unkept.close {
+            Close::DuplicateName if unkept.error.is_none() => {
+                Some(LinkError::DuplicateName { name: name.clone() })
+            }
+            _ => unkept.error,
+        };
+        if let Some(error) = error {
+            self.report(&name, canonical(connection.remote_address()), error);
+        }
+        connection.close(unkept.close.code(), b"not kept");
+        Err(unkept.close)
+    }
+
+    async fn decide(self: &Arc<Self>, greeted: Greeted) -> Result<(Kept, SendStream, RecvStream), Unkept> {
+        let Greeted { name, incarnation, connection, mut send, mut receive, pending } = greeted;
+        pending.done();
+        if name == self.name {
+            let own = incarnation == self.incarnation;
+            return Err(if own { Close::Own } else { Close::DuplicateName }.into());
+        }
+        let decides = self.name < name;
+        if !decides {
+            let mut verdict = [0];
+            if receive.read_exact(&mut verdict).await.is_err() || verdict != [KEEP] {
+                return Err(Unkept::by_peer(&connection, &self.name));
+            }
+        }
+        let link =
+            Link::new((self.next_peer(), name), incarnation, connection, (self.keeps_all, self.max_frame));
+        let _turn = self.take_turn(&link.name)?;
+        let old = self.links().live.get(&link.name).cloned();
+        if let Some(old) = &old
+            && let Some(reason) = objection(old, &link, decides).await
+        {
+            return Err(reason.into());
+        }
+        if decides && send.write_all(&[KEEP]).await.is_err() {
+            return Err(Unkept::by_peer(&link.connection, &self.name));
+        }
+        Ok((self.keep(link.clone())?, send, receive))
+    }
+
+    fn take_turn<'a>(&'a self, name: &'a str) -> Result<Turn<'a>, Close> {
+        let mut links = self.links();
+        if links.all_cut || links.cut.contains(name) {
+            return Err(Close::Cut);
+        }
+        if links.peers.is_banished(name) {
+            return Err(Close::Refused);
+        }
+        if !links.settling.insert(name.to_owned()) {
+            return Err(Close::Redundant);
+        }
+        Ok(Turn { hub: self, name })
+    }
+
+    /// Makes this the only connection to its peer.
+    fn keep(self: &Arc<Self>, link: Arc<Link>) -> Result<Kept, Close> {
+        let mut links = self.links();
+        if self.is_stopping() {
+            return Err(Close::Bye);
+        }
+        if links.all_cut || links.cut.contains(&link.name) {
+            return Err(Close::Cut);
+        }
+        let old = links.link(&link);
+        drop(links);
+        let kept = Kept { hub: self.clone(), link };
+        // Check trust after the connection is in the table. A concurrent change of trust then sees the
+        // connection, or this check sees the change.
+        let trusted = self.recheck(&kept.link);
+        if let Some(old) = old {
+            old.close(Close::Redundant, "replaced");
+        }
+        trusted?;
+        let address = kept.link.address().to_string();
+        self.root.attach(self, kept.link.peer, kept.link.clone(), |engine, now| {
+            engine.connected(kept.link.peer, &kept.link.name, now);
+            engine.saw(kept.link.peer, address, now);
+        });
+        self.links_changed();
+        Ok(kept)
+    }
+}
+
+/// Returns why the old connection stays and the new one is closed. Returns `None` if the new one replaces it.
+async fn objection(old: &Link, new: &Link, decides: bool) -> Option<Close> {
+    let same_start = old.incarnation == new.incarnation;
+    if same_start && !decides {
+        // The peer decides, and has decided to keep the new connection.
+        return None;
+    }
+    // Two live processes cannot have the same address, so the old process is dead.
+    let inherited = !same_start && old.connection.remote_address() == new.connection.remote_address();
+    if inherited || !old.answers().await {
+        return None;
+    }
+    Some(if same_start { Close::Redundant } else { Close::DuplicateName })
+}

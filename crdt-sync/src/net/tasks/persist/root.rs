@@ -1,0 +1,200 @@
+//! Passes the data of the engine to the store, on threads that may block.
+//!
+//! The store writes one batch at a time. All updates that the node applies during a write go into the next
+//! batch.
+
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::named;
+use super::named::{PAUSES, note};
+use crate::net::SharedMachine;
+use crate::net::document::store::panicked;
+use crate::net::env::{self, spread_below};
+use crate::net::error::StartError;
+use crate::net::hub::Hub;
+use crate::proto::{Batch, Machine, Now};
+use crate::store::{Store, StoreError, inherit};
+
+/// How long closing a store may take after the time limit of a shutdown.
+const CLOSING: Duration = Duration::from_secs(1);
+
+/// The longest time for which updates gather. It limits the value that the store returns.
+const LONGEST: Duration = Duration::from_secs(3600);
+
+/// After this many inputs of the engine, the store's task sleeps before it looks again.
+const LOOKS: u32 = 64;
+const BREATH: Duration = Duration::from_millis(5);
+
+/// Loads the content of the store into a new engine. Returns the store. Without a document of the empty name, only the
+/// list of members is loaded.
+pub(in crate::net) async fn recover(
+    engine: Arc<SharedMachine>,
+    mut store: Box<dyn Store>,
+    has_root: bool,
+) -> Result<Box<dyn Store>, StartError> {
+    let now = Now { wall_ms: env::wall_ms(), ..Now::default() };
+    let recover = move || {
+        let engine: &mut Machine = &mut *engine.write();
+        let recovered = match has_root {
+            true => engine.recover_from(now, store.load().map_err(StartError::Store)?),
+            false => Ok(()),
+        };
+        let members = store.members().map_err(StartError::Store)?;
+        let recovered = recovered.and_then(|()| engine.recall_roll(&members));
+        recovered.map_err(|error| StartError::Recover { place: store.place(), error })?;
+        if !has_root {
+            return Ok(store);
+        }
+        if store.is_volatile() {
+            engine.assume_volatile();
+        }
+        if let Err(error) = inherit(engine, &mut *store, ("", false), now) {
+            tracing::warn!(%error, "replica id not stored, rights of earlier starts not taken over");
+        }
+        Ok(store)
+    };
+    spawn_blocking(recover).await.unwrap_or_else(|error| match error.try_into_panic() {
+        Ok(panic) => resume_unwind(panic),
+        Err(_) => Err(StartError::NoRuntime),
+    })
+}
+
+/// Writes new data until the node ends, then closes the store.
+///
+/// A disk that does not respond does not delay the shutdown. Its store is closed when the disk responds.
+pub(in crate::net) async fn keep(hub: Arc<Hub>) {
+    tokio::select! {
+        () = write_until_end(&hub) => {}
+        () = overdue(&hub) => tracing::warn!("store does not respond, not closed"),
+    }
+    hub.store.opened(false);
+}
+
+async fn write_until_end(hub: &Arc<Hub>) {
+    let root = async {
+        if hub.archive.is_given {
+            write_root(hub).await;
+        }
+    };
+    tokio::join!(root, named::keep(hub));
+    hub.archive.close().await;
+}
+
+/// Returns when a node that stops has no time left for its store.
+async fn overdue(hub: &Hub) {
+    let (mut changes, mut ended) = (hub.link_changes(), hub.ended());
+    while !hub.is_stopping() && changes.changed().await.is_ok() {}
+    sleep(hub.net.drain_timeout).await;
+    let _ = ended.wait_for(|ended| *ended).await;
+    sleep(CLOSING).await;
+}
+
+/// Writes the document of the empty name and the list of members until the node ends.
+async fn write_root(hub: &Arc<Hub>) {
+    let (mut progress, mut ended) = (hub.root.progress(), hub.ended());
+    let (mut pause, mut due) = (PAUSES.0, env::instant());
+    let mut nears = warn_of_limits(hub, false);
+    while !*ended.borrow() {
+        gather(hub, due).await;
+        progress.mark_unchanged();
+        let next = env::instant() + hub.archive.wait.min(LONGEST);
+        let Some(written) = write(hub).await else {
+            note(hub, Some(panicked(&hub.archive.place)));
+            return;
+        };
+        let failed = written.is_err();
+        if written != Ok(0) {
+            due = next;
+            nears = warn_of_limits(hub, nears);
+        }
+        note(hub, written.err());
+        tokio::select! {
+            () = sleep(spread_below(pause)), if failed => pause = (2 * pause).min(PAUSES.1),
+            changed = progress.changed(), if !failed => {
+                pause = PAUSES.0;
+                if changed.is_err() { break }
+            }
+            _ = ended.wait_for(|ended| *ended) => {}
+        }
+    }
+}
+
+/// Lets updates gather until this time, until their batch is full, or until a caller waits for them.
+async fn gather(hub: &Hub, until: Instant) {
+    let mut progress = hub.root.progress();
+    while !hub.is_stopping() && hub.read(Machine::may_gather) {
+        for _ in 0..LOOKS {
+            if timeout_at(until, progress.changed()).await.is_err() {
+                return;
+            }
+            if hub.is_stopping() || hub.read(Machine::hurries_store) {
+                return;
+            }
+        }
+        // Do not check after each input of a busy node.
+        sleep(BREATH).await;
+    }
+}
+
+/// Warns once when the version vector of this node exceeds half of a limit.
+fn warn_of_limits(hub: &Hub, warned: bool) -> bool {
+    let [replicas, runs] = hub.read(|engine| {
+        let (vector, config) = (engine.vector(), engine.config());
+        [(vector.replicas(), config.max_replicas), (vector.runs(), config.max_runs)]
+    });
+    let nears = |(found, allowed): (usize, usize)| found > allowed / 2;
+    if !warned && (nears(replicas) || nears(runs)) {
+        let (max_replicas, max_runs) = (replicas.1, runs.1);
+        tracing::warn!(
+            replicas = replicas.0,
+            max_replicas,
+            runs = runs.0,
+            max_runs,
+            "version vector near a limit"
+        );
+    }
+    nears(replicas) || nears(runs)
+}
+
+/// Writes batch after batch until nothing is left, or only updates that may gather. Without this second end,
+/// a slow disk would write all the time. Returns the number of batches, or `None` if the store panicked.
+async fn write(hub: &Arc<Hub>) -> Option<Result<usize, StoreError>> {
+    let mut batches = 0;
+    while let Some(batch) = next_batch(hub).await {
+        let here = hub.clone();
+        let written = hub.archive.with(move |store| commit(&here, store, &batch)).await?;
+        if let Err(error) = written {
+            return Some(Err(error));
+        }
+        batches += 1;
+        note(hub, None);
+        if hub.read(Machine::may_gather) {
+            break;
+        }
+    }
+    Some(Ok(batches))
+}
+
+/// Returns the next batch, as full as possible. Releases the engine's lock between two pieces of a state.
+async fn next_batch(hub: &Hub) -> Option<Batch> {
+    let mut batch = hub.next_batch()?;
+    while hub.extend_batch(&mut batch) {
+        tokio::task::coop::consume_budget().await;
+    }
+    Some(batch)
+}
+
+/// Writes a batch, and tells the engine whether this succeeded.
+fn commit(hub: &Hub, store: &mut dyn Store, batch: &Batch) -> Result<(), StoreError> {
+    let written = store.commit(batch);
+    hub.input(|engine, now| match &written {
+        Ok(()) => engine.persisted(now),
+        Err(_) => engine.persist_failed(now),
+    });
+    written
+}

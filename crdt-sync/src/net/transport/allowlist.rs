@@ -1,0 +1,104 @@
+//! The addresses from which peers may come.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use super::admission::{Admission, Answer};
+
+/// The addresses that begin with the same bits: `10.0.0.0/8`, `2001:db8::/32`, or one address alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::net) struct Network {
+    /// IPv4 addresses as IPv6 maps them.
+    begin: u128,
+    bits: u32,
+}
+
+impl FromStr for Network {
+    type Err = fmt::Error;
+
+    fn from_str(text: &str) -> Result<Self, fmt::Error> {
+        let (address, bits) =
+            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+        let address: IpAddr = address.parse().map_err(|_| fmt::Error)?;
+        let unused = if address.is_ipv4() { 96 } else { 0 };
+        let most = u128::BITS - unused;
+        let digits = |bits: &&str| !bits.is_empty() && bits.bytes().all(|digit| digit.is_ascii_digit());
+        let bits = match bits {
+            None => most,
+            Some(bits) => Some(bits).filter(digits).and_then(|bits| bits.parse().ok()).ok_or(fmt::Error)?,
+        };
+        if bits > most {
+            return Err(fmt::Error);
+        }
+        Ok(Self { begin: number(address), bits: bits + unused })
+    }
+}
+
+impl Network {
+    fn contains(&self, address: IpAddr) -> bool {
+        let different = self.begin ^ number(address);
+        different.leading_zeros() >= self.bits
+    }
+}
+
+fn number(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped(),
+        IpAddr::V6(address) => address,
+    }
+    .into()
+}
+
+/// Decides which connections may begin a handshake: first by address, then by number.
+pub(in crate::net) struct Door {
+    /// Without networks, all addresses are allowed.
+    allowed: Vec<Network>,
+    admission: Admission,
+}
+
+impl Door {
+    pub(in crate::net) fn new(allowed: Vec<Network>, admission: Admission) -> Self {
+        Self { allowed, admission }
+    }
+
+    /// An address that is not allowed gets no answer, as if no program used the port.
+    pub(in crate::net) fn ask(&self, address: IpAddr, validated: bool) -> Answer {
+        let is_allowed =
+            self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address));
+        if is_allowed { self.admission.ask(address, validated) } else { Answer::Ignore }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_has_the_addresses_that_begin_like_it() {
+        let has = |network: &str, address: &str| {
+            network.parse::<Network>().unwrap().contains(address.parse().unwrap())
+        };
+        for (network, inside, outside) in [
+            ("10.0.0.0/8", "10.255.0.1", "11.0.0.1"),
+            ("192.0.2.7", "192.0.2.7", "192.0.2.6"),
+            ("192.0.2.128/25", "192.0.2.129", "192.0.2.127"),
+            ("2001:db8::/32", "2001:db8:1::1", "2001:db9::1"),
+            ("::1", "::1", "::2"),
+            ("10.0.0.0/8", "::ffff:10.1.2.3", "::10.1.2.3"),
+            ("0.0.0.0/0", "203.0.113.9", "2001:db8::1"),
+        ] {
+            assert!(has(network, inside) && !has(network, outside), "{network}");
+        }
+        assert!(has("::/0", "10.0.0.1") && has("::/0", "2001:db8::1"));
+    }
+
+    #[test]
+    fn an_invalid_network_is_refused() {
+        for text in
+            ["", "10.0.0.0/33", "::/129", "10.0.0/8", "10.0.0.0/", "10.0.0.0/+8", "london", "10.0.0.0/8/8"]
+        {
+            assert!(text.parse::<Network>().is_err(), "{text}");
+        }
+    }
+}

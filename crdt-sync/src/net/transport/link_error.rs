@@ -1,0 +1,289 @@
+//! The reasons why there is no connection to a peer.
+
+use std::fmt;
+
+use quinn::VarInt;
+
+use crate::proto::{Fault, PeerError};
+
+/// The number of characters of a peer's message that are kept.
+const WORDS: usize = 200;
+
+/// The reason why a connection to a peer failed or ended. Other connections are not affected, and no applied
+/// data is lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkError {
+    /// The host name of the peer has no address. The node continues to dial.
+    Unresolved,
+    /// The handshake failed: nobody answers at the address, or one side does not accept the other's
+    /// certificate, cluster or protocol. The node continues to dial.
+    Handshake {
+        /// The error of the transport.
+        reason: String,
+    },
+    /// The handshake took longer than [`NetConfig::handshake_timeout`](crate::NetConfig). The node continues
+    /// to dial.
+    Timeout,
+    /// Another node than the expected one answers at this address, according to its certificate. Nothing was
+    /// sent to it. The node continues to dial.
+    WrongName {
+        /// The name that was given to [`Builder::peer`](crate::Builder::peer).
+        expected: String,
+        /// The name in the certificate.
+        found: String,
+    },
+    /// Two live processes have this name. Both refuse the connection of the second one until one of them
+    /// stops. Give each its own name.
+    DuplicateName {
+        /// The name that both have: the peer's, or this node's own if the peer knows another.
+        name: String,
+    },
+    /// The peer was accepted earlier, and is not acceptable any more. Its name was revoked, its certificate
+    /// expired, or its authority is no longer trusted since [`Node::reload`](crate::Node::reload).
+    Untrusted {
+        /// The problem with the certificate.
+        reason: String,
+    },
+    /// The peer announced a frame that is longer than allowed. The frame was not read.
+    FrameTooLong {
+        /// The announced length in bytes, as far as it was read.
+        len: u64,
+        /// [`Config::max_frame`](crate::proto::Config::max_frame).
+        allowed: u64,
+    },
+    /// The peer ended its stream, perhaps inside a frame. A healthy peer never does this.
+    StreamEnded,
+    /// The peer broke a rule of the protocol, or has a different value for a setting that must be equal on
+    /// all nodes.
+    Protocol(PeerError),
+    /// The peer refuses this node.
+    RefusedByPeer {
+        /// The message of the peer.
+        reason: String,
+    },
+    /// The link is cut for a test, by this node or by the peer.
+    Cut,
+    /// The peer was stopped, and announced it.
+    Stopped,
+    /// The connection was lost.
+    Lost {
+        /// The error of the transport.
+        reason: String,
+    },
+    /// The peer refuses this node, because an operator has retired its name or its store.
+    Retired {
+        /// The message of the peer.
+        reason: String,
+    },
+}
+
+impl LinkError {
+    /// Returns which side has to change something.
+    #[must_use]
+    pub fn fault(&self) -> Fault {
+        match self {
+            Self::Unresolved | Self::WrongName { .. } | Self::DuplicateName { .. } => Fault::Configuration,
+            Self::Handshake { .. } | Self::RefusedByPeer { .. } => Fault::Configuration,
+            Self::Untrusted { .. } | Self::Retired { .. } => Fault::Configuration,
+            Self::FrameTooLong { .. } | Self::StreamEnded => Fault::Peer,
+            Self::Protocol(error) => error.fault(),
+            Self::Timeout | Self::Cut | Self::Stopped | Self::Lost { .. } => Fault::Circumstance,
+        }
+    }
+
+    /// Returns whether a member is refused, so that a person should look. Other errors pass without help, or
+    /// come from strangers, which can cause them often.
+    pub(in crate::net) fn is_refusal(&self) -> bool {
+        match self {
+            Self::WrongName { .. } | Self::DuplicateName { .. } | Self::Protocol(_) => true,
+            Self::Untrusted { .. } | Self::Retired { .. } => true,
+            Self::FrameTooLong { .. } | Self::StreamEnded | Self::RefusedByPeer { .. } => true,
+            Self::Unresolved | Self::Handshake { .. } | Self::Timeout => false,
+            Self::Cut | Self::Stopped | Self::Lost { .. } => false,
+        }
+    }
+
+    pub(in crate::net) fn handshake(reason: &impl ToString) -> Self {
+        let mut reason = reason.to_string();
+        // Usually each node has its own authority. The transport reports this only in its error text.
+        if ["BadSignature", "UnknownIssuer"].iter().any(|words| reason.contains(words)) {
+            reason.push_str(" (signed by an authority that this node does not trust)");
+        }
+        Self::Handshake { reason }
+    }
+
+    /// Returns the reason why the transport closed an open connection. Returns `None` if this node closed it,
+    /// or if another connection replaces it. `own` is this node's name.
+    pub(in crate::net) fn of(error: &quinn::ConnectionError, own: &str) -> Option<Self> {
+        let quinn::ConnectionError::ApplicationClosed(close) = error else {
+            let ours = matches!(error, quinn::ConnectionError::LocallyClosed);
+            return (!ours).then(|| Self::Lost { reason: error.to_string() });
+        };
+        match Close::of(error) {
+            Some(Close::Redundant | Close::Own) => None,
+            Some(Close::Bye) => Some(Self::Stopped),
+            Some(Close::Cut) => Some(Self::Cut),
+            Some(Close::DuplicateName) => Some(Self::DuplicateName { name: own.to_owned() }),
+            Some(Close::Retired) => Some(Self::Retired { reason: readable(&close.reason) }),
+            _ => Some(Self::RefusedByPeer { reason: readable(&close.reason) }),
+        }
+    }
+}
+
+/// Returns a message of a peer, escaped so that it cannot forge a log line.
+pub(in crate::net) fn readable(words: &[u8]) -> String {
+    String::from_utf8_lossy(words).escape_debug().take(WORDS).collect()
+}
+
+impl fmt::Display for LinkError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unresolved => {
+                f.write_str("the host name of the peer has no address; check the name and DNS")
+            }
+            Self::Handshake { reason } => write!(f, "handshake failed: {reason}"),
+            Self::Timeout => {
+                f.write_str("timed out during the handshake; check that the peer runs at this address")
+            }
+            Self::WrongName { expected, found } => {
+                write!(f, "expected {expected:?} at this address, but {found:?} answered")
+            }
+            Self::DuplicateName { name } => {
+                write!(f, "two running nodes have the name {name:?}; the first one keeps its link")
+            }
+            Self::Untrusted { reason } => {
+                write!(f, "the certificate of the peer is no longer accepted: {reason}")
+            }
+            Self::FrameTooLong { len, allowed } => {
+                write!(f, "the peer announced a frame of {len} bytes, but only {allowed} are allowed")
+            }
+            Self::StreamEnded => f.write_str("the peer ended its stream"),
+            Self::Protocol(error) => error.fmt(f),
+            Self::RefusedByPeer { reason } | Self::Retired { reason } => {
+                write!(f, "the peer refuses this node: {reason}")
+            }
+            Self::Cut => f.write_str("links to this peer are blocked by `Node::cut`"),
+            Self::Stopped => f.write_str("the peer was stopped"),
+            Self::Lost { reason } => write!(f, "the connection was lost: {reason}"),
+        }
+    }
+}
+
+impl std::error::Error for LinkError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let Self::Protocol(error) = self { Some(error) } else { None }
+    }
+}
+
+/// The reason for closing a connection, sent as its error code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::net) enum Close {
+    /// The node has sent everything and stops.
+    Bye = 0,
+    /// The peer broke a rule of the protocol.
+    Refused = 1,
+    /// There are two connections to this peer, and the other one stays.
+    Redundant = 2,
+    /// Another live process has the same name.
+    DuplicateName = 3,
+    /// The link is cut for a test.
+    Cut = 4,
+    /// The connection leads back to the node that dialled it.
+    Own = 5,
+    /// The certificate names another node than the dialler expects.
+    WrongName = 6,
+    /// The peer's certificate is not accepted any more.
+    Untrusted = 7,
+    /// The peer, or the owner of its store, was retired.
+    Retired = 8,
+}
+
+impl Close {
+    const ALL: [Self; 9] = [
+        Self::Bye,
+        Self::Refused,
+        Self::Redundant,
+        Self::DuplicateName,
+        Self::Cut,
+        Self::Own,
+        Self::WrongName,
+        Self::Untrusted,
+        Self::Retired,
+    ];
+
+    /// Returns the reason to give to a peer that is refused with this error.
+    pub(in crate::net) fn refusal(error: &LinkError) -> Self {
+        match error {
+            LinkError::Protocol(PeerError::Retired { .. } | PeerError::RetiredStore { .. }) => Self::Retired,
+            _ => Self::Refused,
+        }
+    }
+
+    pub(in crate::net) fn code(self) -> VarInt {
+        VarInt::from_u32(self as u32)
+    }
+
+    /// Returns the reason that the peer gave for closing the connection, if any.
+    pub(in crate::net) fn of(error: &quinn::ConnectionError) -> Option<Self> {
+        let quinn::ConnectionError::ApplicationClosed(close) = error else { return None };
+        if is_dropped(error) {
+            return None;
+        }
+        Self::ALL.into_iter().find(|reason| reason.code() == close.error_code)
+    }
+
+    /// Returns the error to report for a connection that has ended, if there is one. `own` is the name of
+    /// this node.
+    pub(in crate::net) fn explain(error: &quinn::ConnectionError, own: &str) -> Option<LinkError> {
+        if is_dropped(error) {
+            return Some(LinkError::Lost { reason: "the peer dropped the connection".to_owned() });
+        }
+        LinkError::of(error, own)
+    }
+}
+
+/// Returns whether the peer's transport closed the connection because the program dropped it. The code is
+/// that of [`Close::Bye`], but a node that stops always gives a reason.
+fn is_dropped(error: &quinn::ConnectionError) -> bool {
+    let quinn::ConnectionError::ApplicationClosed(close) = error else { return false };
+    close.error_code == Close::Bye.code() && close.reason.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_from_a_peer_can_neither_forge_nor_flood_log_lines() {
+        let words = [b"no\n2026 ERROR forged \x1b[31m".as_slice(), &[b'x'; 1_000]].concat();
+        let close = quinn::ApplicationClose { error_code: Close::Refused.code(), reason: words.into() };
+        let error = quinn::ConnectionError::ApplicationClosed(close);
+        let Some(LinkError::RefusedByPeer { reason }) = LinkError::of(&error, "a") else { panic!("{error}") };
+        assert!(reason.starts_with(r"no\n2026 ERROR forged \u{1b}[31m"), "{reason}");
+        assert_eq!(reason.chars().count(), WORDS);
+    }
+
+    #[test]
+    fn a_certificate_of_another_authority_is_called_that() {
+        use rustls::{CertificateError, Error};
+
+        for unsigned in [CertificateError::BadSignature, CertificateError::UnknownIssuer] {
+            let error = LinkError::handshake(&Error::InvalidCertificate(unsigned)).to_string();
+            assert!(error.contains("signed by an authority"), "{error}");
+        }
+        let error = LinkError::handshake(&Error::InvalidCertificate(CertificateError::Revoked)).to_string();
+        assert!(!error.contains("signed by an authority"), "{error}");
+    }
+
+    #[test]
+    fn a_peer_that_knows_another_node_of_this_name_tells_of_this_name() {
+        let close = quinn::ApplicationClose {
+            error_code: Close::DuplicateName.code(),
+            reason: b"not kept".to_vec().into(),
+        };
+        let error = LinkError::of(&quinn::ConnectionError::ApplicationClosed(close), "a");
+        assert_eq!(error, Some(LinkError::DuplicateName { name: "a".to_owned() }));
+        assert_eq!(LinkError::of(&quinn::ConnectionError::LocallyClosed, "a"), None);
+    }
+}

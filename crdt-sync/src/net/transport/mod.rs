@@ -1,0 +1,17 @@
+//! The socket and QUIC. Nothing here knows of documents.
+//!
+//! - `link_error`: why a connection failed or ended
+//! - `socket`: the UDP socket, and its replacement
+//! - `stateless_reset`: ends the connections of an earlier start
+//! - `quic`: the settings of QUIC
+//! - `trust`: the trusted peers, and the own certificate
+//! - `admission`: limits on concurrent handshakes
+//! - `allowlist`: the networks from which peers may come
+
+pub(super) mod admission;
+pub(super) mod allowlist;
+pub(super) mod link_error;
+pub(super) mod quic;
+pub(super) mod socket;
+pub(super) mod stateless_reset;
+pub(super) mod trust;

@@ -1,0 +1,387 @@
+//! The UDP socket of a node, and its replacement after the operating system has closed it.
+//!
+//! A phone closes the sockets of suspended programs. All later calls on them fail. Quinn ignores socket
+//! errors, because most of them are temporary. This module detects the permanent ones.
+
+use std::fmt;
+use std::io::{self, ErrorKind, IoSliceMut};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
+use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime, UdpPoller};
+use tokio::io::Interest;
+use tokio::net::UdpSocket;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+/// A socket counts as lost if it reports data this many times in a row and each read fails.
+const VAIN: u32 = 32;
+/// How often the node tries to get its address back before it takes another port.
+const TRIES: u32 = 5;
+/// The pause between these attempts. A connection may still use the old socket.
+const PAUSE: Duration = Duration::from_millis(50);
+/// How often a node without its configured port tries to get it back.
+const RETURN: Duration = Duration::from_secs(10);
+
+/// Opens an endpoint at this address. The second value replaces its socket when that is lost.
+pub(in crate::net) fn open(
+    listen: SocketAddr,
+    config: EndpointConfig,
+    server: ServerConfig,
+) -> io::Result<(Endpoint, Replacement)> {
+    with(std::net::UdpSocket::bind(listen)?, listen.port() != 0, config, server)
+}
+
+fn with(
+    socket: std::net::UdpSocket,
+    is_configured: bool,
+    config: EndpointConfig,
+    server: ServerConfig,
+) -> io::Result<(Endpoint, Replacement)> {
+    let lost = Arc::new(Notify::new());
+    let socket = Socket::new(socket, &lost)?;
+    let home = socket.address;
+    let endpoint = Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))?;
+    Ok((endpoint, Replacement { home, is_configured, is_home: true, lost }))
+}
+
+/// Replaces the socket of an endpoint.
+pub(in crate::net) struct Replacement {
+    /// The preferred address.
+    home: SocketAddr,
+    /// Whether the port was configured. Other nodes may dial it.
+    is_configured: bool,
+    is_home: bool,
+    lost: Arc<Notify>,
+}
+
+impl Replacement {
+    /// Binds a new socket each time the endpoint has lost one. Calls `is_without` when the socket is lost and
+    /// when it is replaced.
+    pub(in crate::net) async fn run(mut self, endpoint: &Endpoint, is_without: impl Fn(bool)) {
+        let mut is_lost = false;
+        loop {
+            is_lost = match (is_lost, self.is_home) {
+                (true, _) => {
+                    sleep(RETURN).await;
+                    true
+                }
+                (false, true) => {
+                    self.lost.notified().await;
+                    true
+                }
+                (false, false) => timeout(RETURN, self.lost.notified()).await.is_ok(),
+            };
+            if is_lost {
+                is_without(true);
+            }
+            let Some(socket) = self.next(is_lost).await else { continue };
+            let address = socket.address;
+            match endpoint.rebind_abstract(socket) {
+                Ok(()) => {
+                    is_lost = false;
+                    tracing::info!(%address, "socket replaced");
+                    is_without(false);
+                }
+                Err(error) => tracing::debug!(%address, %error, "socket not replaced"),
+            }
+        }
+    }
+
+    /// Returns a new socket at the old address if possible. Uses another port only if there is no socket at
+    /// all.
+    async fn next(&mut self, is_lost: bool) -> Option<Arc<Socket>> {
+        for _ in 0..if is_lost { TRIES } else { 1 } {
+            if let Ok(socket) = Socket::bind(self.home, &self.lost) {
+                self.is_home = true;
+                return Some(socket);
+            }
+            sleep(PAUSE).await;
+        }
+        if !is_lost {
+            return None;
+        }
+        match Socket::bind(SocketAddr::new(self.home.ip(), 0), &self.lost) {
+            Ok(socket) => {
+                self.is_home = !self.is_configured;
+                if self.is_home {
+                    self.home = socket.address;
+                }
+                Some(socket)
+            }
+            Err(error) => {
+                tracing::debug!(address = %self.home, %error, "no new socket, retrying");
+                None
+            }
+        }
+    }
+}
+
+/// A UDP socket that detects its permanent failure.
+struct Socket {
+    address: SocketAddr,
+    state: UdpSocketState,
+    /// `None` after the operating system has closed the socket. The port is free then.
+    io: RwLock<Option<Arc<UdpSocket>>>,
+    lost: Arc<Notify>,
+}
+
+impl fmt::Debug for Socket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Socket").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl Socket {
+    fn bind(address: SocketAddr, lost: &Arc<Notify>) -> io::Result<Arc<Self>> {
+        Self::new(std::net::UdpSocket::bind(address)?, lost)
+    }
+
+    fn new(socket: std::net::UdpSocket, lost: &Arc<Notify>) -> io::Result<Arc<Self>> {
+        // This call also makes the socket non-blocking.
+        let state = UdpSocketState::new((&socket).into())?;
+        let io = RwLock::new(Some(Arc::new(UdpSocket::from_std(socket)?)));
+        let address = io.read().as_ref().map_or(Err(ErrorKind::NotFound.into()), |io| io.local_addr())?;
+        Ok(Arc::new(Self { address, state, io, lost: lost.clone() }))
+    }
+
+    fn io(&self) -> Option<Arc<UdpSocket>> {
+        self.io.read().clone()
+    }
+
+    fn give_up(&self, error: &io::Error) {
+        if self.io.write().take().is_some() {
+            tracing::warn!(address = %self.address, %error, "socket lost, binding a new one");
+            self.lost.notify_one();
+        }
+    }
+}
+
+/// Returns whether a socket that sends to any address reports this error only after it was closed.
+fn is_final(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotConnected | ErrorKind::BrokenPipe)
+}
+
+impl AsyncUdpSocket for Socket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(Writable { socket: self, ready: None })
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        // Without a socket, datagrams are lost. The transport sends them again.
+        let Some(io) = self.io() else { return Ok(()) };
+        let sent = io.try_io(Interest::WRITABLE, || match self.state.try_send((&*io).into(), transmit) {
+            // Try again with `send`: it logs the relevant errors and ignores all of them.
+            Err(error) if !is_final(&error) && error.kind() != ErrorKind::WouldBlock => {
+                self.state.send((&*io).into(), transmit)
+            }
+            sent => sent,
+        });
+        match sent {
+            Err(error) if is_final(&error) => {
+                self.give_up(&error);
+                Ok(())
+            }
+            sent => sent,
+        }
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        bufs: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let mut in_vain = 0;
+        loop {
+            // `rebind` wakes the task that waits here.
+            let Some(io) = self.io() else { return Poll::Pending };
+            ready!(io.poll_recv_ready(cx))?;
+            match io.try_io(Interest::READABLE, || self.state.recv((&*io).into(), bufs, meta)) {
+                Ok(received) => return Poll::Ready(Ok(received)),
+                // Some systems report here that an earlier datagram reached a port without a listener.
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused) => {}
+                Err(error) => {
+                    in_vain += 1;
+                    if in_vain >= VAIN {
+                        self.give_up(&error);
+                    }
+                }
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.state.may_fragment()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.state.max_gso_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.state.gro_segments()
+    }
+}
+
+/// Waits until the socket can send.
+struct Writable {
+    socket: Arc<Socket>,
+    ready: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
+}
+
+impl fmt::Debug for Writable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writable").field("socket", &self.socket).finish_non_exhaustive()
+    }
+}
+
+impl UdpPoller for Writable {
+    fn poll_writable(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let Some(io) = this.socket.io() else { return Poll::Ready(Ok(())) };
+        let ready = this.ready.get_or_insert_with(|| Box::pin(async move { io.writable().await }));
+        let polled = ready.as_mut().poll(cx);
+        if polled.is_ready() {
+            this.ready = None;
+        }
+        polled
+    }
+}
+
+/// Returns an IPv4 address in its usual form. A socket that takes both families shows it as an IPv6 address.
+pub(in crate::net) fn canonical(address: SocketAddr) -> SocketAddr {
+    match address.ip().to_canonical() {
+        ip if ip.is_ipv4() => SocketAddr::new(ip, address.port()),
+        _ => address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::net::Shutdown;
+
+    use super::*;
+    use crate::certs::Ca;
+    use crate::net::transport::quic::Liveness;
+    use crate::net::transport::trust::Trust;
+
+    fn loopback() -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 0))
+    }
+
+    /// Imitates a suspended phone: the descriptor stays, and the socket behind it is closed.
+    fn close(socket: &std::net::UdpSocket) {
+        // The system reports that the socket is not connected, and closes it anyway.
+        let _ = socket2::SockRef::from(socket).shutdown(Shutdown::Both);
+    }
+
+    #[tokio::test]
+    async fn a_socket_that_was_closed_says_so_and_leaves_its_port() {
+        let lost = Arc::new(Notify::new());
+        let raw = std::net::UdpSocket::bind(loopback()).unwrap();
+        let other = raw.try_clone().unwrap();
+        let socket = Socket::new(raw, &lost).unwrap();
+        let datagram = |contents| Transmit {
+            destination: socket.address,
+            ecn: None,
+            contents,
+            segment_size: None,
+            src_ip: None,
+        };
+        socket.io().unwrap().writable().await.unwrap();
+        socket.try_send(&datagram(b"one")).unwrap();
+        assert!(timeout(PAUSE, lost.notified()).await.is_err(), "it works");
+        close(&other);
+        drop(other);
+        socket.try_send(&datagram(b"two")).unwrap();
+        timeout(RETURN, lost.notified()).await.expect("it noticed");
+        assert!(socket.io().is_none());
+        std::net::UdpSocket::bind(socket.address).expect("the port is free");
+    }
+
+    /// Returns an endpoint of a member, and the socket below it.
+    fn member(ca: &Ca, name: &str) -> (Endpoint, Trust, Replacement, std::net::UdpSocket) {
+        let liveness = Liveness { idle_timeout: RETURN, keep_alive: PAUSE };
+        let identity = ca.issue(name).unwrap();
+        let (trust, config, server) = Trust::new(&identity, BTreeSet::new(), liveness).unwrap();
+        let raw = std::net::UdpSocket::bind(loopback()).unwrap();
+        let (endpoint, replacement) = with(raw.try_clone().unwrap(), true, config, server).unwrap();
+        (endpoint, trust, replacement, raw)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_endpoint_whose_socket_was_closed_is_reached_at_its_port_and_keeps_its_connections() {
+        let ca = Ca::generate("test").unwrap();
+        let (here, _, replacement, raw) = member(&ca, "here");
+        let (there, trust, ..) = member(&ca, "there");
+        let address = here.local_addr().unwrap();
+        let dial = async || {
+            let connecting = there.connect_with(trust.client(), address, "node.crdt").unwrap();
+            timeout(RETURN, connecting).await.expect("it is reached").unwrap()
+        };
+        let accepting = here.clone();
+        tokio::spawn(async move {
+            let mut kept = Vec::new();
+            while let Some(incoming) = accepting.accept().await {
+                kept.push(incoming.await);
+            }
+        });
+        let before = dial().await;
+        let (renewals, mut renewed) = tokio::sync::watch::channel(true);
+        let endpoint = here.clone();
+        tokio::spawn(async move {
+            let tell = |is_without| {
+                renewals.send_replace(is_without);
+            };
+            replacement.run(&endpoint, tell).await;
+        });
+        close(&raw);
+        drop(raw);
+        timeout(RETURN, renewed.wait_for(|is_without| !is_without)).await.expect("it is replaced").unwrap();
+        assert_eq!(here.local_addr().unwrap(), address);
+        dial().await;
+        assert!(before.close_reason().is_none(), "the connection has survived");
+    }
+
+    #[tokio::test]
+    async fn a_socket_that_is_always_ready_and_has_nothing_is_given_up() {
+        let lost = Arc::new(Notify::new());
+        let raw = std::net::UdpSocket::bind(loopback()).unwrap();
+        let other = raw.try_clone().unwrap();
+        let socket = Socket::new(raw, &lost).unwrap();
+        let reader = socket.clone();
+        let reading = tokio::spawn(std::future::poll_fn(move |cx| {
+            let mut bytes = [0; 100];
+            reader.poll_recv(cx, &mut [IoSliceMut::new(&mut bytes)], &mut [RecvMeta::default()])
+        }));
+        assert!(timeout(PAUSE, lost.notified()).await.is_err(), "it waits");
+        close(&other);
+        timeout(RETURN, lost.notified()).await.expect("it noticed");
+        reading.abort();
+    }
+
+    #[tokio::test]
+    async fn a_port_that_others_took_meanwhile_is_taken_back_when_it_is_free() {
+        let lost = Arc::new(Notify::new());
+        let taken = std::net::UdpSocket::bind(loopback()).unwrap();
+        let home = taken.local_addr().unwrap();
+        let mut configured = Replacement { home, is_configured: true, is_home: true, lost: lost.clone() };
+        let elsewhere = configured.next(true).await.expect("another port is free");
+        assert!(elsewhere.address != home && !configured.is_home);
+        assert!(configured.next(false).await.is_none(), "it stays where it is");
+        drop(taken);
+        assert_eq!(configured.next(false).await.map(|socket| socket.address), Some(home));
+    }
+}

@@ -1,0 +1,117 @@
+//! The peers that a node trusts, and its own certificate.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, ServerConfig};
+use rustls::pki_types::CertificateDer;
+use rustls::{CertificateError, Error};
+
+use super::quic::{Liveness, quic};
+use super::stateless_reset;
+use crate::net::tls::certs::Identity;
+use crate::net::tls::verifier::{Check, Revoked, Tls};
+
+/// The certificate and the authorities of a node. Both can change while it runs.
+pub(in crate::net) struct Trust {
+    liveness: Liveness,
+    revoked: Revoked,
+    current: Mutex<Current>,
+}
+
+struct Current {
+    client: ClientConfig,
+    check: Arc<Check>,
+}
+
+impl Trust {
+    pub(in crate::net) fn new(
+        identity: &Identity,
+        revoked: BTreeSet<String>,
+        liveness: Liveness,
+    ) -> Result<(Self, EndpointConfig, ServerConfig), Error> {
+        let revoked = Arc::new(RwLock::new(revoked));
+        // A node also starts if its certificate has expired or is not valid yet. Its user can still read and
+        // write the local data.
+        let tls = if identity.is_out_of_time() {
+            Tls::new(identity, revoked.clone())?
+        } else {
+            believed(identity, &revoked)?
+        };
+        let (server, client) = quic(&tls, liveness);
+        let endpoint = stateless_reset::endpoint(identity.key().secret_der());
+        let current = Mutex::new(Current { client, check: tls.check });
+        Ok((Self { liveness, revoked, current }, endpoint, server))
+    }
+
+    /// Replaces the identity.
+    pub(in crate::net) fn replace(&self, identity: &Identity, endpoint: &Endpoint) -> Result<(), Error> {
+        let tls = believed(identity, &self.revoked)?;
+        let (server, client) = quic(&tls, self.liveness);
+        // Set both under one lock, so that two concurrent calls cannot mix their identities.
+        let mut current = self.current();
+        endpoint.set_server_config(Some(server));
+        *current = Current { client, check: tls.check };
+        Ok(())
+    }
+
+    /// Returns the configuration for handshakes that this node begins.
+    pub(in crate::net) fn client(&self) -> ClientConfig {
+        self.current().client.clone()
+    }
+
+    /// Checks the peer's certificate again, with the present authorities and revoked names.
+    pub(in crate::net) fn allows(&self, connection: &Connection) -> Result<(), Error> {
+        let check = self.current().check.clone();
+        let chain = chain_of(connection).ok_or(Error::NoCertificatesPresented)?;
+        check.check(&chain, connection.side())
+    }
+
+    pub(in crate::net) fn revoke(&self, name: &str) -> bool {
+        self.revoked.write().insert(name.to_owned())
+    }
+
+    pub(in crate::net) fn reinstate(&self, name: &str) -> bool {
+        self.revoked.write().remove(name)
+    }
+
+    pub(in crate::net) fn revoked(&self) -> BTreeSet<String> {
+        self.revoked.read().clone()
+    }
+
+    pub(in crate::net) fn is_revoked(&self, name: &str) -> bool {
+        self.revoked.read().contains(name)
+    }
+
+    fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock()
+    }
+}
+
+/// Returns the TLS configuration for this identity. Fails if peers with the same authorities would reject the
+/// identity.
+fn believed(identity: &Identity, revoked: &Revoked) -> Result<Tls, Error> {
+    let tls = Tls::new(identity, revoked.clone())?;
+    tls.check.check_both(&identity.chain())?;
+    Ok(tls)
+}
+
+/// Explains to an operator why an identity cannot be used. Some messages of the library speak of a peer,
+/// which would mislead here.
+pub(in crate::net) fn explain(error: &Error) -> String {
+    match error {
+        Error::InconsistentKeys(_) => "the key is not that of the certificate".to_owned(),
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "no trusted authority has signed the certificate".to_owned()
+        }
+        Error::InvalidCertificate(error) => error.to_string(),
+        error => error.to_string(),
+    }
+}
+
+/// Returns the certificate chain of the peer. Its own certificate comes first.
+pub(in crate::net) fn chain_of(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+    let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+    (!chain.is_empty()).then_some(*chain)
+}

@@ -1,0 +1,389 @@
+//! The limits and intervals of a node.
+
+mod peer_limits;
+
+use std::time::Duration;
+
+use crdt_core::codec::Limits;
+
+pub(super) use self::peer_limits::Takes;
+
+use super::error::ConfigError;
+use super::rights::MAX_WANTS;
+use super::wire::is_address;
+
+/// Every limit and every interval of one engine.
+///
+/// [`Config::new`] returns defaults for up to a hundred nodes on ordinary servers. The documentation of each
+/// field says when to change it. [`Engine::new`](super::Engine::new) refuses an invalid configuration.
+///
+/// Fields marked *told* are limits that a node tells its peers. A node accepts data up to its own limit and
+/// sends data up to the limit of each peer. You can therefore raise these limits on one node after the other
+/// while the cluster runs. Nodes of version 0.1.0 refuse peers with other values. A node announces the
+/// expected values to them if its own limits are at least as high.
+///
+/// ```
+/// use crdt_sync::proto::Config;
+///
+/// let mut config = Config::new("shop");
+/// config.log_bytes = 8 * 1024 * 1024;
+/// assert!(config.validate().is_ok());
+///
+/// config.max_update_bytes = config.max_frame + 1; // would never fit into a frame
+/// assert!(config.validate().is_err());
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Config {
+    /// Name of the cluster, 1 to 255 bytes; *agreed*. It separates two clusters that share a certificate
+    /// authority. A node refuses a peer of another cluster before it reads any payload. The name is also part
+    /// of the key for fingerprints. No default.
+    pub cluster: String,
+
+    /// The name of this node in its hello, 0 to 255 bytes. If it is not empty, it must be the name that the
+    /// link has authenticated. Default: empty, the authentication of the link is enough.
+    pub name: String,
+
+    /// Bytes of one encoded update, from 1 KiB to 1 GiB; *told*. The writer enforces this limit, because a
+    /// refusal by other nodes would leave a permanent gap. A peer with a lower limit gets larger updates as
+    /// part of a state transfer, up to its `max_chunk_bytes`. A large update delays all later data on the
+    /// same stream. Default 1 MiB: enough for a large field of a document, but not for a file.
+    pub max_update_bytes: usize,
+
+    /// Bytes of one frame on the stream. One update must fit, and so must three version vectors at their
+    /// limits. It limits the buffer that the driver needs for each peer. Default 4 MiB.
+    pub max_frame: usize,
+
+    /// Bytes of updates packed into one frame, at least 1. `max_frame` applies too. Larger frames cost fewer
+    /// headers. Smaller frames let urgent frames pass sooner. Default 64 KiB, half a millisecond at 1 Gbit/s.
+    pub batch_bytes: usize,
+
+    /// Replica ids that this node expects, at least 1; *told*. Every start of a node that writes adds one.
+    /// More are not an error, but the node [warns](super::Event::NearLimit) from 80 % on. An id without
+    /// entries takes up to 70 bytes. Nodes of version 0.1.0 refuse more. Default 16,384: ten nodes restarted daily for
+    /// four years.
+    pub max_replicas: usize,
+
+    /// Runs of consecutive update ids that this node expects in one version vector, at least `max_replicas`;
+    /// *told*. More are not an error, as with replica ids. A loss leaves a gap only until the next exchange.
+    /// A healthy cluster therefore has little more than one run for each replica. Default 32,768.
+    pub max_runs: usize,
+
+    /// Bytes of recent updates, kept for all peers together. At least one update must fit. If a peer was away
+    /// for too long, the log no longer has all the updates that it lacks. The peer then needs a state
+    /// transfer, which costs more.
+    ///
+    /// A full log merges the updates in its older half into groups if this saves two thirds or more. The log
+    /// then covers about 70 times as many updates of a counter. For small elements, or a hundred keys that
+    /// are written in turn, it covers several times as many. Default 64 MiB: ten minutes at 1,000 writes per
+    /// second of 100 bytes that cannot be merged.
+    pub log_bytes: usize,
+
+    /// Bytes by which the log may exceed `log_bytes` during a state transfer. Beyond that, the transfer
+    /// starts again. Increase it if the cluster writes faster than it can transfer the state. Default 64 MiB.
+    pub pinned_bytes: usize,
+
+    /// Bytes of updates that the node defers while it is [frozen](super::Engine::freeze). Beyond that, it
+    /// drops new updates, and peers send them again after the thaw. If their logs are too short by then, they
+    /// use a state transfer. Default 64 MiB, as much as the log.
+    #[doc(alias = "deferred updates")]
+    pub held_bytes: usize,
+
+    /// Bytes of records after which the store gets a snapshot. The records must also be larger than the last
+    /// snapshot. A smaller value makes starts faster. A larger value makes snapshots rarer, and each snapshot
+    /// writes the whole document. Default 16 MiB.
+    pub store_log_bytes: usize,
+
+    /// Bytes of updates and snapshot pieces in one batch for the store, at least 1. A single larger item
+    /// still gets a batch. Default 4 MiB, which an ordinary disk writes in a few milliseconds.
+    pub store_batch_bytes: usize,
+
+    /// Removed entries that the node keeps for each state transfer, and for a snapshot, because they have not
+    /// been sent yet. Beyond that, a transfer starts again. A snapshot starts again in a single pass, which
+    /// blocks the node while it encodes the document. Default 16,384.
+    pub walk_stash: usize,
+
+    /// Entries read from the state for one chunk of a state transfer, at least 1. Each chunk blocks the two
+    /// nodes while they process it. Default 64, some tens of microseconds.
+    pub walk_entries: usize,
+
+    /// Ranges of blocks that a state transfer compares first, at least 2. Each range that differs is then
+    /// divided into up to 16, down to blocks of 256 dots. More ranges save round trips and take ten bytes
+    /// each. Default 1,024, which saves one round trip for a million keys.
+    pub walk_ranges: usize,
+
+    /// Bytes of one chunk of a state transfer, at least `max_update_bytes`; *told*. All concurrent siblings
+    /// of one path travel in one chunk, so this limits their total size. The chunk also has the removed dots
+    /// that the receiver has seen. They take one or two bytes for each key that was written again since. The
+    /// receiver may have to buffer one chunk. Default 16 MiB.
+    pub max_chunk_bytes: usize,
+
+    /// State transfers that this node serves at the same time, at least 1. Each one keeps a part of the log
+    /// and a list of removed entries. Further peers wait and ask again. Default 4.
+    #[doc(alias = "state transfer")]
+    pub max_donor_walks: usize,
+
+    /// How long a state transfer may make no progress before its slot becomes free, at least 100 ms. A
+    /// shorter time frees log space sooner. A longer time tolerates slower links. Default 10 s.
+    pub walk_timeout: Duration,
+
+    /// How long a node waits before it requests an interrupted, refused or unanswered state transfer again,
+    /// at least 10 ms. Each pause is random, from half to one and a half of this value, so that refused peers
+    /// do not all return at once. Default 1 s.
+    pub walk_retry: Duration,
+
+    /// How far a timestamp may be ahead of this node's wall clock. Beyond that, the node reports the update,
+    /// and the timestamp does not advance the node's clock. The update is merged in any case. A value that is
+    /// too small reports correct nodes after a laptop was suspended. With a large value, a wrong clock wins
+    /// every last-write-wins race for longer. Default 60 s.
+    #[doc(alias = "clock skew")]
+    pub max_drift: Duration,
+
+    /// Mean time between two exchanges with a random peer while data changes, from 10 ms to 1 h. Each
+    /// interval is random, from half to one and a half of this value. A loss stays unnoticed for at most
+    /// about this time. Each exchange costs two small packets. Default 1 s.
+    #[doc(alias = "anti-entropy")]
+    pub exchange_every: Duration,
+
+    /// The longest interval between exchanges. The interval doubles up to this value while exchanges find no
+    /// difference. At least `exchange_every`, at most 24 h. Default 15 s, the usual lifetime of a NAT
+    /// mapping.
+    pub exchange_every_idle: Duration,
+
+    /// How long a node collects applied update ids before it reports them to peers, 0 to 1 s. A longer delay
+    /// sends fewer reports. A shorter delay completes `replicated` sooner. Default 5 ms.
+    pub ack_delay: Duration,
+
+    /// How long a node holds back updates of other writers from a peer that may get them elsewhere, 0 to 1 s.
+    /// If the peer has not reported an update by then, the node sends it. It then sends later updates of
+    /// that writer at once, until the peer reports duplicates. In a full mesh, a
+    /// longer delay avoids duplicates. In other networks, a shorter delay finds the needed routes sooner.
+    /// With 0, the node holds nothing back. Default 200 ms, enough for the reports of a busy machine on
+    /// another continent.
+    #[doc(alias = "forwarding")]
+    pub relay_delay: Duration,
+
+    /// Whether this node moves rights of bounded counters automatically. It then requests rights from peers
+    /// when it runs low, and gives them rights on request. Without a store, it hands over all rights at
+    /// [`Engine::leave`](super::Engine::leave). Nodes with this option off get no such requests. Default: on.
+    /// Turn it off to move rights only with [`transfer`](crdt_core::BoundedCounterEditor::transfer).
+    pub move_rights: bool,
+
+    /// The pause between two requests for rights, and between two grants of rights, from 10 ms to 1 h. The
+    /// first request and the first grant have no pause. A shorter pause serves bursts sooner. A longer pause
+    /// makes fewer updates. Default 100 ms, one or two round trips.
+    pub rights_pause: Duration,
+
+    /// Counters in one request for rights, and in one grant, from 1 to 256. Further counters wait for their
+    /// turn. Default 64: an update of a few kilobytes.
+    pub rights_batch: usize,
+
+    /// How long a new connection may take to send its hello, at least 100 ms. Default 10 s.
+    pub hello_timeout: Duration,
+
+    /// Connections at the same time, at least 1. Each one costs a version vector. Default 128: a full mesh of
+    /// a hundred nodes, and their restarts.
+    pub max_peers: usize,
+
+    /// Guests at the same time, such as browsers. Each one costs a version vector. With 0, the node accepts no
+    /// guests. Default 1,024.
+    pub max_guests: usize,
+
+    /// Whether nodes free the memory of removed keys although guests can write. A guest that was offline can bring a
+    /// write that is older than the removal. If the removal is forgotten, the key returns with the value of the guest.
+    /// Default off: removed keys of an `LwwMap` then take memory forever if a guest that may write was ever attached.
+    pub free_beside_guests: bool,
+
+    /// Frames per second that one peer may send without new data, at least 100. These are reports, questions
+    /// and duplicates. A long frame counts again for each 4 KiB. New updates and the data of state transfers
+    /// do not count. If a peer exceeds the amount for one second, the node reads from it more slowly
+    /// ([`Engine::pause`](super::Engine::pause)). Set it above the need of
+    /// honest peers: a few frames for each `ack_delay`, and one for each batch of their store. Default 20,000:
+    /// less than a tenth of a processor.
+    #[doc(alias = "redundant traffic")]
+    pub max_chatter: u32,
+
+    /// How long a peer may exceed `max_chatter` before the node refuses it, from 100 ms to 1 h. The node
+    /// reads from the peer more slowly during this time. Default 10 s.
+    pub chatter_patience: Duration,
+
+    /// Addresses at which other members reach this node, as `host:port`, up to four. Set it if the address
+    /// that peers see does not work for others, for example behind a forwarded port. Default: none, the node
+    /// detects its address.
+    pub advertise: Vec<String>,
+
+    /// Whether the node links to about eight members instead of all. Use it on all nodes of a cluster with more than
+    /// 50. Updates then pass through others, and take some round trips longer. Nodes without this setting keep
+    /// links to all. Default off.
+    pub few_links: bool,
+
+    /// How long a member may be without a link before this node reports it as missing to others, from 100 ms
+    /// to 1 h. Default 10 s.
+    pub missed_after: Duration,
+
+    /// Members that this node remembers, at least 1. If there are more, it forgets the one that has been
+    /// missing longest. Default 10,000.
+    pub max_members: usize,
+
+    /// Whether a start refuses a stored document that this node last edited with another type, or with other numbers for
+    /// the fields. Turn it off for one start if that earlier type was the mistake. Default on.
+    pub check_type: bool,
+
+    /// Events kept until the application polls them, at least 1. Beyond that, the oldest are dropped, and an
+    /// event reports their number. Default 4,096.
+    pub max_events: usize,
+}
+
+const KIB: usize = 1024;
+const MIB: usize = 1024 * KIB;
+
+/// Whether the engines of this build can be members of a cluster. The flag `--cfg crdt_guest` leaves out the tables of
+/// members and the moves of rights. A guest uses neither, and its module for browsers is smaller without them.
+pub(super) const CAN_BE_MEMBER: bool = !cfg!(crdt_guest);
+
+impl Config {
+    /// Returns the number of links from which on a node dials no more members. The others are for members that dial
+    /// this node.
+    pub(crate) fn most_dialled(&self) -> usize {
+        self.max_peers - self.max_peers / 4
+    }
+
+    /// Returns the defaults for a node of the cluster with this name.
+    #[must_use]
+    pub fn new(cluster: impl Into<String>) -> Self {
+        Self {
+            cluster: cluster.into(),
+            name: String::new(),
+            max_update_bytes: MIB,
+            max_frame: 4 * MIB,
+            batch_bytes: 64 * KIB,
+            max_replicas: 16_384,
+            max_runs: 32_768,
+            log_bytes: 64 * MIB,
+            pinned_bytes: 64 * MIB,
+            held_bytes: 64 * MIB,
+            store_log_bytes: 16 * MIB,
+            store_batch_bytes: 4 * MIB,
+            walk_stash: 16_384,
+            walk_entries: 64,
+            walk_ranges: 1_024,
+            max_chunk_bytes: 16 * MIB,
+            max_donor_walks: 4,
+            walk_timeout: Duration::from_secs(10),
+            walk_retry: Duration::from_secs(1),
+            max_drift: Duration::from_secs(60),
+            exchange_every: Duration::from_secs(1),
+            exchange_every_idle: Duration::from_secs(15),
+            ack_delay: Duration::from_millis(5),
+            relay_delay: Duration::from_millis(200),
+            move_rights: true,
+            rights_pause: Duration::from_millis(100),
+            rights_batch: 64,
+            hello_timeout: Duration::from_secs(10),
+            max_peers: 128,
+            max_guests: 1_024,
+            free_beside_guests: false,
+            max_chatter: 20_000,
+            chatter_patience: Duration::from_secs(10),
+            advertise: Vec::new(),
+            few_links: false,
+            missed_after: Duration::from_secs(10),
+            max_members: 10_000,
+            check_type: true,
+            max_events: 4_096,
+        }
+    }
+
+    /// Checks the range of every field and the rules between fields.
+    ///
+    /// # Errors
+    ///
+    /// If a field is invalid. The error names the first such field and its rule.
+    pub fn validate(&self) -> Result<(), ConfigError> {
+        self.validate_names()?;
+        self.validate_sizes()?;
+        self.validate_counts()?;
+        self.validate_times()
+    }
+
+    /// Returns the codec limits for one update. Its size also limits how many replica ids it can name.
+    pub(super) fn update_limits(&self) -> Limits {
+        Limits {
+            max_bytes: self.max_update_bytes,
+            max_entries: self.max_update_bytes,
+            max_replicas: usize::MAX,
+            max_depth: Limits::default().max_depth,
+        }
+    }
+
+    /// Returns the codec limits for one chunk of a state transfer.
+    pub(super) fn chunk_limits(&self) -> Limits {
+        Limits { max_bytes: self.max_chunk_bytes, max_entries: self.max_chunk_bytes, ..self.update_limits() }
+    }
+
+    /// Returns into how many ranges a differing range is divided.
+    pub(super) fn walk_pieces(&self) -> usize {
+        self.walk_ranges.clamp(2, 16)
+    }
+
+    fn validate_names(&self) -> Result<(), ConfigError> {
+        check("cluster", (1..=255).contains(&self.cluster.len()), "takes 1 to 255 bytes")?;
+        check("name", self.name.len() <= 255, "takes at most 255 bytes")?;
+        let reached = self.advertise.len() <= 4 && self.advertise.iter().all(|address| is_address(address));
+        check("advertise", reached, "takes up to four addresses of the form host:port")
+    }
+
+    fn validate_sizes(&self) -> Result<(), ConfigError> {
+        let update = (KIB..=1024 * MIB).contains(&self.max_update_bytes);
+        check("max_update_bytes", update, "takes 1 KiB to 1 GiB")?;
+        check(
+            "max_frame",
+            self.max_frame >= self.takes().frame_bytes(),
+            "must hold one update and three vectors at their limits",
+        )?;
+        check("max_frame", u32::try_from(self.max_frame).is_ok(), "takes at most 4 GiB")?;
+        check("store_batch_bytes", self.store_batch_bytes >= 1, "takes at least 1")?;
+        check("batch_bytes", self.batch_bytes >= 1, "takes at least 1")?;
+        check("log_bytes", self.log_bytes >= self.max_update_bytes, "must hold one update")?;
+        let chunk = self.max_chunk_bytes >= self.max_update_bytes;
+        check("max_chunk_bytes", chunk, "must be at least max_update_bytes")
+    }
+
+    fn validate_counts(&self) -> Result<(), ConfigError> {
+        check("max_replicas", self.max_replicas >= 1, "takes at least 1")?;
+        check("max_runs", self.max_runs >= self.max_replicas, "must be at least max_replicas")?;
+        check("walk_entries", self.walk_entries >= 1, "takes at least 1")?;
+        check("walk_ranges", self.walk_ranges >= 2, "takes at least 2")?;
+        check("max_donor_walks", self.max_donor_walks >= 1, "takes at least 1")?;
+        let batch = (1..=MAX_WANTS).contains(&self.rights_batch);
+        check("rights_batch", batch, "takes 1 to 256")?;
+        check("max_peers", self.max_peers >= 1, "takes at least 1")?;
+        check("max_chatter", self.max_chatter >= 100, "takes at least 100")?;
+        check("max_members", self.max_members >= 1, "takes at least 1")?;
+        check("max_events", self.max_events >= 1, "takes at least 1")
+    }
+
+    fn validate_times(&self) -> Result<(), ConfigError> {
+        let (tenth, hour) = (Duration::from_millis(100), Duration::from_secs(3600));
+        let every = (tenth / 10..=hour).contains(&self.exchange_every);
+        check("exchange_every", every, "takes 10 ms to 1 h")?;
+        let idle = self.exchange_every_idle >= self.exchange_every && self.exchange_every_idle <= 24 * hour;
+        check("exchange_every_idle", idle, "takes exchange_every to 24 h")?;
+        check("walk_timeout", (tenth..=hour).contains(&self.walk_timeout), "takes 100 ms to 1 h")?;
+        check("walk_retry", (tenth / 10..=hour).contains(&self.walk_retry), "takes 10 ms to 1 h")?;
+        check("ack_delay", self.ack_delay <= Duration::from_secs(1), "takes 0 to 1 s")?;
+        check("rights_pause", (tenth / 10..=hour).contains(&self.rights_pause), "takes 10 ms to 1 h")?;
+        check("relay_delay", self.relay_delay <= Duration::from_secs(1), "takes 0 to 1 s")?;
+        check("missed_after", (tenth..=hour).contains(&self.missed_after), "takes 100 ms to 1 h")?;
+        let patience = (tenth..=hour).contains(&self.chatter_patience);
+        check("chatter_patience", patience, "takes 100 ms to 1 h")?;
+        check("hello_timeout", (tenth..=hour).contains(&self.hello_timeout), "takes 100 ms to 1 h")
+    }
+}
+
+/// Space in a frame for everything except the update or the vectors: names, limits, counts.
+const FRAME_HEAD: u64 = 1024;
+
+pub(crate) fn check(field: &'static str, holds: bool, rule: &'static str) -> Result<(), ConfigError> {
+    if holds { Ok(()) } else { Err(ConfigError::new(field, rule)) }
+}

@@ -1,0 +1,440 @@
+//! The interface between the protocol and the document.
+//!
+//! The protocol is compiled once, not for each document type. It therefore uses the trait [`Document`], which
+//! has bytes, dots and timestamps only. [`Typed`] implements it for one document type.
+
+mod empty;
+
+use std::mem;
+
+use crdt_core::clock::{CausalContext, Stamp};
+use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Shape, Unreadable, Wire, Writer};
+use crdt_core::view::Rights;
+use crdt_core::{Delta, Doc, Dot, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
+
+pub(crate) use self::empty::Nothing;
+use super::rights::Place;
+
+/// A document, the delta that it will merge next, and its state transfers.
+///
+/// A change takes two steps. First, a delta is *staged*: a received one by [`stage`](Document::stage), or the
+/// result of an edit. Then [`merge`](Document::merge) merges it. No other method changes the document. Every
+/// state transfer sees the delta before the document changes. A staged delta has no effect until then, and
+/// the next one replaces it.
+///
+/// The document has no information about update ids, peers or time.
+pub(crate) trait Document {
+    fn shape(&self) -> Shape;
+
+    fn fingerprint(&self) -> u128;
+
+    /// Returns every dot that the document has seen.
+    fn context(&self) -> CausalContext;
+
+    /// Returns the highest sequence number that the document has seen from this replica, or 0.
+    fn last_seen(&self, replica: ReplicaId) -> u64;
+
+    fn is_live(&self, dot: Dot) -> bool;
+
+    /// Returns whether other entries conflict with the entry of this dot.
+    fn is_contested(&self, dot: Dot) -> bool;
+
+    /// Answers the questions of a donor, like [`Past::answer`].
+    fn answer(&self, past: &Past, questions: &[Span], pieces: usize, most: usize) -> Vec<Span>;
+
+    /// Decodes and stages a delta.
+    fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError>;
+
+    /// Returns other bytes for the staged delta, if these do not give the length of each entry and the document needs
+    /// that.
+    fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>>;
+
+    /// Returns the bytes of the staged delta, or `None` if it changes nothing.
+    fn encode_staged(&self) -> Result<Option<Vec<u8>>, EncodeError>;
+
+    /// Adds the dots of the staged entries to `to`.
+    fn staged_dots(&self, to: &mut Vec<Dot>);
+
+    /// Returns how many staged entries this build cannot read, and describes the first one.
+    fn staged_unreadable(&self) -> Option<(usize, Unreadable)>;
+
+    /// Returns how many live entries this build cannot read.
+    fn unreadable_len(&self) -> usize;
+
+    /// Calls `each` with the timestamps of the staged entries.
+    fn staged_stamps(&self, each: &mut dyn FnMut(Stamp));
+
+    /// Merges the staged delta. Returns whether it changed the document.
+    fn merge(&mut self) -> bool;
+
+    /// Checks that these bytes are a delta of the document's type within these limits.
+    fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError>;
+
+    /// Merges these deltas into one and returns its bytes. Returns `None` if one of them cannot be decoded.
+    fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>>;
+
+    /// Starts a state transfer to a receiver that has seen these dots. It continues until
+    /// [`end_walk`](Document::end_walk).
+    fn begin_walk(&mut self, receiver: &CausalContext, keep_at_most: usize) -> WalkId;
+
+    fn end_walk(&mut self, walk: WalkId);
+
+    /// See [`Walk::compare`].
+    fn compare(&mut self, walk: WalkId, salt: u64, pieces: usize) -> Vec<Span>;
+
+    /// See [`Walk::narrow`].
+    fn narrow(&mut self, walk: WalkId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span>;
+
+    fn is_comparing(&self, walk: WalkId) -> bool;
+
+    /// Returns whether the transfer has failed because more entries were removed than it may keep.
+    fn is_overflown(&self, walk: WalkId) -> bool;
+
+    /// Returns the next chunk of a state transfer, with about this many entries and bytes. See
+    /// [`Walk::next_chunk`].
+    fn next_chunk(
+        &mut self,
+        walk: WalkId,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Option<Result<Chunk, EncodeError>>;
+
+    /// Returns the number of live entries.
+    fn live_len(&self) -> usize;
+
+    /// Returns the heap memory of the document in bytes, without the heap memory of keys and values.
+    fn heap_bytes(&self) -> usize;
+
+    /// Returns whether there is a tombstone that [`stage_collection`](Document::stage_collection) can remove.
+    fn has_tombstones(&self) -> bool;
+
+    /// Stages the removal of about `most` dots of stable tombstones. Returns whether there are any. See
+    /// [`Doc::collect_removed_keys`].
+    fn stage_collection(&mut self, stable: &CausalContext, most: usize) -> bool;
+
+    /// Returns whether the document type can have rights that move between replicas.
+    fn has_rights(&self) -> bool;
+
+    /// Returns the path of each counter for which this replica has rights.
+    fn rights_of(&self, holder: ReplicaId) -> Vec<Place>;
+
+    /// Checks that these bytes are a valid path.
+    fn check_place(&self, place: &[u8], limits: &Limits) -> Result<(), DecodeError>;
+
+    /// Stages an edit of the rights at these paths. `each` receives the index of the path.
+    fn edit_rights(
+        &mut self,
+        writer: &mut Replica,
+        places: &[&[u8]],
+        limits: &Limits,
+        each: &mut dyn FnMut(usize, &dyn Rights),
+    ) -> Vec<Drawn>;
+}
+
+/// The id of one state transfer of a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WalkId(u64);
+
+/// A chunk of a state transfer.
+pub(crate) struct Chunk {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) entries: usize,
+}
+
+/// The path of a counter for which an edit used rights, and how many rights were missing.
+pub(crate) type Drawn = (Place, u64);
+
+/// How the entries of a document are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// As short as possible.
+    Short,
+    /// Each with its length, so that a host without the type can divide them.
+    Delimited,
+    /// The same, on a host without the type. It can read no other form.
+    Opaque,
+}
+
+/// The first byte of a delta whose entries have lengths: version 2 of the [format](crdt_core::codec).
+const WITH_LENGTHS: u8 = 2;
+
+/// A document of one type.
+pub(crate) struct Typed<T: Wire> {
+    form: Form,
+    doc: Doc<T>,
+    staged: Delta<T>,
+    /// The current state transfers, in the order of their start. There are only a few.
+    walks: Vec<Passage<T>>,
+    last_walk: u64,
+}
+
+/// A state transfer in progress.
+struct Passage<T: Wire> {
+    id: WalkId,
+    walk: Walk<T>,
+    is_overflown: bool,
+}
+
+impl<T: Wire> Typed<T> {
+    /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
+    pub(crate) fn with_key(key: [u8; 16]) -> Self {
+        let (doc, staged) = (Doc::with_key(key), Delta::default());
+        Self { form: Form::Short, doc, staged, walks: Vec::new(), last_walk: 0 }
+    }
+
+    pub(crate) fn set_form(&mut self, form: Form) {
+        self.form = form;
+    }
+
+    fn encode(&self, delta: &Delta<T>) -> Result<Vec<u8>, EncodeError> {
+        if self.form == Form::Short { delta.encode() } else { delta.encode_compact() }
+    }
+
+    fn decode(&self, bytes: &[u8], limits: &Limits) -> Result<Delta<T>, DecodeError> {
+        match bytes.first() {
+            Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS => {
+                Err(DecodeError::Version { found })
+            }
+            _ => Delta::decode(bytes, limits),
+        }
+    }
+
+    pub(crate) fn doc(&self) -> &Doc<T> {
+        &self.doc
+    }
+
+    /// Stages the result of an edit, or an empty delta if the edit returns false. `edit` is called once.
+    pub(crate) fn edit(
+        &mut self,
+        writer: &mut Replica,
+        observed: Option<&Observed>,
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+    ) -> Vec<Drawn> {
+        let mut drawn = Vec::new();
+        let mut note = |at: T::Entry, lacking| drawn.extend(place::<T>(&at).map(|place| (place, lacking)));
+        self.staged = Delta::default();
+        self.doc.stage_by(writer, observed, &mut self.staged, &mut note, edit);
+        drawn
+    }
+
+    /// Returns the staged edit as a step of an undo log.
+    pub(crate) fn staged_step(&self) -> UndoStep<T> {
+        UndoStep::new(&self.doc, &self.staged)
+    }
+
+    /// Returns the number of current state transfers.
+    #[cfg(test)]
+    pub(crate) fn walks(&self) -> usize {
+        self.walks.len()
+    }
+
+    fn passage(&self, walk: WalkId) -> &Passage<T> {
+        let passage = self.walks.iter().find(|passage| passage.id == walk);
+        passage.expect("the state transfer is still running")
+    }
+
+    /// Returns a state transfer and the document.
+    fn passing(&mut self, walk: WalkId) -> (&mut Walk<T>, &Doc<T>) {
+        let passage = self.walks.iter_mut().find(|passage| passage.id == walk);
+        (&mut passage.expect("the state transfer is still running").walk, &self.doc)
+    }
+}
+
+impl<T: Wire> Document for Typed<T> {
+    fn shape(&self) -> Shape {
+        T::shape()
+    }
+
+    fn fingerprint(&self) -> u128 {
+        self.doc.fingerprint()
+    }
+
+    fn context(&self) -> CausalContext {
+        self.doc.context()
+    }
+
+    fn last_seen(&self, replica: ReplicaId) -> u64 {
+        self.doc.last_seen(replica)
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.doc.is_live(dot)
+    }
+
+    fn is_contested(&self, dot: Dot) -> bool {
+        self.doc.is_contested(dot)
+    }
+
+    fn answer(&self, past: &Past, questions: &[Span], pieces: usize, most: usize) -> Vec<Span> {
+        past.answer(&self.doc, questions, pieces, most)
+    }
+
+    fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        self.staged = self.decode(bytes, limits)?;
+        Ok(())
+    }
+
+    fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let is_short = self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS);
+        is_short.then(|| self.staged.encode_compact().ok()).flatten()
+    }
+
+    fn encode_staged(&self) -> Result<Option<Vec<u8>>, EncodeError> {
+        if self.staged.is_empty() { Ok(None) } else { self.encode(&self.staged).map(Some) }
+    }
+
+    fn staged_dots(&self, to: &mut Vec<Dot>) {
+        to.extend(self.staged.entries().iter().map(|(dot, _)| *dot));
+    }
+
+    fn staged_unreadable(&self) -> Option<(usize, Unreadable)> {
+        let count = self.staged.unreadable_len();
+        (count > 0).then(|| Some((count, self.staged.unreadable().into_iter().next()?))).flatten()
+    }
+
+    fn unreadable_len(&self) -> usize {
+        self.doc.unreadable_len()
+    }
+
+    fn staged_stamps(&self, each: &mut dyn FnMut(Stamp)) {
+        self.staged.stamps().for_each(each);
+    }
+
+    fn merge(&mut self) -> bool {
+        let delta = mem::take(&mut self.staged);
+        for passage in self.walks.iter_mut().filter(|passage| !passage.is_overflown) {
+            passage.is_overflown = passage.walk.before_merge(&self.doc, &delta).is_err();
+        }
+        self.doc.merge(delta)
+    }
+
+    fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        self.decode(bytes, limits).map(drop)
+    }
+
+    fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>> {
+        let decode = |bytes: &&[u8]| self.decode(bytes, limits).ok();
+        self.encode(&join_all(deltas.iter().map(decode).collect::<Option<_>>()?)).ok()
+    }
+
+    fn begin_walk(&mut self, receiver: &CausalContext, keep_at_most: usize) -> WalkId {
+        self.last_walk += 1;
+        let (id, walk) = (WalkId(self.last_walk), self.doc.walk(receiver, keep_at_most));
+        self.walks.push(Passage { id, walk, is_overflown: false });
+        id
+    }
+
+    fn end_walk(&mut self, walk: WalkId) {
+        self.walks.retain(|passage| passage.id != walk);
+    }
+
+    fn compare(&mut self, walk: WalkId, salt: u64, pieces: usize) -> Vec<Span> {
+        self.passing(walk).0.compare(salt, pieces)
+    }
+
+    fn narrow(&mut self, walk: WalkId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
+        self.passing(walk).0.narrow(answers, pieces, most)
+    }
+
+    fn is_comparing(&self, walk: WalkId) -> bool {
+        self.passage(walk).walk.is_comparing()
+    }
+
+    fn is_overflown(&self, walk: WalkId) -> bool {
+        self.passage(walk).is_overflown
+    }
+
+    fn next_chunk(
+        &mut self,
+        walk: WalkId,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Option<Result<Chunk, EncodeError>> {
+        let (walk, doc) = self.passing(walk);
+        let mut bytes = Writer::default();
+        let weigh = |entry: &T::Entry| {
+            let before = bytes.len();
+            // This cannot fail, because the entry was decoded, or checked when it was written.
+            let _ = T::encode_entry(entry, &mut bytes);
+            bytes.len() - before
+        };
+        let delta = walk.next_chunk(doc, max_entries, max_bytes, weigh)?;
+        Some(self.encode(&delta).map(|bytes| Chunk { bytes, entries: delta.entries().len() }))
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.doc.stats().bytes
+    }
+
+    fn live_len(&self) -> usize {
+        self.doc.live_len()
+    }
+
+    fn has_tombstones(&self) -> bool {
+        !self.doc.collect_removed_keys(&self.doc.context(), 1).is_empty()
+    }
+
+    fn stage_collection(&mut self, stable: &CausalContext, most: usize) -> bool {
+        self.staged = self.doc.collect_removed_keys(stable, most);
+        !self.staged.is_empty()
+    }
+
+    fn has_rights(&self) -> bool {
+        T::HAS_RIGHTS
+    }
+
+    fn rights_of(&self, holder: ReplicaId) -> Vec<Place> {
+        let mut places = Vec::new();
+        self.doc.rights_of(holder, &mut |at| places.extend(place::<T>(&at)));
+        places
+    }
+
+    fn check_place(&self, place: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        entry_at::<T>(place, limits).map(drop)
+    }
+
+    fn edit_rights(
+        &mut self,
+        writer: &mut Replica,
+        places: &[&[u8]],
+        limits: &Limits,
+        each: &mut dyn FnMut(usize, &dyn Rights),
+    ) -> Vec<Drawn> {
+        let entries: Vec<_> = places.iter().map(|place| entry_at::<T>(place, limits).ok()).collect();
+        self.edit(writer, None, &mut |editor| {
+            for (index, at) in entries.iter().enumerate() {
+                at.iter().for_each(|at| T::rights(&editor, at, &mut |rights| each(index, rights)));
+            }
+            true
+        })
+    }
+}
+
+/// Returns the path of an entry as bytes.
+fn place<T: Wire>(at: &T::Entry) -> Option<Place> {
+    let mut place = Writer::default();
+    T::encode_entry(at, &mut place).ok()?;
+    Some(place.into_bytes())
+}
+
+/// Returns an entry with this path.
+fn entry_at<T: Wire>(place: &[u8], limits: &Limits) -> Result<T::Entry, DecodeError> {
+    let mut from = Reader::new(place, limits);
+    let at = T::decode_entry(&mut from)?;
+    from.finish().map(|()| at)
+}
+
+/// Merges the deltas in pairs, then the results in pairs, and so on. This copies each entry only O(log n)
+/// times.
+fn join_all<T: Wire>(mut deltas: Vec<Delta<T>>) -> Delta<T> {
+    while deltas.len() > 1 {
+        let mut rest = deltas.into_iter();
+        let pairs = std::iter::from_fn(|| {
+            let mut pair = rest.next()?;
+            rest.next().into_iter().for_each(|other| pair.merge(other));
+            Some(pair)
+        });
+        deltas = pairs.collect();
+    }
+    deltas.pop().unwrap_or_default()
+}

@@ -1,0 +1,99 @@
+//! Frames that exceed the peer's limit and are sent in parts.
+//!
+//! Version vectors grow with each start of a node that writes, and the number of starts has no limit.
+
+use super::{Frame, FrameError};
+use crate::proto::error::PeerError;
+
+/// The frames of one connection that are sent in parts, at most one in each direction.
+#[derive(Debug, Default)]
+pub(crate) struct Parts {
+    /// The outgoing frame, and how many bytes of it were sent.
+    out: Vec<u8>,
+    done: usize,
+    /// The received bytes of the incoming frame.
+    come: Vec<u8>,
+}
+
+/// The minimum size of a part. Without it, a small budget would make thousands of parts.
+const MIN_PART: usize = 16 << 10;
+/// Bytes of a part in addition to its content.
+const HEAD: usize = 3;
+
+impl Parts {
+    /// Starts to send a frame in parts. No other frame may be sent before the last part.
+    pub(crate) fn begin(&mut self, frame: Vec<u8>) {
+        (self.out, self.done) = (frame, 0);
+    }
+
+    /// Returns the next part, of about `budget` bytes and at most `room`. Returns `None` if there is no
+    /// outgoing frame.
+    pub(crate) fn next(&mut self, budget: usize, room: usize) -> Option<Vec<u8>> {
+        let left = self.out.get(self.done..).filter(|left| !left.is_empty())?;
+        let len = budget.max(MIN_PART).min(room).saturating_sub(HEAD).max(1).min(left.len());
+        let last = len == left.len();
+        let part = Frame::Part { last, bytes: &left[..len] }.encode();
+        self.done += len;
+        if last {
+            *self = Self { come: std::mem::take(&mut self.come), ..Self::default() };
+        }
+        Some(part)
+    }
+
+    /// Returns whether there is an outgoing frame.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.done < self.out.len()
+    }
+
+    /// Adds a part of the incoming frame, which may have at most `most` bytes in total. Returns the frame
+    /// after the last part.
+    pub(crate) fn add(
+        &mut self,
+        last: bool,
+        bytes: &[u8],
+        most: usize,
+    ) -> Result<Option<Vec<u8>>, PeerError> {
+        let (found, allowed) = ((self.come.len() + bytes.len()) as u64, most as u64);
+        if found > allowed {
+            return Err(PeerError::LimitExceeded { limit: "max_frame", found, allowed });
+        }
+        if bytes.is_empty() {
+            return Err(FrameError::Value.into());
+        }
+        self.come.extend_from_slice(bytes);
+        Ok(last.then(|| std::mem::take(&mut self.come)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::config::Config;
+    use crate::proto::frame::{Kind, open};
+
+    #[test]
+    fn a_frame_comes_out_of_its_parts_as_it_was() {
+        let frame: Vec<u8> = (0..100_000u32).map(|n| n as u8).collect();
+        let (mut from, mut to, config) = (Parts::default(), Parts::default(), Config::new("c"));
+        from.begin(frame.clone());
+        let mut whole = None;
+        while let Some(part) = from.next(100, 20_000) {
+            assert!(part.len() <= 16 << 10 && whole.is_none());
+            let (kind, mut body) = open(&part, &config).expect("a frame");
+            assert_eq!(kind, Kind::Part);
+            let last = body.flag().expect("a flag");
+            whole = to.add(last, body.rest(), 100_000).expect("within the limit");
+        }
+        assert_eq!(whole, Some(frame));
+        assert!(!from.is_sending());
+    }
+
+    #[test]
+    fn parts_have_a_limit_in_all() {
+        let mut parts = Parts::default();
+        assert_eq!(parts.add(false, &[0; 60], 100), Ok(None));
+        let refused = PeerError::LimitExceeded { limit: "max_frame", found: 120, allowed: 100 };
+        assert_eq!(parts.add(true, &[0; 60], 100), Err(refused));
+        assert_eq!(parts.add(false, &[], 100), Err(FrameError::Value.into()));
+    }
+}

@@ -1,0 +1,57 @@
+//! A frozen node: it stores and forwards updates of others, and applies nothing.
+
+use super::Machine;
+use crate::proto::event::WalkOutcome;
+use crate::proto::log::Update;
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+
+impl Machine {
+    pub(crate) fn freeze(&mut self, now: Now) {
+        self.now = now.mono;
+        self.stop_receiving(WalkOutcome::Cut, now);
+        for peer in self.peers.values_mut() {
+            (peer.waiting.request, peer.waiting.compared) = (None, None);
+        }
+        self.state.freeze();
+    }
+
+    pub(crate) fn thaw(&mut self, now: Now) -> bool {
+        self.now = now.mono;
+        if !self.state.is_frozen() {
+            return false;
+        }
+        let mut left = self.config.batch_bytes;
+        while left > 0
+            && let Some(held) = self.state.stage_held(&self.config)
+        {
+            let (number, from) = (held.number, held.from);
+            left = left.saturating_sub(held.cost);
+            let news = self.will_apply(number, held.group.as_ref(), now);
+            self.state.apply_held(&held);
+            self.has_applied(number, news.as_ref(), from);
+        }
+        self.grown(now);
+        if !self.state.thaw() {
+            return true;
+        }
+        // The node may have dropped updates during the freeze. The peers do not know which, so it starts an
+        // exchange with each of them.
+        for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
+            peer.waiting.digest.get_or_insert(false);
+        }
+        self.hand_on_rights(now);
+        self.seek_walk(now);
+        false
+    }
+
+    /// Defers an update if there is room for it.
+    pub(super) fn hold(&mut self, update: Update<'_>, from: PeerId) {
+        let news = update.group.map_or(1, |numbers| numbers.difference(self.state.held()).len());
+        if self.state.hold(update, from, &self.config) {
+            self.counters.held += news;
+        } else {
+            self.counters.not_held += news;
+        }
+    }
+}

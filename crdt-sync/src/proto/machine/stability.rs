@@ -1,0 +1,172 @@
+//! Agreements of all members, and the changes that need them.
+
+use std::time::Duration;
+
+use crdt_core::clock::CausalContext;
+
+use super::{Content, Machine};
+use crate::proto::membership::stability::{NEXT, PAUSE, RETRY, Round};
+use crate::proto::peer::Peer;
+use crate::proto::peer_id::PeerId;
+use crate::proto::status::Blocker;
+use crate::proto::time::Now;
+
+/// After a look at a document, a node waits this long for each live entry. A look then takes less than a
+/// thousandth of the time.
+const PAUSE_EACH: Duration = Duration::from_micros(20);
+/// With few links, a node waits this long for each member, because an agreement costs a handshake with each.
+const PAUSE_EACH_VISIT: Duration = Duration::from_millis(250);
+
+impl Machine {
+    /// Looks soon, because the last obstacle may be gone.
+    pub(super) fn hurry_agreement(&mut self, now: Now) {
+        let soon = now.mono.saturating_add(RETRY);
+        self.agreement.due = self.agreement.due.map(|due| due.min(soon));
+    }
+
+    pub(super) fn check_agreement(&mut self, now: Now) {
+        if self.agreement.due.is_some_and(|due| due <= now.mono) {
+            let pause = self.seek_agreement(now);
+            self.agreement.due = Some(now.mono.saturating_add(pause));
+        }
+    }
+
+    /// Advances the agreement if there is a reason for one. Returns when to look again.
+    fn seek_agreement(&mut self, now: Now) -> Duration {
+        if self.state.is_frozen() || self.state.is_partial() {
+            return PAUSE;
+        }
+        if self.content == Content::Readable {
+            self.close_estates();
+        }
+        if let Some(stable) = self.agreement.stable.take() {
+            if !self.collect(&stable, now) {
+                // The rights of a retired member need two agreements.
+                return if self.roll.estates().is_empty() { self.agreement_pause() } else { RETRY };
+            }
+            self.agreement.stable = Some(stable);
+            return NEXT;
+        }
+        if self.agreement.round.is_none() && !self.needs_agreement() {
+            return self.agreement_pause();
+        }
+        let blockers = self.blockers().into_iter().filter(|blocker| *blocker != Blocker::Guests);
+        let missing: Vec<Option<String>> = blockers
+            .map(|blocker| match blocker {
+                Blocker::Away { name } => Some(name),
+                _ => None,
+            })
+            .collect();
+        if !missing.is_empty() {
+            self.agreement.round = None;
+            self.agreement.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();
+            return PAUSE;
+        }
+        let roll = self.roll.hash();
+        self.agreement.round.take_if(|round| round.roll != roll);
+        self.agreement.round.get_or_insert_with(|| {
+            Box::new(Round {
+                updates: self.state.applied().clone(),
+                context: self.state.doc().context(),
+                roll,
+                asked: Default::default(),
+                agreed: Default::default(),
+            })
+        });
+        let have_all_agreed = self.have_all_agreed();
+        self.seek_links(now);
+        if !have_all_agreed {
+            return RETRY;
+        }
+        let round = self.agreement.round.take();
+        self.inherit_estates(now);
+        self.agreement.stable = round.map(|round| Box::new(round.context)).filter(|_| self.is_collector());
+        NEXT
+    }
+
+    fn agreement_pause(&self) -> Duration {
+        let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
+        let visited = if self.config.few_links { self.roll.others().count() } else { 0 };
+        let visits = PAUSE_EACH_VISIT.saturating_mul(u32::try_from(visited).unwrap_or(u32::MAX));
+        PAUSE.max(visits).saturating_add(PAUSE_EACH.saturating_mul(entries))
+    }
+
+    fn needs_agreement(&self) -> bool {
+        let is_heir = self.content == Content::Readable && !self.roll.estates().is_empty();
+        is_heir || self.is_collector() && self.state.doc().has_tombstones()
+    }
+
+    /// Makes a node with few links visit the members that have not agreed yet, some at a time.
+    fn seek_links(&mut self, now: Now) {
+        let Some(round) = &self.agreement.round else { return };
+        if !self.config.few_links {
+            return;
+        }
+        let open = self.roll.others().filter(|name| !round.agreed.contains(*name));
+        for name in open.take(self.config.most_dialled().div_ceil(2)) {
+            self.members.seek(name, now.mono);
+        }
+    }
+
+    /// Returns whether this node removes the tombstones: it has the lowest name of all linked members. No node does
+    /// if a guest may bring older writes.
+    fn is_collector(&self) -> bool {
+        if self.waits_for_guests() {
+            return false;
+        }
+        if self.config.few_links {
+            return self.roll.others().all(|name| name > self.config.name.as_str());
+        }
+        let reads =
+            |(id, peer): &(&PeerId, &Peer)| peer.is_live() && !peer.is_blind && self.roll.speaks(**id);
+        let mut others = self.peers.iter().filter(reads);
+        self.content == Content::Readable && others.all(|(_, peer)| *peer.name > *self.roll.own())
+    }
+
+    /// Asks the members that have not agreed yet. Returns whether all have.
+    fn have_all_agreed(&mut self) -> bool {
+        let Some(mut round) = self.agreement.round.take() else { return false };
+        let is_stored = self.disk.as_ref().is_none_or(|disk| disk.holds(&round.updates));
+        let is_asked = |peer: &Peer| peer.is_live() && peer.is_member() && !round.agreed.contains(&peer.name);
+        let peers = self.peers.iter().filter(|(_, peer)| is_asked(peer));
+        let peers: Vec<(PeerId, String)> = peers.map(|(id, peer)| (*id, peer.name.clone())).collect();
+        for (id, name) in peers {
+            if self.has_agreed(id, &mut round) {
+                self.members.release(&name);
+                round.agreed.insert(name);
+            }
+        }
+        let all = self.roll.others().all(|name| round.agreed.contains(name));
+        self.agreement.round = Some(round);
+        all && is_stored
+    }
+
+    fn has_agreed(&mut self, id: PeerId, round: &mut Round) -> bool {
+        if !self.roll.agrees(id) {
+            return false;
+        }
+        let Some(peer) = self.peers.get_mut(&id) else { return false };
+        if peer.has_no_document {
+            return true;
+        }
+        if !peer.holdings.kept().is_superset(&round.updates) {
+            return false;
+        }
+        let question = *round.asked.entry(id).or_insert_with(|| {
+            peer.waiting.ask = true;
+            peer.holdings.next_question()
+        });
+        peer.holdings.has_answered(question) && peer.holdings.beyond(self.state.held()) == 0
+    }
+
+    /// Removes some of the tombstones that all members have seen. Returns whether there were any.
+    fn collect(&mut self, stable: &CausalContext, now: Now) -> bool {
+        if self.begin_write(now).is_err() {
+            return false;
+        }
+        // State transfers and snapshots keep the removed entries that they have not sent yet.
+        let most = (self.config.walk_stash / 2).min(self.config.max_update_bytes / 32).max(1);
+        let (doc, _) = self.state.writing();
+        doc.stage_collection(stable, most) && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
+    }
+}

@@ -1,0 +1,155 @@
+//! The exchange of tables between peers.
+//!
+//! The first frame on a link has the hash of the table. If the hashes of the two peers differ, they
+//! send each other all lines. Later, a node sends each line that changes.
+//!
+//! ```text
+//! address   at which the sender sees the receiver, a string, or nothing
+//! hash      8 bytes behind a 1, or a 0
+//! lines     as in the module `lines`, each with: name, turn, mark (0 here, 1 missed), start (4 bytes),
+//!           count of addresses, addresses
+//! ```
+//! Later versions may add bytes after the addresses, or lines with another mark. This version ignores them.
+
+use std::hash::Hasher;
+use std::time::Duration;
+
+use siphasher::sip::SipHasher24;
+
+use super::{Line, MAX_ADDRESSES, MAX_TURN, Members};
+use crate::proto::config::Config;
+use crate::proto::error::FrameError;
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::rows::{self, Lines};
+use crate::proto::wire::{Reader, Writer, is_address, is_text};
+
+impl Members {
+    /// Returns whether there is something to send to the peer.
+    pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
+        self.is_kept() && self.links.get(&peer).is_some_and(|link| link.greet || !link.lines.is_empty())
+    }
+
+    /// Returns the next frame body for the peer, of about `limit` bytes.
+    pub(in crate::proto) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
+        let greets = self.links.get(&peer)?.greet;
+        let link = self.links.get_mut(&peer).filter(|link| greets || !link.lines.is_empty())?;
+        link.greet = false;
+        let mut lines = Lines::default();
+        while lines.len() < limit
+            && let Some(name) = link.lines.pop_first()
+        {
+            // The member may have been forgotten in the meantime.
+            if let Some(known) = self.lines.get(&name) {
+                lines.push(known.line.encode(&name));
+            }
+        }
+        let mut body = Writer::default();
+        body.bytes(link.address.as_deref().unwrap_or_default().as_bytes());
+        body.flag(greets);
+        if greets {
+            body.raw(&self.sum.to_le_bytes());
+        }
+        lines.write(&mut body);
+        Some(body.finish())
+    }
+
+    /// Reads a frame body from a peer. Returns whether it had a hash or a newer line.
+    pub(in crate::proto) fn handle(
+        &mut self,
+        peer: PeerId,
+        body: &[u8],
+        now: Duration,
+        config: &Config,
+    ) -> Result<bool, FrameError> {
+        let mut from = Reader::new(body);
+        let seen_at = from.str()?;
+        let hash = if from.flag()? { Some(u64::from_le_bytes(from.array()?)) } else { None };
+        let mut brought = hash.is_some();
+        rows::read(&mut from, |line| {
+            if let Some((name, line)) = Line::decode(line)? {
+                brought |= self.merge(name, line, Some(peer), now, config);
+            }
+            Ok(())
+        })?;
+        from.finish()?;
+        let Some(link) = self.links.get_mut(&peer) else { return Ok(brought) };
+        if hash.is_some_and(|theirs| link.comparison.needs_all(self.sum, theirs)) {
+            link.lines = self.lines.keys().cloned().collect();
+        }
+        if is_address(seen_at) && link.seen_at.as_deref() != Some(seen_at) {
+            link.seen_at = Some(seen_at.to_owned());
+            self.renew(now, config);
+        }
+        Ok(brought)
+    }
+}
+
+impl Line {
+    /// Returns the part of this line in the hash of a table. Missed members have none, because nodes forget them.
+    pub(super) fn hash(&self, name: &str) -> u64 {
+        if self.missed {
+            return 0;
+        }
+        let mut hasher = SipHasher24::new();
+        hasher.write(&self.encode(name));
+        hasher.finish()
+    }
+
+    fn encode(&self, name: &str) -> Vec<u8> {
+        let mut to = Writer::default();
+        to.bytes(name.as_bytes());
+        to.number(self.turn);
+        to.flag(self.missed);
+        to.raw(&self.start);
+        to.count(self.addresses.len());
+        self.addresses.iter().for_each(|address| to.bytes(address.as_bytes()));
+        to.finish()
+    }
+
+    /// Reads a line. Returns `None` if this version cannot use it.
+    fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
+        let mut from = Reader::new(bytes);
+        let (name, turn, mark, start) = (from.str()?, from.number()?, from.u8()?, from.array()?);
+        let mut addresses = Vec::new();
+        for _ in 0..from.number()? {
+            let address = from.str()?;
+            if is_address(address) && addresses.len() < MAX_ADDRESSES {
+                addresses.push(address.to_owned());
+            }
+        }
+        let is_sound = is_text(name) && turn < MAX_TURN && mark <= 1;
+        Ok(is_sound.then(|| (name.to_owned(), Self { turn, missed: mark == 1, start, addresses })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member invents others, and lets each one be missed at once to make room for the next.
+    #[test]
+    fn a_peer_that_reads_nothing_collects_no_forgotten_members() {
+        let (silent, liar, now) = (PeerId(1), PeerId(2), Duration::ZERO);
+        let mut config = Config::new("c");
+        (config.name, config.max_members) = ("own".to_owned(), 10);
+        let mut members = Members::new(&config, [1; 4]);
+        members.greeted(silent, "silent", true, now, &config);
+        for number in 0..1_000 {
+            for missed in [false, true] {
+                let line = Line { turn: 1, missed, start: [2; 4], addresses: Vec::new() };
+                let mut body = Writer::default();
+                body.bytes(b"");
+                body.flag(false);
+                body.raw(&[1, 0]);
+                body.bytes(&line.encode(&format!("invented-{number}")));
+                members.handle(liar, &body.finish(), now, &config).expect("a sound frame");
+            }
+        }
+        assert!(members.links[&silent].lines.len() <= 20, "{} names", members.links[&silent].lines.len());
+        let body = members.next_body(silent, usize::MAX).expect("something is left");
+        let (mut names, mut from) = (Vec::new(), Reader::new(&body[10..]));
+        let read =
+            rows::read(&mut from, |line| Line::decode(line).map(|line| names.extend(line.map(|it| it.0))));
+        assert!(read.is_ok() && names.contains(&"invented-999".to_owned()), "{names:?}");
+    }
+}

@@ -1,0 +1,501 @@
+//! The table of members: the names of all nodes in the cluster, with their addresses.
+//!
+//! Each node keeps one line for each name. Nodes exchange lines over their links, and the greater of two
+//! lines of one name stays. Nodes that have received the same lines therefore have equal tables. The order of
+//! the lines does not matter, and no clock or replica id is involved. A node uses the table to dial other
+//! members. The table never refuses a link and deletes no data.
+
+mod exchange;
+mod overlay;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::rings::Rings;
+use super::table_sync::Comparison;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::is_address;
+
+/// The largest number of addresses for one member.
+const MAX_ADDRESSES: usize = 4;
+/// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
+const MAX_TURN: u64 = 1 << 48;
+/// A missed member is forgotten after this time, unless it is one of the last [`KEPT_MISSED`].
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
+/// This many missed members stay in the table however long they are away. Parts of a small cluster can be
+/// disconnected for weeks.
+const KEPT_MISSED: usize = 64;
+/// A new member has this many times longer to be reached than a member that was linked before.
+const NEW_PATIENCE: u32 = 6;
+/// A node that had at least this many links assumes a fault of its own if it loses most of them at once.
+const MANY_LINKS: usize = 4;
+
+/// A member of the cluster, from [`Engine::members`](crate::proto::Engine::members).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its name.
+    pub name: String,
+    /// Its addresses as `host:port`. There are at most four, and none if no node knows any.
+    pub addresses: Vec<String>,
+    /// Whether other members can reach it.
+    pub state: MemberState,
+}
+
+/// Whether a member is reachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum MemberState {
+    /// No member misses it.
+    Here,
+    /// A member lost its last link to it, and it has not answered since. It may be back at any time.
+    Missed,
+    /// An operator has retired it, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
+    Retired,
+}
+
+/// The entry of one name. The greater line wins. Its fields are compared in their order here.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Line {
+    /// Only the member itself raises its turn: at a start, when its addresses change, and when it reads that
+    /// it is missed.
+    turn: u64,
+    missed: bool,
+    /// A random value from each start of the member. It is zero in a line that a peer wrote for a node
+    /// without a table.
+    start: [u8; 4],
+    addresses: Vec<String>,
+}
+
+/// A line, with local information about the member.
+#[derive(Debug)]
+struct Known {
+    line: Line,
+    /// The part of the line in the hash of the table.
+    hash: u64,
+    /// The number of links to the member.
+    links: usize,
+    /// Whether there ever was one.
+    was_linked: bool,
+    /// The time since when this node has no link to the member, although it wants one.
+    lost: Option<Duration>,
+    /// Whether this node has marked the member as missed since their last link. If another node corrects that,
+    /// this node does not repeat it.
+    is_reported: bool,
+    /// Whether a neighbour has had no link for so long that the next member replaces it.
+    is_silent: bool,
+    /// The time when this node learned that the member is missed.
+    missed: Option<Duration>,
+}
+
+/// One connection.
+#[derive(Debug, Default)]
+struct Link {
+    /// The name of the peer, known after its hello.
+    name: Option<String>,
+    /// Whether the peer has a table.
+    speaks: bool,
+    /// Whether the peer has few links too. A link that neither side needs can then end.
+    has_few: bool,
+    /// The address at which this node sees the peer.
+    address: Option<String>,
+    /// The address at which the peer sees this node.
+    seen_at: Option<String>,
+    /// Whether to send the peer the hash of the table, and the address at which this node sees it.
+    greet: bool,
+    /// The names whose lines to send to the peer.
+    lines: BTreeSet<String>,
+    comparison: Comparison,
+}
+
+/// The table of one node.
+#[derive(Debug)]
+pub(in crate::proto) struct Members {
+    /// The name of this node. A node without a name keeps no table.
+    own: String,
+    /// Its listening addresses, if others can use them.
+    listens: Vec<String>,
+    lines: BTreeMap<String, Known>,
+    /// The sum of the hashes of all lines.
+    sum: u64,
+    /// The other members, if this node has few links.
+    rings: Rings,
+    /// Retired members. They have no line.
+    retired: BTreeSet<String>,
+    links: BTreeMap<PeerId, Link>,
+    /// Members to which this node needs a link for another reason, and the time until when.
+    sought: BTreeMap<String, Duration>,
+    /// The last peer that got the hash of the table in turn.
+    compared: PeerId,
+    /// The greatest turn that other nodes have sent for this node.
+    claimed: u64,
+    /// The earliest time at which this node may raise its turn again.
+    next_turn: Duration,
+    /// The time of the next call of [`check`](Self::check).
+    due: Option<Duration>,
+    /// Members that are new, missed, reachable again or at another address. The engine has not reported them
+    /// yet.
+    news: Vec<Member>,
+}
+
+impl Members {
+    /// Creates the table of a node. `start` is the random value of this start.
+    pub(in crate::proto) fn new(config: &Config, start: [u8; 4]) -> Self {
+        let mut lines = BTreeMap::new();
+        if CAN_BE_MEMBER && !config.name.is_empty() {
+            let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
+            let line = Line { turn: 1, missed: false, start, addresses };
+            lines.insert(config.name.clone(), Known { hash: line.hash(&config.name), ..Known::new(line) });
+        }
+        Self {
+            own: config.name.clone(),
+            listens: Vec::new(),
+            sum: lines.get(&config.name).map_or(0, |own| own.hash),
+            rings: Rings::default(),
+            lines,
+            retired: BTreeSet::new(),
+            links: BTreeMap::new(),
+            sought: BTreeMap::new(),
+            compared: PeerId(0),
+            claimed: 0,
+            next_turn: Duration::ZERO,
+            due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
+            news: Vec::new(),
+        }
+    }
+
+    /// Returns whether this node has a table.
+    pub(in crate::proto) fn is_kept(&self) -> bool {
+        CAN_BE_MEMBER && !self.own.is_empty()
+    }
+
+    /// Returns the number of members, with this node.
+    pub(in crate::proto) fn len(&self) -> usize {
+        self.lines.len()
+    }
+
+    /// Returns all members except this node.
+    pub(in crate::proto) fn others(&self) -> Vec<Member> {
+        let others = self.lines.iter().filter(|(name, _)| **name != self.own);
+        others.map(|(name, known)| known.member(name)).collect()
+    }
+
+    /// Returns whether this node is linked to all members that are not missed.
+    pub(in crate::proto) fn are_all_linked(&self) -> bool {
+        let is_linked =
+            |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.line.missed;
+        self.is_kept() && self.lines.iter().all(is_linked)
+    }
+
+    /// Removes a member for good.
+    pub(in crate::proto) fn retire(&mut self, name: &str) {
+        self.remove(name);
+        self.retired.insert(name.to_owned());
+    }
+
+    fn remove(&mut self, name: &str) {
+        if let Some(known) = self.lines.remove(name) {
+            self.sum = self.sum.wrapping_sub(known.hash);
+            self.rings.remove(&self.own, name);
+        }
+    }
+
+    /// Returns the members whose lines have changed since the last call.
+    pub(in crate::proto) fn take_news(&mut self) -> Vec<Member> {
+        std::mem::take(&mut self.news)
+    }
+
+    /// Handles the hello of a peer. `speaks` says whether the peer has a table.
+    pub(in crate::proto) fn greeted(
+        &mut self,
+        peer: PeerId,
+        name: &str,
+        speaks: bool,
+        now: Duration,
+        config: &Config,
+    ) {
+        if !self.is_kept() {
+            return;
+        }
+        let link = self.links.entry(peer).or_default();
+        (link.name, link.speaks, link.greet) = (Some(name.to_owned()), speaks, speaks);
+        if let Some(known) = self.lines.get_mut(name) {
+            (known.links, known.was_linked) = (known.links + 1, true);
+            (known.lost, known.is_reported, known.is_silent) = (None, false, false);
+        }
+        self.write_for(peer, now, config);
+    }
+
+    /// Notes the address at which this node sees a peer. Other nodes may reach the peer there, too.
+    pub(in crate::proto) fn saw(&mut self, peer: PeerId, address: String, now: Duration, config: &Config) {
+        if self.is_kept() && is_address(&address) {
+            let link = self.links.entry(peer).or_default();
+            link.greet |= link.speaks;
+            link.address = Some(address);
+            self.write_for(peer, now, config);
+        }
+    }
+
+    /// Writes the line of a peer that keeps no table.
+    fn write_for(&mut self, peer: PeerId, now: Duration, config: &Config) {
+        let Some(Link { name: Some(name), speaks: false, address: Some(address), .. }) =
+            self.links.get(&peer)
+        else {
+            return;
+        };
+        let old = self.lines.get(name).map(|known| &known.line);
+        if old.is_some_and(|line| !line.missed && line.addresses.contains(address)) {
+            return;
+        }
+        let turn = old.map_or(0, |line| line.turn + 1);
+        let line = Line { turn, missed: false, start: [0; 4], addresses: vec![address.clone()] };
+        let name = name.clone();
+        self.merge(name, line, None, now, config);
+    }
+
+    /// Handles the end of a connection.
+    pub(in crate::proto) fn disconnected(&mut self, peer: PeerId, now: Duration, config: &Config) {
+        let Some(Link { name: Some(name), .. }) = self.links.remove(&peer) else { return };
+        let Some(known) = self.lines.get_mut(&name) else { return };
+        known.links = known.links.saturating_sub(1);
+        if known.links == 0 {
+            known.lost = Some(now);
+            self.call_at(now.saturating_add(config.missed_after));
+        }
+    }
+
+    /// Sets the listening addresses of this node.
+    pub(in crate::proto) fn listens(&mut self, addresses: Vec<String>, now: Duration, config: &Config) {
+        self.listens = addresses.into_iter().filter(|address| is_address(address)).collect();
+        self.renew(now, config);
+    }
+
+    /// Returns the addresses of this node: those in the configuration, or its listening addresses and the
+    /// addresses at which most peers see it.
+    fn addresses(&self, config: &Config) -> Vec<String> {
+        let mut counts = BTreeMap::<&String, usize>::new();
+        for address in self.links.values().filter_map(|link| link.seen_at.as_ref()) {
+            *counts.entry(address).or_default() += 1;
+        }
+        let mut seen: Vec<_> = counts.into_iter().collect();
+        seen.sort_by_key(|(address, count)| (usize::MAX - count, *address));
+        let mut addresses =
+            if config.advertise.is_empty() { self.listens.clone() } else { config.advertise.clone() };
+        if config.advertise.is_empty() {
+            let new = seen.into_iter().filter(|(address, _)| !self.listens.contains(address));
+            addresses.extend(new.map(|(address, _)| address.clone()));
+        }
+        addresses.truncate(MAX_ADDRESSES);
+        addresses
+    }
+
+    /// Corrects the line of this node if it is wrong. The rate is limited, because two processes with the
+    /// same name would correct each other forever.
+    fn renew(&mut self, now: Duration, config: &Config) {
+        let mut addresses = self.addresses(config);
+        let Some(own) = self.lines.get_mut(&self.own) else { return };
+        if addresses.is_empty() {
+            // No peer sees this node now. The last addresses are the best guess.
+            addresses.clone_from(&own.line.addresses);
+        }
+        if own.line.addresses == addresses && own.line.turn > self.claimed {
+            return;
+        }
+        if now < self.next_turn {
+            let at = self.next_turn;
+            return self.call_at(at);
+        }
+        self.next_turn = now.saturating_add(config.missed_after / 8);
+        own.line.turn = own.line.turn.max(self.claimed) + 1;
+        own.line.addresses = addresses;
+        let name = self.own.clone();
+        self.spread(&name, None);
+    }
+
+    /// Hashes a changed line, and sends it to all peers that have a table, except the one that it came from.
+    fn spread(&mut self, name: &str, from: Option<PeerId>) {
+        if let Some(known) = self.lines.get_mut(name) {
+            let old = std::mem::replace(&mut known.hash, known.line.hash(name));
+            self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
+        }
+        let known = &self.lines;
+        let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.speaks);
+        for (_, link) in others {
+            link.lines.insert(name.to_owned());
+            // Otherwise, the list for a peer that reads nothing would grow forever.
+            if link.lines.len() > 2 * known.len() {
+                link.lines.retain(|name| known.contains_key(name));
+            }
+        }
+    }
+
+    /// Stores a line if it is greater than the known line of this name. Returns whether it was stored.
+    fn merge(
+        &mut self,
+        name: String,
+        line: Line,
+        from: Option<PeerId>,
+        now: Duration,
+        config: &Config,
+    ) -> bool {
+        if self.retired.contains(&name) {
+            return false;
+        }
+        if name == self.own {
+            let own = self.lines.get(&name).map(|known| &known.line);
+            if own.is_some_and(|own| line > *own) {
+                self.claimed = self.claimed.max(line.turn);
+                self.renew(now, config);
+            }
+            return false;
+        }
+        if let Some(known) = self.lines.get_mut(&name) {
+            if line <= known.line {
+                let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
+                if line == known.line {
+                    link.lines.remove(&name);
+                } else if known.line.missed {
+                    // The peer has ignored the mark if it did not know the member then.
+                    link.lines.insert(name);
+                }
+                return false;
+            }
+            known.line = line;
+        } else {
+            // If this node has forgotten a missed member, peers do not bring it back.
+            if line.missed || !self.has_room(config) {
+                return false;
+            }
+            self.add(name.clone(), line, now, config);
+        }
+        self.changed(&name, from, now, config);
+        true
+    }
+
+    fn add(&mut self, name: String, line: Line, now: Duration, config: &Config) {
+        let links = self.links.values().filter(|link| link.name.as_ref() == Some(&name)).count();
+        // The nodes that were linked to the member may all be gone. This node must then notice that the
+        // member is missing. If it has few links, only neighbours do.
+        let is_watched = links == 0 && !config.few_links;
+        let lost = is_watched.then(|| now.saturating_add(config.missed_after * NEW_PATIENCE));
+        lost.into_iter().for_each(|at| self.call_at(at.saturating_add(config.missed_after)));
+        if config.few_links {
+            self.rings.insert(&self.own, &name);
+        }
+        self.lines.insert(name, Known { links, was_linked: links > 0, lost, ..Known::new(line) });
+    }
+
+    /// Announces a new line to the application and to the peers.
+    fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
+        if let Some(known) = self.lines.get_mut(name) {
+            known.missed = known.line.missed.then_some(known.missed.unwrap_or(now));
+            self.news.push(known.member(name));
+            if known.missed.is_some() {
+                self.call_at(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
+            }
+        }
+        self.spread(name, from);
+    }
+
+    /// Returns whether one more member fits. If the table is full, the member that has been missed for
+    /// longest is removed.
+    fn has_room(&mut self, config: &Config) -> bool {
+        if self.lines.len() < config.max_members {
+            return true;
+        }
+        let missed = self.lines.iter().filter_map(|(name, known)| Some((known.missed?, name)));
+        let Some(longest) = missed.min().map(|(_, name)| name.clone()) else { return false };
+        self.remove(&longest);
+        true
+    }
+
+    fn call_at(&mut self, at: Duration) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+
+    /// Returns when to call [`check`](Self::check).
+    pub(in crate::proto) fn due(&self) -> Option<Duration> {
+        self.due
+    }
+
+    /// Marks unreachable members as missed, and forgets members that have been missed for long.
+    pub(in crate::proto) fn check(&mut self, now: Duration, config: &Config) {
+        if self.due.is_none_or(|due| due > now) {
+            return;
+        }
+        self.due = None;
+        self.renew(now, config);
+        if config.few_links && self.is_kept() {
+            self.watch_neighbours(now, config);
+        }
+        self.mark_missed(now, config);
+        self.forget_missed(now);
+    }
+
+    fn mark_missed(&mut self, now: Duration, config: &Config) {
+        let is_lost = |known: &&Known| !known.is_reported && known.lost.is_some_and(|lost| lost <= now);
+        let lost = self.lines.values().filter(is_lost).count();
+        let linked = self.lines.values().filter(|known| known.links > 0).count();
+        let mut patience = config.missed_after;
+        if lost + linked >= MANY_LINKS && lost > linked {
+            // This node probably has the fault. But if many others can still be reached, most members can have
+            // stopped.
+            if linked < MANY_LINKS {
+                return self.call_at(now.saturating_add(config.missed_after));
+            }
+            patience *= NEW_PATIENCE;
+        }
+        let mut missed = Vec::new();
+        for (name, known) in &mut self.lines {
+            let Some(lost) = known.lost.filter(|_| !known.is_reported) else { continue };
+            let is_new = config.few_links && !known.was_linked;
+            let due = lost.saturating_add(if is_new { patience * NEW_PATIENCE } else { patience });
+            if due > now {
+                self.due = Some(self.due.map_or(due, |at| at.min(due)));
+                continue;
+            }
+            known.is_reported = true;
+            if !known.line.missed {
+                known.line.missed = true;
+                missed.push(name.clone());
+            }
+        }
+        missed.iter().for_each(|name| self.changed(name, None, now, config));
+    }
+
+    fn forget_missed(&mut self, now: Duration) {
+        let missed = self.lines.iter().filter_map(|(name, known)| Some((known.missed?, name.clone())));
+        let mut missed: Vec<_> = missed.collect();
+        missed.sort();
+        missed.truncate(missed.len().saturating_sub(KEPT_MISSED));
+        for (since, name) in missed {
+            let due = since.saturating_add(FORGET_AFTER);
+            if due <= now {
+                self.remove(&name);
+            } else {
+                return self.call_at(due);
+            }
+        }
+    }
+}
+
+impl Known {
+    fn new(line: Line) -> Self {
+        Self {
+            line,
+            hash: 0,
+            links: 0,
+            was_linked: false,
+            lost: None,
+            is_reported: false,
+            is_silent: false,
+            missed: None,
+        }
+    }
+
+    fn member(&self, name: &str) -> Member {
+        let state = if self.line.missed { MemberState::Missed } else { MemberState::Here };
+        Member { name: name.to_owned(), addresses: self.line.addresses.clone(), state }
+    }
+}

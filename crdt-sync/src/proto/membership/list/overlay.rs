@@ -1,0 +1,126 @@
+//! The members to which a node keeps links if it has [few](Config::few_links).
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::{Known, Link, Member, Members};
+use crate::proto::config::Config;
+use crate::proto::peer_id::PeerId;
+
+/// How long a link stays that was [sought](Members::seek).
+const SOUGHT: Duration = Duration::from_secs(30);
+
+impl Members {
+    /// Returns the members to which this node should have links. With few links, these are its neighbours, further
+    /// members until `least` of them can be reached, and those that it seeks.
+    pub(in crate::proto) fn wanted(&self, least: usize, config: &Config) -> Vec<Member> {
+        if !config.few_links {
+            return self.others();
+        }
+        let wanted = self.near(least).into_iter();
+        wanted.filter_map(|name| Some(self.lines.get(name)?.member(name))).collect()
+    }
+
+    /// Returns the links that neither side needs. Links to nodes that link to all members are never among them.
+    ///
+    /// While a neighbour has no link yet, all links stay, unless the node has many. The others may be its only ones.
+    pub(in crate::proto) fn spare(&self, least: usize, config: &Config) -> Vec<PeerId> {
+        if !config.few_links {
+            return Vec::new();
+        }
+        let (near, mut spare) = (self.near(least), Vec::new());
+        let is_awaited = |name: &&str| self.lines.get(*name).is_some_and(|it| it.links == 0 && it.answers());
+        if self.links.len() <= config.max_peers / 2 && near.iter().any(is_awaited) {
+            return spare;
+        }
+        let is_spare = |name: &String| !near.contains(name.as_str());
+        for (peer, link) in &self.links {
+            if link.has_few && link.name.as_ref().is_some_and(is_spare) {
+                spare.push(*peer);
+            }
+        }
+        spare
+    }
+
+    /// Notes that a peer has few links, too.
+    pub(in crate::proto) fn has_few(&mut self, peer: PeerId) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.has_few = true;
+        }
+    }
+
+    /// Makes this node link to a member for a while.
+    pub(in crate::proto) fn seek(&mut self, name: &str, now: Duration) {
+        self.sought.insert(name.to_owned(), now.saturating_add(SOUGHT));
+    }
+
+    pub(in crate::proto) fn is_sought(&self, name: &str) -> bool {
+        self.sought.contains_key(name)
+    }
+
+    /// Ends the need for a link that was sought.
+    pub(in crate::proto) fn release(&mut self, name: &str) {
+        self.sought.remove(name);
+    }
+
+    /// Returns whether no member misses this one.
+    pub(in crate::proto) fn is_here(&self, name: &str) -> bool {
+        self.lines.get(name).is_some_and(|known| !known.line.missed)
+    }
+
+    /// Returns the members that nobody misses, in the order of their names.
+    pub(in crate::proto) fn here(&self) -> impl Iterator<Item = &str> {
+        self.lines.iter().filter(|(_, known)| !known.line.missed).map(|(name, _)| name.as_str())
+    }
+
+    fn near(&self, least: usize) -> BTreeSet<&str> {
+        let mut near = self.neighbours(least);
+        near.extend(self.sought.keys().map(String::as_str));
+        near
+    }
+
+    fn neighbours(&self, least: usize) -> BTreeSet<&str> {
+        self.rings.neighbours(least, |name| self.lines.get(name).is_some_and(Known::answers))
+    }
+
+    /// Notes which neighbours have no link. Only they can be missed by this node.
+    pub(super) fn watch_neighbours(&mut self, now: Duration, config: &Config) {
+        self.sought.retain(|_, until| now < *until);
+        let near: BTreeSet<String> = self.neighbours(0).into_iter().map(str::to_owned).collect();
+        // A substitute is then linked before the neighbour is missed.
+        let interval = config.missed_after / 4;
+        for (name, known) in self.lines.iter_mut().filter(|(_, known)| known.lost.is_some()) {
+            if known.links > 0 || !near.contains(name) {
+                (known.lost, known.is_silent) = (None, false);
+            }
+        }
+        for name in &near {
+            if let Some(known) = self.lines.get_mut(name).filter(|known| known.links == 0) {
+                let lost = *known.lost.get_or_insert(now);
+                known.is_silent = now >= lost.saturating_add(interval);
+            }
+        }
+        self.compare_next();
+        self.call_at(now.saturating_add(interval));
+    }
+
+    /// Sends the hash of the table to one peer after the other. This finds a line that was lost.
+    fn compare_next(&mut self) {
+        let speaking = |(_, link): &(&PeerId, &mut Link)| link.speaks;
+        let after = (Bound::Excluded(self.compared), Bound::Unbounded);
+        let next = self.links.range_mut(after).find(speaking).map(|(peer, _)| *peer);
+        let next = next.or_else(|| self.links.iter_mut().find(speaking).map(|(peer, _)| *peer));
+        if let Some(link) = next.and_then(|peer| self.links.get_mut(&peer)) {
+            link.greet = true;
+        }
+        self.compared = next.unwrap_or(self.compared);
+    }
+}
+
+impl Known {
+    /// Whether the member has a link, or nothing speaks against one.
+    fn answers(&self) -> bool {
+        self.links > 0 || !self.line.missed && !self.is_silent
+    }
+}

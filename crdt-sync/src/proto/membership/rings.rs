@@ -1,0 +1,87 @@
+//! The neighbours of a node: the members to which it keeps links if it does not link to all.
+//!
+//! There are four rings. Each has all members in an order of its own, by a keyed hash of their names. A node links
+//! to the member before it and to the one after it in each ring, so it has up to eight neighbours. Each ring
+//! connects all members. Nodes with equal tables of members therefore compute one graph without islands. A member
+//! that comes or goes changes only the links next to it.
+
+use std::collections::BTreeSet;
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use siphasher::sip::SipHasher24;
+
+/// More rings spread updates faster, and each costs two links for each node. With four, an update reaches 1,000
+/// nodes in about six steps.
+const RINGS: u64 = 4;
+
+/// The other members in the order of each ring, as seen from one node.
+#[derive(Debug, Default)]
+pub(in crate::proto) struct Rings {
+    places: BTreeSet<Place>,
+}
+
+/// The number of a ring, the distance from this node to a member on it, and the member's name.
+type Place = (u64, u64, Arc<str>);
+
+impl Rings {
+    pub(in crate::proto) fn insert(&mut self, own: &str, name: &str) {
+        self.places.extend(places(own, name));
+    }
+
+    pub(in crate::proto) fn remove(&mut self, own: &str, name: &str) {
+        for place in places(own, name) {
+            self.places.remove(&place);
+        }
+    }
+
+    /// Returns the neighbours of this node, including at least `least` members that answer, if there are as many.
+    ///
+    /// If a neighbour does not answer, the next one in the same direction is a neighbour too, until one answers. The
+    /// first one stays a neighbour, so the true graph returns with it. If nobody answers, all members are neighbours.
+    pub(in crate::proto) fn neighbours(
+        &self,
+        least: usize,
+        answers: impl Fn(&str) -> bool,
+    ) -> BTreeSet<&str> {
+        let mut chosen = BTreeSet::new();
+        for ring in 0..RINGS {
+            let ways: [&mut dyn Iterator<Item = &str>; 2] =
+                [&mut self.ring(ring), &mut self.ring(ring).rev()];
+            for way in ways {
+                for name in way {
+                    chosen.insert(name);
+                    if answers(name) {
+                        break;
+                    }
+                }
+            }
+        }
+        let mut answering = chosen.iter().filter(|name| answers(name)).count();
+        for name in self.ring(0) {
+            if answering >= least {
+                break;
+            }
+            answering += usize::from(chosen.insert(name) && answers(name));
+        }
+        chosen
+    }
+
+    fn ring(&self, ring: u64) -> impl DoubleEndedIterator<Item = &str> {
+        self.places.range((ring, 0, Arc::default())..(ring + 1, 0, Arc::default())).map(|(.., name)| &**name)
+    }
+}
+
+fn places(own: &str, name: &str) -> impl Iterator<Item = Place> {
+    let shared: Arc<str> = name.into();
+    (0..RINGS).map(move |ring| (ring, hash(ring, name).wrapping_sub(hash(ring, own)), shared.clone()))
+}
+
+fn hash(ring: u64, name: &str) -> u64 {
+    let mut hasher = SipHasher24::new_with_keys(ring, 0);
+    hasher.write(name.as_bytes());
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,546 @@
+//! The roll: all members that the cluster ever had, until an operator retires them.
+//!
+//! The [table of members](super::list) forgets members that are away for long. The roll does not, because a
+//! member that returns can bring data that no other node has. Nodes exchange their rolls over their links. Two
+//! rolls merge into one with the content of both, in any order. The store keeps the roll.
+
+pub(in crate::proto) mod clones;
+mod sets;
+mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+
+use crdt_core::ReplicaId;
+use siphasher::sip::SipHasher24;
+
+use self::sets::{read_ids, read_names, write_ids, write_names};
+use super::roster::clones::Clones;
+use super::table_sync::Comparison;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
+use crate::proto::error::{FrameError, PeerError};
+use crate::proto::peer_id::ByPeer;
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::rows::{self, Lines};
+use crate::proto::wire::{Reader, Writer, is_text};
+
+/// The largest number of replica ids in one set of a line. A store lists fewer starts.
+const MAX_IDS: usize = 256;
+/// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
+const MAX_TURN: u64 = 1 << 48;
+
+/// The sender wants the hash of the receiver.
+const ASKS: u8 = 1;
+/// A store of the cluster is older than its roll.
+const IS_OLD: u8 = 2;
+/// An operator has retired all members that are not on the roll.
+const IS_COMPLETE: u8 = 4;
+/// The hash of the sender's roll follows.
+const HASH: u8 = 8;
+/// Guests may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
+const HAS_GUESTS: u8 = 16;
+
+/// One member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Line {
+    /// Only the member itself raises its turn, when its ids change.
+    turn: u64,
+    /// The replica ids under which the member has rights of bounded counters.
+    ids: BTreeSet<ReplicaId>,
+    /// Set if the member is retired.
+    estate: Option<Estate>,
+}
+
+/// The rights of a retired member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Estate {
+    /// The member that takes over the rights.
+    heir: String,
+    /// The replica ids under which heirs move the rights. Their balance is negative.
+    bridges: BTreeSet<ReplicaId>,
+    /// Whether all rights were moved.
+    is_settled: bool,
+}
+
+/// The exchange with one peer.
+#[derive(Debug, Default)]
+struct Link {
+    /// The names whose lines to send.
+    lines: BTreeSet<String>,
+    /// Whether to send the hash of the roll.
+    greets: bool,
+    /// Whether to ask for the peer's hash.
+    asks: bool,
+    comparison: Comparison,
+    /// The hash of the roll when it last differed from that of the peer.
+    sent: Option<u64>,
+    /// Whether the last hash of the peer is that of this node.
+    agrees: bool,
+}
+
+/// The roll of one node.
+#[derive(Debug, Default)]
+pub(in crate::proto) struct Roll {
+    /// The name of this node. A node without a name keeps no roll.
+    own: String,
+    lines: BTreeMap<String, Line>,
+    /// Facts about the whole cluster: [`IS_OLD`], [`IS_COMPLETE`] and [`HAS_GUESTS`]. They stay forever.
+    facts: u8,
+    /// Other names under which this node's store ran, until a peer has accepted them.
+    former: BTreeSet<String>,
+    pub(in crate::proto) clones: Clones,
+    links: ByPeer<Link>,
+    /// The sum of the hashes of all lines.
+    sum: u64,
+    /// Whether the store lacks a change. It may be writing an earlier one.
+    is_unsaved: bool,
+    is_saving: bool,
+    /// The shape of the document's type at its last write on this node. It is stored with the roll, because the first
+    /// release refuses unknown data in a state.
+    shape: Box<[u8]>,
+    /// Whether the store lacks that shape. This does not make a batch urgent.
+    is_shape_unsaved: bool,
+    /// Members that were retired since the last call of [`take_retired`](Self::take_retired).
+    retired: Vec<String>,
+}
+
+impl Roll {
+    pub(in crate::proto) fn new(config: &Config) -> Self {
+        Self::named(&config.name, config)
+    }
+
+    /// Returns the roll of a node with this name.
+    pub(in crate::proto) fn named(own: &str, config: &Config) -> Self {
+        let mut roll = Self { own: own.to_owned(), ..Self::default() };
+        if roll.is_kept() {
+            roll.join(own, Line::default(), None, config);
+        }
+        roll
+    }
+
+    pub(in crate::proto) fn own(&self) -> &str {
+        &self.own
+    }
+
+    pub(in crate::proto) fn is_kept(&self) -> bool {
+        CAN_BE_MEMBER && !self.own.is_empty()
+    }
+
+    /// Returns the members that are not retired, except this node.
+    pub(in crate::proto) fn others(&self) -> impl Iterator<Item = &str> {
+        self.ids_of_others().map(|(name, _)| name)
+    }
+
+    /// Returns the same members, each with the ids under which it has rights.
+    pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
+        let here = self.lines.iter().filter(|(name, line)| **name != self.own && line.estate.is_none());
+        here.map(|(name, line)| (name.as_str(), &line.ids))
+    }
+
+    /// Returns the number of names, with the retired ones.
+    pub(in crate::proto) fn names(&self) -> usize {
+        self.lines.len()
+    }
+
+    pub(in crate::proto) fn has(&self, name: &str) -> bool {
+        self.lines.contains_key(name)
+    }
+
+    pub(in crate::proto) fn is_retired(&self, name: &str) -> bool {
+        self.lines.get(name).is_some_and(|line| line.estate.is_some())
+    }
+
+    /// Returns the retired members.
+    pub(in crate::proto) fn retired(&self) -> Vec<String> {
+        self.lines.keys().filter(|name| self.is_retired(name)).cloned().collect()
+    }
+
+    /// Returns whether there may be members that are not on the roll.
+    pub(in crate::proto) fn is_open(&self, config: &Config) -> bool {
+        self.facts & (IS_OLD | IS_COMPLETE) == IS_OLD || self.lines.len() >= config.max_members
+    }
+
+    /// Returns whether this node runs from the store of a retired member.
+    pub(in crate::proto) fn is_disowned(&self) -> bool {
+        self.is_retired(&self.own) || self.former.iter().any(|name| self.is_retired(name))
+    }
+
+    /// Returns a hash of the whole roll.
+    pub(in crate::proto) fn hash(&self) -> u64 {
+        self.sum ^ u64::from(self.facts)
+    }
+
+    /// Retires a member. This node becomes its heir.
+    pub(in crate::proto) fn retire(&mut self, name: &str, config: &Config) {
+        let estate = Estate { heir: self.own.clone(), bridges: BTreeSet::new(), is_settled: false };
+        if !self.is_retired(name) {
+            self.join(name, Line { estate: Some(estate), ..Line::default() }, None, config);
+        }
+    }
+
+    /// Notes that no member is missing on the roll.
+    pub(in crate::proto) fn complete(&mut self) {
+        self.learn(IS_COMPLETE);
+    }
+
+    /// Notes that a guest may write.
+    pub(in crate::proto) fn admit_guests(&mut self) {
+        if self.is_kept() {
+            self.learn(HAS_GUESTS);
+        }
+    }
+
+    /// Returns whether a guest could ever write.
+    pub(in crate::proto) fn has_guests(&self) -> bool {
+        self.facts & HAS_GUESTS != 0
+    }
+
+    /// Returns the members that were retired since the last call.
+    pub(in crate::proto) fn take_retired(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.retired)
+    }
+
+    /// Sets the replica ids under which this start has rights.
+    pub(in crate::proto) fn list(&mut self, ids: &[ReplicaId], config: &Config) {
+        let own = self.own.clone();
+        let Some(line) = self.lines.get(&own).filter(|line| !ids.iter().all(|id| line.ids.contains(id)))
+        else {
+            return;
+        };
+        let mut new = Line { turn: line.turn + 1, ids: ids.iter().copied().collect(), estate: None };
+        // Ids of starts whose store was lost stay on the list. Their rights return when the member is retired.
+        if new.ids.len() + line.ids.len() <= MAX_IDS {
+            new.ids.extend(&line.ids);
+        }
+        self.join(&own, new, None, config);
+    }
+
+    /// Moves the ids of this store's former names to this node.
+    pub(in crate::proto) fn succeed(&mut self, config: &Config) {
+        for name in self.former.clone() {
+            let turn = self.lines.get(&name).map_or(0, |line| line.turn) + 1;
+            self.join(&name, Line { turn, ..Line::default() }, None, config);
+        }
+    }
+
+    /// Notes that no other copy of the store runs.
+    pub(in crate::proto) fn end_clones(&mut self) {
+        self.is_unsaved |= self.clones.end();
+    }
+
+    /// Returns all replica ids that have had rights of this node.
+    pub(in crate::proto) fn own_ids(&self) -> impl Iterator<Item = ReplicaId> {
+        self.lines.get(&self.own).into_iter().flat_map(|line| line.ids.iter().copied())
+    }
+
+    /// Returns the retired members whose rights this node has to take over, with all their ids.
+    pub(in crate::proto) fn estates(&self) -> Vec<(String, Vec<ReplicaId>)> {
+        let mut estates = Vec::new();
+        for (name, line) in &self.lines {
+            if let Some(estate) = line.estate.as_ref().filter(|estate| !estate.is_settled)
+                && self.heir(estate) == Some(&self.own)
+            {
+                estates.push((name.clone(), line.ids.union(&estate.bridges).copied().collect()));
+            }
+        }
+        estates
+    }
+
+    /// Returns the member that takes over these rights. If the heir is retired too, its own heir does.
+    fn heir<'a>(&'a self, estate: &'a Estate) -> Option<&'a String> {
+        let mut heir = &estate.heir;
+        for _ in 0..self.lines.len() {
+            match self.lines.get(heir).and_then(|line| line.estate.as_ref()) {
+                Some(next) => heir = &next.heir,
+                None => return Some(heir),
+            }
+        }
+        // Members have retired each other.
+        self.lines.iter().find(|(_, line)| line.estate.is_none()).map(|(name, _)| name)
+    }
+
+    /// Adds the id under which this node moves the rights of a retired member.
+    pub(in crate::proto) fn add_bridge(&mut self, name: &str, bridge: ReplicaId, config: &Config) {
+        self.change_estate(name, config, |estate| _ = estate.bridges.insert(bridge));
+    }
+
+    /// Notes that the rights of a retired member were moved.
+    pub(in crate::proto) fn settle(&mut self, name: &str, config: &Config) {
+        self.change_estate(name, config, |estate| estate.is_settled = true);
+    }
+
+    fn change_estate(&mut self, name: &str, config: &Config, change: impl FnOnce(&mut Estate)) {
+        if let Some(mut line) = self.lines.get(name).cloned()
+            && let Some(estate) = &mut line.estate
+        {
+            change(estate);
+            self.join(name, line, None, config);
+        }
+    }
+
+    /// Merges a line into the roll.
+    fn join(&mut self, name: &str, mut line: Line, mut from: Option<PeerId>, config: &Config) {
+        let old = self.lines.get(name);
+        if old.is_none() && self.lines.len() >= config.max_members {
+            return;
+        }
+        if let Some(old) = old {
+            if line == *old {
+                if let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) {
+                    link.lines.remove(name);
+                }
+                return;
+            }
+            let received = line.clone();
+            let is_own = name == self.own && from.is_some();
+            let is_related = is_own && !line.ids.is_disjoint(&old.ids);
+            line = old.clone().joined(line);
+            if is_related {
+                // This start has listed all ids that its store knows.
+                self.clones.running.extend(line.ids.difference(&old.ids));
+            }
+            if is_own && !line.ids.is_superset(&old.ids) {
+                // Peers know a line of an earlier start. It must not hide the ids of this one.
+                line.turn += 1;
+                let all: BTreeSet<ReplicaId> = line.ids.union(&old.ids).copied().collect();
+                line.ids = if all.len() <= MAX_IDS { all } else { old.ids.clone() };
+            }
+            if line == *old {
+                return;
+            }
+            if line != received {
+                // The sender lacks the result, too.
+                from = None;
+            }
+        }
+        if line.estate.is_some() && !self.is_retired(name) {
+            self.retired.push(name.to_owned());
+        }
+        let before = self.lines.get(name).map_or(0, |old| old.hash(name));
+        self.sum = self.sum.wrapping_sub(before).wrapping_add(line.hash(name));
+        self.lines.insert(name.to_owned(), line);
+        self.changed();
+        for (_, link) in self.links.iter_mut().filter(|(peer, _)| Some(**peer) != from) {
+            link.lines.insert(name.to_owned());
+        }
+    }
+
+    fn learn(&mut self, facts: u8) {
+        let facts = self.facts | facts & (IS_OLD | IS_COMPLETE | HAS_GUESTS);
+        if self.facts != facts {
+            self.facts = facts;
+            self.changed();
+            self.links.values_mut().for_each(|link| link.greets = true);
+        }
+    }
+
+    fn changed(&mut self) {
+        self.is_unsaved = true;
+        self.links.values_mut().for_each(|link| link.agrees = false);
+    }
+}
+
+/// The exchange with peers.
+///
+/// ```text
+/// flags     1 asks for the hash, 2 a store is older than its roll, 4 nobody is missing, 8 a hash follows,
+///           16 guests may have written
+/// hash      8 bytes, if there is one
+/// former    count, other names under which the sender's store ran
+/// lines     as in the module `lines`, each with: name, turn, ids, mark (0 here, 1 retired, 3 retired and
+///           settled), and for a retired member its heir and the ids of its bridges
+/// ```
+/// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a line.
+impl Roll {
+    /// Handles the hello of a peer. `speaks` says whether the peer keeps a roll.
+    pub(in crate::proto) fn greeted(&mut self, peer: PeerId, name: &str, speaks: bool, config: &Config) {
+        if !self.is_kept() {
+            return;
+        }
+        self.join(name, Line::default(), None, config);
+        if speaks {
+            // This member may be retired before the nodes have compared their rolls. Its heir needs the ids.
+            let has_rights = self.lines.get(&self.own).is_some_and(|line| !line.ids.is_empty());
+            let lines = has_rights.then(|| self.own.clone()).into_iter().collect();
+            self.links.insert(peer, Link { greets: true, lines, ..Link::default() });
+        }
+    }
+
+    pub(in crate::proto) fn disconnected(&mut self, peer: PeerId) {
+        self.links.remove(&peer);
+    }
+
+    /// Returns whether this peer keeps a roll.
+    pub(in crate::proto) fn speaks(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_some()
+    }
+
+    /// Returns whether the peer has the same roll. If not, asks it.
+    pub(in crate::proto) fn agrees(&mut self, peer: PeerId) -> bool {
+        let Some(link) = self.links.get_mut(&peer) else { return false };
+        link.asks |= !link.agrees;
+        link.agrees
+    }
+
+    /// Returns whether there is something to send to the peer.
+    pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
+        self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
+    }
+
+    /// Returns the next frame body for the peer, of about `limit` bytes.
+    pub(in crate::proto) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
+        if !self.waits(peer) {
+            return None;
+        }
+        let hash = self.hash();
+        let link = self.links.get_mut(&peer)?;
+        let mut lines = Lines::default();
+        while lines.len() < limit
+            && let Some(name) = link.lines.pop_first()
+        {
+            if let Some(line) = self.lines.get(&name) {
+                lines.push(line.encode(&name));
+            }
+        }
+        // The peer compares the hash when it has all lines.
+        let is_last = link.lines.is_empty();
+        let greets = is_last && (link.greets || link.asks);
+        let asks = is_last && std::mem::take(&mut link.asks);
+        link.greets &= !is_last;
+        let mut body = Writer::default();
+        body.u8(self.facts | if asks { ASKS } else { 0 } | if greets { HASH } else { 0 });
+        if greets {
+            body.raw(&hash.to_le_bytes());
+        }
+        write_names(&self.former, &mut body);
+        lines.write(&mut body);
+        Some(body.finish())
+    }
+
+    /// Reads a frame body from a peer. Returns whether it brought anything.
+    ///
+    /// # Errors
+    /// If the store of the peer belonged to a retired member.
+    pub(in crate::proto) fn handle(
+        &mut self,
+        peer: PeerId,
+        body: &[u8],
+        config: &Config,
+    ) -> Result<bool, PeerError> {
+        let mut from = Reader::new(body);
+        let flags = from.u8()?;
+        let hash = if flags & HASH != 0 { Some(u64::from_le_bytes(from.array()?)) } else { None };
+        if let Some(name) = read_names(&mut from)?.into_iter().find(|name| self.is_retired(name)) {
+            return Err(PeerError::RetiredStore { name });
+        }
+        let before = self.hash();
+        self.learn(flags);
+        rows::read(&mut from, |line| {
+            if let Some((name, line)) = Line::decode(line)? {
+                self.join(&name, line, Some(peer), config);
+            }
+            Ok(())
+        })?;
+        from.finish()?;
+        if let Some(hash) = hash {
+            self.compare(peer, hash, flags & ASKS != 0);
+        }
+        Ok(self.hash() != before)
+    }
+
+    /// Compares the hash of a peer's roll. If it differs, answers once for each state of this roll, or if the peer asks.
+    fn compare(&mut self, peer: PeerId, theirs: u64, asks: bool) {
+        let own = self.hash();
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        link.greets |= asks;
+        link.agrees = theirs == own;
+        let needs_all = link.comparison.needs_all(own, theirs);
+        if !link.agrees && (asks || link.sent != Some(own)) {
+            if needs_all {
+                link.lines = self.lines.keys().cloned().collect();
+            }
+            (link.greets, link.sent) = (true, Some(own));
+        }
+        if link.agrees && !self.former.is_empty() {
+            self.former.clear();
+            self.is_unsaved = true;
+        }
+    }
+}
+
+impl Link {
+    fn waits(&self) -> bool {
+        self.greets || self.asks || !self.lines.is_empty()
+    }
+}
+
+impl Line {
+    /// Returns the line with the content of both. The order of several calls does not matter.
+    fn joined(mut self, other: Self) -> Self {
+        if other.turn > self.turn {
+            (self.turn, self.ids) = (other.turn, other.ids);
+        } else if other.turn == self.turn {
+            unite(&mut self.ids, other.ids);
+        }
+        self.estate = match (self.estate, other.estate) {
+            (Some(mut one), Some(two)) => {
+                one.heir = one.heir.min(two.heir);
+                unite(&mut one.bridges, two.bridges);
+                one.is_settled |= two.is_settled;
+                Some(one)
+            }
+            (one, two) => one.or(two),
+        };
+        self
+    }
+
+    fn hash(&self, name: &str) -> u64 {
+        let mut hasher = SipHasher24::new();
+        hasher.write(&self.encode(name));
+        hasher.finish()
+    }
+
+    fn encode(&self, name: &str) -> Vec<u8> {
+        let mut to = Writer::default();
+        to.bytes(name.as_bytes());
+        to.number(self.turn);
+        write_ids(&self.ids, &mut to);
+        match &self.estate {
+            None => to.u8(0),
+            Some(estate) => {
+                to.u8(1 | u8::from(estate.is_settled) << 1);
+                to.bytes(estate.heir.as_bytes());
+                write_ids(&estate.bridges, &mut to);
+            }
+        }
+        to.finish()
+    }
+
+    /// Reads a line. Returns `None` if no member writes such a line.
+    fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
+        let mut from = Reader::new(bytes);
+        let (name, turn, ids) = (from.str()?, from.number()?, read_ids(&mut from)?);
+        let mark = from.u8()?;
+        let estate = match mark & 1 {
+            0 => None,
+            _ => Some(Estate {
+                heir: from.str()?.to_owned(),
+                bridges: read_ids(&mut from)?,
+                is_settled: mark & 2 != 0,
+            }),
+        };
+        let is_sound = is_text(name)
+            && turn < MAX_TURN
+            && ids.len() <= MAX_IDS
+            && estate.as_ref().is_none_or(|estate| is_text(&estate.heir) && estate.bridges.len() <= MAX_IDS);
+        Ok(is_sound.then(|| (name.to_owned(), Self { turn, ids, estate })))
+    }
+}
+
+/// Adds ids to a set. Of too many ids, the lowest stay, so that the order of several calls does not matter.
+fn unite(ids: &mut BTreeSet<ReplicaId>, more: BTreeSet<ReplicaId>) {
+    ids.extend(more);
+    while ids.len() > MAX_IDS {
+        ids.pop_last();
+    }
+}

@@ -1,0 +1,102 @@
+//! The roll in the store.
+
+use super::clones::Clones;
+use super::sets::{read_ids, read_names, write_ids, write_names};
+use super::{IS_OLD, Line, Roll};
+use crate::proto::config::Config;
+use crate::proto::error::{FrameError, RecoverError};
+use crate::proto::wire::{Reader, Writer};
+
+/// The format of the stored roll. Version 1 has no shape.
+const VERSION: u8 = 2;
+
+impl Roll {
+    /// Returns whether the store lacks a change.
+    pub(in crate::proto) fn is_unsaved(&self) -> bool {
+        self.is_unsaved && self.is_kept()
+    }
+
+    /// Returns whether the store has everything.
+    pub(in crate::proto) fn is_saved(&self) -> bool {
+        !self.is_unsaved() && !self.is_saving
+    }
+
+    /// Returns the roll for the store, if the store lacks a change.
+    pub(in crate::proto) fn save(&mut self) -> Option<Vec<u8>> {
+        if !self.is_unsaved() && !self.is_shape_unsaved {
+            return None;
+        }
+        (self.is_unsaved, self.is_shape_unsaved, self.is_saving) = (false, false, true);
+        let mut to = Writer::default();
+        to.u8(VERSION);
+        to.bytes(&self.shape);
+        to.bytes(self.own.as_bytes());
+        to.u8(self.facts);
+        write_names(&self.former, &mut to);
+        to.count(self.lines.len());
+        self.lines.iter().for_each(|(name, line)| to.bytes(&line.encode(name)));
+        if !self.clones.is_empty() {
+            write_ids(&self.clones.running, &mut to);
+            write_ids(&self.clones.ended, &mut to);
+        }
+        Some(to.finish())
+    }
+
+    /// Handles the end of a write.
+    pub(in crate::proto) fn saved(&mut self, is_written: bool) {
+        self.is_unsaved |= self.is_saving && !is_written;
+        self.is_saving = false;
+    }
+
+    /// Returns the stored shape of the document's type. It is empty if this node has never written.
+    pub(in crate::proto) fn shape(&self) -> &[u8] {
+        &self.shape
+    }
+
+    /// Stores the shape of the document's type with the next batch.
+    pub(in crate::proto) fn keep_shape(&mut self, shape: &[u8]) {
+        if *self.shape != *shape {
+            (self.shape, self.is_shape_unsaved) = (shape.into(), true);
+        }
+    }
+
+    /// Notes that the store has data and no roll. Members of that time may be missing here.
+    pub(in crate::proto) fn assume_old(&mut self) {
+        self.learn(IS_OLD);
+    }
+
+    /// Continues from a stored roll.
+    pub(in crate::proto) fn recall(&mut self, bytes: &[u8], config: &Config) -> Result<(), RecoverError> {
+        let read = self.read(bytes, config);
+        read.map_err(|error| RecoverError::Corrupt { reason: format!("the list of members: {error}") })
+    }
+
+    fn read(&mut self, bytes: &[u8], config: &Config) -> Result<(), FrameError> {
+        let mut from = Reader::new(bytes);
+        let version = from.u8()?;
+        match version {
+            1 => {}
+            VERSION => self.shape = from.bytes()?.into(),
+            _ => return Err(FrameError::Version(version)),
+        }
+        let name = from.str()?.to_owned();
+        self.facts = from.u8()?;
+        self.former = read_names(&mut from)?.into_iter().collect();
+        for _ in 0..from.number()? {
+            if let Some((name, line)) = Line::decode(from.bytes()?)? {
+                self.join(&name, line, None, config);
+            }
+        }
+        if !from.is_empty() {
+            self.clones = Clones { running: read_ids(&mut from)?, ended: read_ids(&mut from)? };
+        }
+        from.finish()?;
+        self.is_unsaved = name != self.own;
+        if name != self.own {
+            self.former.insert(name);
+        }
+        // The machine asks whether a member is retired.
+        self.retired.clear();
+        Ok(())
+    }
+}

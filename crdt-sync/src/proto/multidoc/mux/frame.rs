@@ -1,0 +1,238 @@
+//! The frames of a [`Switch`](super::Switch).
+
+use super::MAX_NAME;
+use crate::proto::error::{FrameError, PeerError};
+use crate::proto::multidoc::digest::{Key, Line, MOST, Range};
+use crate::proto::wire::{Reader, Writer};
+
+/// The version of this stream.
+const VERSION: u8 = 1;
+/// Replaces the depth of a range.
+const NO_RANGE: u8 = 255;
+/// The largest number of ranges, lines or keys in a frame. A range in the last step can have more than [`MOST`] lines.
+const MAX_ITEMS: usize = 4 * MOST;
+
+/// A frame on the stream of the named documents.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Frame<'a> {
+    Hello { keeps_all: bool },
+    Open { number: u64, terms: Terms, name: &'a str },
+    Accept { number: u64, terms: Terms },
+    Shut { number: u64, reason: Shut<'a> },
+    Inner { number: u64, bytes: &'a [u8] },
+    Digest { number: u64, bytes: &'a [u8] },
+    Ranges(Vec<(Range, u64)>),
+    Lines { range: Option<Range>, lines: Vec<Line> },
+    Want(Vec<Key>),
+    Part { number: u64, bytes: &'a [u8] },
+}
+
+/// The terms on which one side takes part in a conversation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Terms {
+    /// A program uses the document there.
+    pub(crate) is_used: bool,
+    /// The type of the document is a struct, so that other hosts can keep it without the type.
+    pub(crate) is_struct: bool,
+    /// The other side may read the document, but not write it.
+    pub(crate) is_read_only: bool,
+}
+
+impl Terms {
+    fn flags(self) -> u8 {
+        u8::from(self.is_used) | u8::from(self.is_struct) << 1 | u8::from(self.is_read_only) << 2
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, FrameError> {
+        match from.u8()? {
+            flags @ 0..8 => {
+                Ok(Self { is_used: flags & 1 != 0, is_struct: flags & 2 != 0, is_read_only: flags & 4 != 0 })
+            }
+            _ => Err(FrameError::Value),
+        }
+    }
+}
+
+/// Why one side ends a conversation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shut<'a> {
+    /// Its document has this state hash, and there is nothing to say.
+    Rest(u64),
+    /// It does not have the document, or does not share it with the peer.
+    Absent,
+    /// It has no room for the document.
+    Later,
+    /// Its engine refuses the peer, for this reason.
+    Fault(&'a str),
+}
+
+impl<'a> Frame<'a> {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut to = Writer::default();
+        match self {
+            Self::Hello { keeps_all } => {
+                to.u8(1);
+                to.u8(VERSION);
+                to.flag(*keeps_all);
+            }
+            Self::Open { number, terms, name } => {
+                to.u8(2);
+                to.number(*number);
+                to.u8(terms.flags());
+                to.raw(name.as_bytes());
+            }
+            Self::Accept { number, terms } => {
+                to.u8(3);
+                to.number(*number);
+                to.u8(terms.flags());
+            }
+            Self::Shut { number, reason } => {
+                to.u8(4);
+                to.number(*number);
+                reason.write(&mut to);
+            }
+            Self::Inner { number, bytes } | Self::Digest { number, bytes } => {
+                to.u8(if matches!(self, Self::Inner { .. }) { 5 } else { 6 });
+                to.number(*number);
+                to.raw(bytes);
+            }
+            Self::Ranges(ranges) => {
+                to.u8(7);
+                for (range, hash) in ranges {
+                    to.u8(range.depth);
+                    to.number(range.prefix.into());
+                    to.raw(&hash.to_le_bytes());
+                }
+            }
+            Self::Lines { range, lines } => {
+                to.u8(8);
+                to.u8(range.map_or(NO_RANGE, |range| range.depth));
+                to.number(range.map_or(0, |range| range.prefix.into()));
+                for (key, state) in lines {
+                    to.raw(key);
+                    to.raw(&state.to_le_bytes());
+                }
+            }
+            Self::Want(keys) => {
+                to.u8(9);
+                keys.iter().for_each(|key| to.raw(key));
+            }
+            Self::Part { number, bytes } => {
+                to.u8(10);
+                to.number(*number);
+                to.raw(bytes);
+            }
+        }
+        to.finish()
+    }
+
+    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, PeerError> {
+        let mut from = Reader::new(bytes);
+        let frame = match from.u8()? {
+            1 => match from.u8()? {
+                VERSION => Self::Hello { keeps_all: from.flag()? },
+                other => return Err(FrameError::Version(other).into()),
+            },
+            2 => Self::Open {
+                number: from.number()?,
+                terms: Terms::read(&mut from)?,
+                name: name(from.rest())?,
+            },
+            3 => Self::Accept { number: from.number()?, terms: Terms::read(&mut from)? },
+            4 => Self::Shut { number: from.number()?, reason: Shut::read(&mut from)? },
+            5 => Self::Inner { number: from.number()?, bytes: from.rest() },
+            6 => Self::Digest { number: from.number()?, bytes: from.rest() },
+            7 => Self::Ranges(items(&mut from, |from| {
+                let range = range(from.u8()?, from.number()?)?;
+                Ok((range, u64::from_le_bytes(from.array()?)))
+            })?),
+            8 => {
+                let (depth, prefix) = (from.u8()?, from.number()?);
+                let range = if depth == NO_RANGE && prefix == 0 { None } else { Some(range(depth, prefix)?) };
+                let line = |from: &mut Reader<'_>| Ok((from.array()?, u64::from_le_bytes(from.array()?)));
+                Self::Lines { range, lines: items(&mut from, line)? }
+            }
+            9 => Self::Want(items(&mut from, |from| from.array())?),
+            10 => Self::Part { number: from.number()?, bytes: from.rest() },
+            other => return Err(FrameError::Kind(other).into()),
+        };
+        from.finish()?;
+        Ok(frame)
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Hello { .. } => "hello",
+            Self::Open { .. } => "open",
+            Self::Accept { .. } => "accept",
+            Self::Shut { .. } => "shut",
+            Self::Inner { .. } => "frame",
+            Self::Digest { .. } => "digest",
+            Self::Ranges(_) => "ranges",
+            Self::Lines { .. } => "lines",
+            Self::Want(_) => "want",
+            Self::Part { .. } => "part",
+        }
+    }
+}
+
+fn range(depth: u8, prefix: u64) -> Result<Range, FrameError> {
+    let range = u32::try_from(prefix).ok().and_then(|prefix| Range::new(depth, prefix));
+    range.ok_or(FrameError::Value)
+}
+
+/// Reads items to the end of the frame.
+fn items<'a, I>(
+    from: &mut Reader<'a>,
+    item: impl Fn(&mut Reader<'a>) -> Result<I, FrameError>,
+) -> Result<Vec<I>, PeerError> {
+    let mut items = Vec::new();
+    while !from.is_empty() {
+        if items.len() == MAX_ITEMS {
+            let allowed = MAX_ITEMS as u64;
+            return Err(PeerError::LimitExceeded {
+                limit: "documents in a frame",
+                found: allowed + 1,
+                allowed,
+            });
+        }
+        items.push(item(from)?);
+    }
+    Ok(items)
+}
+
+fn name(bytes: &[u8]) -> Result<&str, PeerError> {
+    if bytes.is_empty() || bytes.len() > MAX_NAME {
+        let (found, allowed) = (bytes.len() as u64, MAX_NAME as u64);
+        return Err(PeerError::LimitExceeded { limit: "document name", found, allowed });
+    }
+    std::str::from_utf8(bytes).map_err(|_| FrameError::Value.into())
+}
+
+impl<'a> Shut<'a> {
+    fn write(self, to: &mut Writer) {
+        match self {
+            Self::Rest(state) => {
+                to.u8(1);
+                to.raw(&state.to_le_bytes());
+            }
+            Self::Absent => to.u8(2),
+            Self::Later => to.u8(3),
+            Self::Fault(text) => {
+                to.u8(4);
+                let end = (0..=MAX_NAME.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
+                to.raw(&text.as_bytes()[..end.unwrap_or(0)]);
+            }
+        }
+    }
+
+    fn read(from: &mut Reader<'a>) -> Result<Self, FrameError> {
+        Ok(match from.u8()? {
+            1 => Self::Rest(u64::from_le_bytes(from.array()?)),
+            2 => Self::Absent,
+            3 => Self::Later,
+            4 => Self::Fault(std::str::from_utf8(from.rest()).map_err(|_| FrameError::Value)?),
+            _ => return Err(FrameError::Value),
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! The timer of the periodic exchange with a random peer.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::ChaCha12Rng;
+
+use crate::proto::config::Config;
+
+/// The timer of the periodic exchange. The interval is short while data changes and long otherwise.
+#[derive(Debug)]
+pub(in crate::proto) struct Exchange {
+    interval: Duration,
+    due: Duration,
+}
+
+impl Exchange {
+    pub(in crate::proto) fn new(config: &Config, now: Duration, rng: &mut ChaCha12Rng) -> Self {
+        let interval = config.exchange_every;
+        Self { interval, due: now + spread_around(interval, rng) }
+    }
+
+    pub(in crate::proto) fn due(&self) -> Duration {
+        self.due
+    }
+
+    /// Starts the next interval.
+    pub(in crate::proto) fn restart(&mut self, now: Duration, rng: &mut ChaCha12Rng) {
+        self.due = now + spread_around(self.interval, rng);
+    }
+
+    /// Doubles the interval, up to the idle one, after an exchange without differences.
+    pub(in crate::proto) fn found_equal(&mut self, config: &Config) {
+        self.interval = (self.interval * 2).min(config.exchange_every_idle);
+    }
+
+    /// Returns to the short interval after a change. This also shortens the current interval.
+    pub(in crate::proto) fn changed(&mut self, config: &Config, now: Duration, rng: &mut ChaCha12Rng) {
+        if self.interval > config.exchange_every {
+            self.interval = config.exchange_every;
+            self.due = self.due.min(now + spread_around(self.interval, rng));
+        }
+    }
+}
+
+/// Returns a random duration from half of the interval to one and a half of it, so that nodes do not
+/// synchronise.
+pub(in crate::proto) fn spread_around(interval: Duration, rng: &mut ChaCha12Rng) -> Duration {
+    let nanos = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX / 2);
+    Duration::from_nanos(nanos / 2 + rng.random_range(0..=nanos))
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn the_interval_grows_while_nothing_changes_and_shrinks_at_once() {
+        let config = Config::new("c");
+        let mut rng = ChaCha12Rng::seed_from_u64(1);
+        let mut exchange = Exchange::new(&config, Duration::ZERO, &mut rng);
+        assert!((500..=1_500).contains(&exchange.due().as_millis()));
+        for _ in 0..10 {
+            exchange.found_equal(&config);
+        }
+        let now = Duration::from_secs(100);
+        exchange.restart(now, &mut rng);
+        assert!((7_500..=22_500).contains(&(exchange.due() - now).as_millis()));
+        exchange.changed(&config, now, &mut rng);
+        assert!((exchange.due() - now).as_millis() <= 1_500);
+    }
+
+    #[test]
+    fn intervals_spread_over_half_to_one_and_a_half() {
+        let mut rng = ChaCha12Rng::seed_from_u64(2);
+        let drawn: Vec<u128> =
+            (0..1000).map(|_| spread_around(Duration::from_secs(1), &mut rng).as_millis()).collect();
+        assert!(drawn.iter().all(|ms| (500..=1_500).contains(ms)));
+        assert!(drawn.iter().any(|ms| *ms < 600) && drawn.iter().any(|ms| *ms > 1_400));
+    }
+}

@@ -1,0 +1,477 @@
+//! The state of one connection.
+
+pub(in crate::proto) mod anti_entropy;
+pub(in crate::proto) mod disconnected;
+pub(in crate::proto) mod known_updates;
+pub(in crate::proto) mod rate_limit;
+pub(in crate::proto) mod relay;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crdt_core::clock::CausalContext;
+use crdt_core::{Dot, ReplicaId, Span};
+
+use super::config::Takes;
+use super::frame::{AbortReason, Parts};
+use super::log::{Log, Position, Update};
+use super::peer::known_updates::Holdings;
+use super::peer::rate_limit::Meter;
+use super::peer::relay::Relay;
+use super::rights::Want;
+use super::wire::vector::{Buckets, Run};
+
+/// One connection. A slow peer costs a cursor instead of a queue. Data that waits to be sent is only a flag
+/// or a position in the log. It is encoded when the stream can accept it.
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) name: String,
+    pub(super) role: Role,
+    /// Whether the peer accepts updates from this node. A node tells a guest with read access that it does not.
+    pub(super) takes_updates: bool,
+    pub(super) phase: Phase,
+    /// Whether its hello was valid.
+    pub(super) greeted: bool,
+    /// Whether it asks before it waits for this node's store, and accepts such requests.
+    pub(super) asks_to_save: bool,
+    /// Whether it accepts updates merged into one.
+    pub(super) takes_groups: bool,
+    /// Whether it keeps the document without its type.
+    pub(super) is_blind: bool,
+    /// Whether it only keeps the table of members, and has no document.
+    pub(super) has_no_document: bool,
+    /// Whether it supports separate limits for each link. Nodes of the first release refuse a peer with
+    /// different limits.
+    pub(super) limits_each_link: bool,
+    /// The limits that this node has announced to the peer.
+    pub(super) told_limits: Takes,
+    /// The limits that the peer has announced.
+    pub(super) takes: Takes,
+    /// The size of the largest update that it accepts, in bytes, if it accepts less than this node.
+    max_update: Option<usize>,
+    /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
+    pub(super) too_large: Option<TooLarge>,
+    /// The part of a state transfer that is too large for the peer.
+    pub(super) stuck: Option<TooLarge>,
+    /// Whether its vector did not fit into its hello and has not arrived yet.
+    pub(super) vector_follows: bool,
+    /// Whether it exchanges long vectors by their differences.
+    pub(super) takes_buckets: bool,
+    /// Whether the vector of this node did not fit into its hello and has not been sent as an answer yet.
+    pub(super) owes_vector: bool,
+    /// The vector whose buckets this node has sent, until the peer answers.
+    pub(super) hashed: Option<Arc<CausalContext>>,
+    pub(super) parts: Parts,
+    /// The updates that the peer has.
+    pub(super) holdings: Holdings,
+    /// The updates that the peer knows to be on this node, from a report or because this node sent them.
+    pub(super) told: CausalContext,
+    /// The updates that this node has reported as durable to the peer.
+    pub(super) told_durable: CausalContext,
+    /// The peer has every update in the log before this position.
+    pub(super) cursor: Position,
+    /// Decides which of the later updates wait, because the peer may get them from another node.
+    pub(super) relay: Relay,
+    /// Own updates from this position on wait until they are durable.
+    sealed_from: Position,
+    /// The value of the state's `claims` at the last computation of `gap`.
+    pub(super) claims_seen: Option<u64>,
+    /// Whether the peer lacks an update that the log does not have, or has only in a form that the peer does
+    /// not accept.
+    pub(super) gap: bool,
+    /// The peer has reported every update in the log before this position.
+    pub(super) reported: Position,
+    /// Whether the last digest of the peer said that it has parts of incomplete updates.
+    pub(super) partial: bool,
+    /// Changes of large tables of members gather until this time.
+    pub(super) gathers_until: Option<Duration>,
+    pub(super) meter: Meter,
+    pub(super) waiting: Waiting,
+    pub(super) walks: Walks,
+    pub(super) share: Share,
+}
+
+/// The next step for the updates that a peer lacks.
+pub(super) enum Next<'a> {
+    /// Send this update, which has this range in the log.
+    Send(Range<Position>, Update<'a>),
+    /// The log lacks an update, or has it in a form that the peer does not accept. No newer one may overtake it (I15).
+    NeedsTransfer,
+    /// The peer has all updates, or the others wait.
+    Nothing,
+}
+
+/// Data that is too large for a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TooLarge {
+    /// The update, or `None` if the data is part of a state transfer.
+    pub(super) update: Option<Dot>,
+    pub(super) size: usize,
+    /// Whether this node has reported it to the application.
+    pub(super) is_told: bool,
+}
+
+/// The part of a peer in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Member,
+    /// A replica outside the cluster, such as a browser. It gets all data. It does not count as a copy, and holds
+    /// no rights of bounded counters.
+    Guest,
+    /// A guest whose updates this node refuses.
+    Reader,
+}
+
+/// The phase of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The peer must send its hello before `deadline`.
+    Greeting {
+        deadline: Duration,
+    },
+    Live,
+    /// This node has refused a message of the peer. It no longer sends or accepts anything on this
+    /// connection.
+    Failed,
+}
+
+/// Small messages that wait to be sent, at most one of each kind.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    pub(super) hello: bool,
+    /// Whether to request the vector that did not fit into the peer's hello.
+    pub(super) buckets: bool,
+    /// The same request of the peer.
+    pub(super) rest: Option<Box<Buckets>>,
+    pub(super) ask: bool,
+    /// Like `ask`, but the answer must contain all update ids.
+    pub(super) ask_all: bool,
+    /// The id of the question to answer.
+    pub(super) answer: Option<u64>,
+    /// Like `answer`, but the answer must contain all update ids.
+    pub(super) answer_all: Option<u64>,
+    /// Whether to announce limits that differ from those in the hello.
+    pub(super) limits: bool,
+    pub(super) applied: bool,
+    pub(super) durable: bool,
+    /// Updates that a caller here waits for, until the peer has stored them.
+    pub(super) save: CausalContext,
+    /// The writers whose updates the peer sent after this node already had them.
+    pub(super) prune: BTreeSet<ReplicaId>,
+    /// Whether to send a digest. The value says whether it is an answer.
+    pub(super) digest: Option<bool>,
+    /// The id of the state transfer to request.
+    pub(super) request: Option<u64>,
+    /// The answer to a question of a state transfer: the id of the transfer, the index of the question, and
+    /// the ranges.
+    pub(super) compared: Option<(u64, u64, Vec<Span>)>,
+    pub(super) offer: bool,
+    /// The id of a state transfer that cannot continue, and the reason.
+    pub(super) abort: Option<(u64, AbortReason)>,
+    /// Whether to send the replica id of this start.
+    pub(super) writer: bool,
+    /// The rights to request from the peer.
+    pub(super) wants: Vec<Want>,
+}
+
+/// The peer's part in the transfer of rights.
+#[derive(Debug, Default)]
+pub(super) struct Share {
+    /// Whether both nodes can transfer rights.
+    pub(super) agreed: bool,
+    /// The replica id under which the peer writes, as announced by the peer.
+    pub(super) writer: Option<ReplicaId>,
+    /// Whether the peer is about to stop. It then gets no rights, and has none to give.
+    pub(super) leaving: bool,
+}
+
+/// The state transfers between this node and the peer.
+#[derive(Debug, Default)]
+pub(super) struct Walks {
+    /// When to offer a state transfer again, if the gap is still there.
+    pub(super) offer_at: Duration,
+    /// The updates that the peer's log has dropped and this node lacks, according to the last offer of the
+    /// peer.
+    pub(super) offered: Option<CausalContext>,
+    /// Whether the peer has applied the same updates and has a different state. This node then needs a state
+    /// transfer.
+    pub(super) diverged: bool,
+    /// Whether that difference was reported. It is cleared when the states are equal again.
+    pub(super) diverged_reported: bool,
+    /// The id of the last state transfer that the peer requested. These ids only increase.
+    pub(super) last_request: u64,
+    /// The earliest time at which the peer may get another state transfer.
+    pub(super) next_start: Duration,
+    /// The state transfer to the peer waits until everything in the log before this position is durable,
+    /// because it contains an update that moved rights.
+    pub(super) sealed_until: Position,
+    /// The end of the updates that the peer still needs after a state transfer. The log keeps them until the
+    /// peer's cursor gets there.
+    pub(super) catching_up: Option<Position>,
+}
+
+impl Peer {
+    pub(super) fn new(
+        (name, role): (&str, Role),
+        limits: Takes,
+        deadline: Duration,
+        cursor: Position,
+        relay: Relay,
+    ) -> Self {
+        Self {
+            name: name.to_owned(),
+            role,
+            takes_updates: true,
+            phase: Phase::Greeting { deadline },
+            greeted: false,
+            asks_to_save: false,
+            takes_groups: false,
+            is_blind: false,
+            has_no_document: false,
+            limits_each_link: false,
+            told_limits: limits,
+            takes: limits,
+            max_update: None,
+            too_large: None,
+            stuck: None,
+            vector_follows: false,
+            takes_buckets: false,
+            owes_vector: false,
+            hashed: None,
+            parts: Parts::default(),
+            holdings: Holdings::default(),
+            told: CausalContext::default(),
+            told_durable: CausalContext::default(),
+            cursor,
+            relay,
+            sealed_from: Position::MAX,
+            claims_seen: None,
+            gap: false,
+            reported: cursor,
+            partial: false,
+            gathers_until: None,
+            meter: Meter::default(),
+            waiting: Waiting { hello: true, ..Waiting::default() },
+            walks: Walks::default(),
+            share: Share::default(),
+        }
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.phase == Phase::Live
+    }
+
+    pub(super) fn is_member(&self) -> bool {
+        self.role == Role::Member
+    }
+
+    /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
+    pub(super) fn set_limits(&mut self, takes: Takes, own: usize) {
+        self.takes = takes;
+        let theirs = usize::try_from(takes.update_bytes).unwrap_or(usize::MAX);
+        self.max_update = (theirs < own).then_some(theirs);
+    }
+
+    /// Returns whether the log may contain updates that the peer does not accept.
+    pub(super) fn is_limited(&self) -> bool {
+        !self.takes_groups || self.max_update.is_some()
+    }
+
+    /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state
+    /// transfer.
+    pub(super) fn takes_update(&self, update: &Update<'_>) -> bool {
+        let size = if update.group.is_some() { update.cost() } else { update.bytes.len() };
+        (update.group.is_none() || self.takes_groups) && self.max_update.is_none_or(|most| size <= most)
+    }
+
+    /// Lets the vectors of this peer share memory with the vector of this node, if they have its packed updates.
+    pub(super) fn share(&mut self, own: &CausalContext) {
+        self.holdings.share(own);
+        self.told.share(own);
+        self.told_durable.share(own);
+    }
+
+    /// Returns whether this node needs a state transfer from the peer. `applied` is the set of updates that
+    /// this node has applied.
+    pub(super) fn wants_walk(&self, applied: &CausalContext) -> bool {
+        let lacks = |offered: &CausalContext| !applied.is_superset(offered);
+        let is_donor = self.is_live() && self.role != Role::Reader;
+        is_donor && (self.walks.diverged || self.walks.offered.as_ref().is_some_and(lacks))
+    }
+
+    /// Compares the whole log with the peer's vector again, after a loss.
+    pub(super) fn rewind(&mut self, start: Position) {
+        self.cursor = start;
+        self.relay.rewind();
+        self.claims_seen = None;
+    }
+
+    /// Computes `gap` again, if it can have changed.
+    ///
+    /// The peer has everything before its cursor. If the log drops those updates, no gap appears. Only
+    /// updates that were never in the log can open one. These are counted by `claims`.
+    pub(super) fn refresh_gap(&mut self, log: &Log, lost: &CausalContext, claims: u64) {
+        let overtaken = self.cursor < log.start();
+        if !(self.gap || overtaken || self.claims_seen != Some(claims)) {
+            return;
+        }
+        self.gap = !self.holdings.known().is_superset(lost);
+        if !self.gap {
+            self.cursor = self.cursor.max(log.start());
+            self.claims_seen = Some(claims);
+            self.skip_known(log);
+        }
+    }
+
+    /// Moves the cursor to the first update that the peer lacks. If the peer does not accept that update, it
+    /// is a gap.
+    fn skip_known<'a>(&mut self, log: &'a Log) -> Option<(Range<Position>, Update<'a>)> {
+        let known = self.holdings.known();
+        while let Some((update, end)) = log.get(self.cursor) {
+            if !update.is_in(known) {
+                self.gap = !self.takes_update(&update);
+                if self.gap && update.group.is_none() {
+                    let (number, size) = (Some(update.number), update.bytes.len());
+                    if self.too_large.is_none_or(|known| known.update != number) {
+                        self.too_large = Some(TooLarge { update: number, size, is_told: false });
+                    }
+                }
+                return (!self.gap).then_some((self.cursor..end, update));
+            }
+            self.cursor = end;
+        }
+        None
+    }
+
+    /// Makes own updates from this position on wait until they are durable, because one of them moved rights.
+    pub(super) fn seal(&mut self, from: Position) {
+        if std::mem::replace(&mut self.sealed_from, from) != from {
+            // The search in the log may already have passed updates that waited for the store.
+            self.relay.rewind();
+        }
+    }
+
+    /// Returns whether to send an update now that the peer lacks.
+    fn is_due(&self, place: Position, update: &Update<'_>, now: Duration) -> bool {
+        let is_sealed = update.own && place >= self.sealed_from;
+        !is_sealed && self.relay.is_due(update, now)
+    }
+
+    /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
+    ///
+    /// If the peer may get an update from another node, it waits for a moment. Later updates can then go
+    /// first.
+    pub(super) fn next<'a>(&mut self, log: &'a Log, now: Duration) -> Next<'a> {
+        let first = if self.gap { None } else { self.skip_known(log) };
+        if self.gap {
+            return Next::NeedsTransfer;
+        }
+        if let Some((place, first)) = first.filter(|(place, first)| self.is_due(place.start, first, now)) {
+            return Next::Send(place, first);
+        }
+        self.relay.ahead = self.relay.ahead.max(self.cursor);
+        while let Some((update, end)) = log.get(self.relay.ahead) {
+            if self.takes_update(&update)
+                && self.is_due(self.relay.ahead, &update, now)
+                && !update.is_in(self.holdings.known())
+            {
+                return Next::Send(self.relay.ahead..end, update);
+            }
+            self.relay.ahead = end;
+        }
+        self.relay.woken = false;
+        Next::Nothing
+    }
+
+    /// Notes that the result of [`next`](Self::next) was sent. The caller also calls [`sent`](Self::sent) or
+    /// [`sent_group`](Self::sent_group).
+    pub(super) fn pass(&mut self, (place, update): (Range<Position>, &Update<'_>)) {
+        let passed = if place.start == self.cursor { &mut self.cursor } else { &mut self.relay.ahead };
+        *passed = place.end;
+        self.relay.sent(update);
+    }
+
+    /// Notes that these updates were sent to the peer.
+    pub(super) fn sent(&mut self, run: Run) {
+        self.holdings.sent(run);
+        run.add_to(&mut self.told);
+    }
+
+    /// Notes that updates merged into one were sent to the peer.
+    pub(super) fn sent_group(&mut self, numbers: &CausalContext) {
+        self.holdings.sent_all(numbers);
+        self.told.union_with(numbers);
+    }
+
+    /// Returns when to send the waiting update at the cursor.
+    pub(super) fn relay_due(&self, log: &Log) -> Option<Duration> {
+        if self.relay.woken { None } else { self.relay.due(&log.get(self.cursor)?.0) }
+    }
+
+    /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
+    pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration) -> bool {
+        match self.phase {
+            Phase::Failed => false,
+            Phase::Greeting { .. } => self.waiting.hello,
+            Phase::Live => {
+                let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
+                let waits = self.waiting.is_something() || self.parts.is_sending();
+                waits || may_have_gap || !matches!(self.next(log, now), Next::Nothing)
+            }
+        }
+    }
+
+    /// Advances `reported` after the peer has reported the updates that it has applied.
+    pub(super) fn advance_reported(&mut self, log: &Log) {
+        self.reported = self.reported.max(log.start());
+        let applied = self.holdings.applied();
+        while let Some((_, end)) = log.get(self.reported).filter(|(update, _)| update.is_in(applied)) {
+            self.reported = end;
+        }
+    }
+}
+
+impl Waiting {
+    /// Runs for each peer at each write, so it builds no default value to compare with.
+    fn is_something(&self) -> bool {
+        let Self {
+            hello,
+            buckets,
+            rest,
+            ask,
+            ask_all,
+            answer,
+            answer_all,
+            limits,
+            applied,
+            durable,
+            save,
+            prune,
+            digest,
+            request,
+            compared,
+            offer,
+            abort,
+            writer,
+            wants,
+        } = self;
+        let is_flagged = hello | buckets | ask | ask_all | limits | applied | durable | offer | writer;
+        let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
+        let has_message = digest.is_some() | request.is_some() | abort.is_some();
+        is_flagged | has_answer | has_message | !(save.is_empty() && prune.is_empty() && wants.is_empty())
+    }
+}
+
+impl Walks {
+    /// Returns whether the log keeps updates for the peer, whose cursor is at `cursor`.
+    pub(super) fn is_catching_up(&self, cursor: Position) -> bool {
+        self.catching_up.is_some_and(|until| cursor < until)
+    }
+
+    /// Ends that, if the cursor of the peer has arrived.
+    pub(super) fn caught_up(&mut self, cursor: Position) {
+        self.catching_up.take_if(|until| cursor >= *until);
+    }
+}

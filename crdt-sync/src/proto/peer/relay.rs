@@ -1,0 +1,396 @@
+//! Decides which updates of other writers go to a peer at once, and which wait for its report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crdt_core::{Dot, ReplicaId};
+
+use crate::proto::config::Config;
+use crate::proto::log::{Position, Update};
+
+/// The forwarding state of one link.
+///
+/// In a full mesh, a peer gets each update from its writer, and copies from other nodes are redundant. In
+/// other networks, forwarding is the only way. The peer's reports show which of the two applies:
+///
+/// - Updates of a writer are forwarded at once, until the peer reports that they arrive twice.
+/// - After that they wait for `hold`. If the peer has not reported an update by then, it is sent. Later
+///   updates of its writer are forwarded at once again. Those that already wait are sent after another `hold`.
+/// - Updates of an unknown writer are forwarded at once, too, unless the link is part of a full mesh. The table
+///   of members shows this, or the reports of the peer.
+///
+/// The links that still forward a writer's updates at once form a tree. (Leitão et al. 2007, "Epidemic
+/// Broadcast Trees".)
+#[derive(Debug)]
+pub(in crate::proto) struct Relay {
+    /// Whether this node is linked to all members. The peer then probably is, too.
+    pub(in crate::proto) in_mesh: bool,
+    /// The writers whose updates the peer gets from another source.
+    pruned: BTreeSet<ReplicaId>,
+    /// The writers whose updates the peer got from this node without reporting a duplicate. The value is the
+    /// time of the last update that was sent because no report had arrived in time.
+    given: BTreeMap<ReplicaId, Option<Duration>>,
+    /// How long an update waits for the peer's report, as of `raised`.
+    hold: Duration,
+    /// The time when `hold` was last raised.
+    raised: Duration,
+    /// The lowest value of `hold`.
+    least: Duration,
+    /// The writers of which the peer sent duplicates.
+    told: BTreeMap<ReplicaId, Streak>,
+    /// The start of the connection. Older updates were not delayed for this peer.
+    since: Duration,
+    /// The peer has every update in the log between its cursor and this position, or the update waits.
+    pub(in crate::proto) ahead: Position,
+    /// Whether a waiting update is due and the peer has not been polled since.
+    pub(in crate::proto) woken: bool,
+}
+
+/// Consecutive updates of one writer that a peer sent as duplicates.
+#[derive(Debug)]
+struct Streak {
+    since: Duration,
+    /// The number of the last update.
+    last: u64,
+    count: u32,
+}
+
+/// The largest number of writers in each set, for one peer.
+const MAX_ORIGINS: usize = 1_024;
+
+/// From this many writers in `pruned` on, a link that forwards almost nothing counts as part of a full mesh.
+/// Updates of unknown writers then wait. If each node has 8 links, a peer needs the updates of every eighth
+/// writer from this node. If unknown writers were treated like the majority, all writers would share one
+/// tree. With 100 nodes, an update would then take 0.29 s instead of less than 0.25 s
+/// (`tests/sim/spread.rs`).
+const MESH_ORIGINS: usize = 8;
+
+/// Larger updates of unknown writers wait, unless the peer needs most writers from this node. Otherwise the
+/// first update in a mesh of 100 nodes would reach each node 99 times.
+const LARGE: usize = 4 * 1024;
+
+/// If a peer still sends duplicates of a writer this long after a report, it does not stop.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// It must also have sent this many in a row.
+const INSISTING: u32 = 3;
+
+/// `hold` is halved after each period of this length without a late report.
+const QUIET: Duration = Duration::from_secs(60);
+
+impl Relay {
+    pub(in crate::proto) fn new(now: Duration, config: &Config) -> Self {
+        Self {
+            in_mesh: false,
+            pruned: BTreeSet::new(),
+            given: BTreeMap::new(),
+            hold: config.relay_delay,
+            raised: now,
+            least: config.relay_delay,
+            told: BTreeMap::new(),
+            since: now,
+            ahead: 0,
+            woken: false,
+        }
+    }
+
+    /// Makes the next poll search the log from the peer's cursor again.
+    pub(in crate::proto) fn rewind(&mut self) {
+        self.ahead = 0;
+    }
+
+    /// Returns whether to send an update now that the peer lacks.
+    pub(in crate::proto) fn is_due(&self, update: &Update<'_>, now: Duration) -> bool {
+        self.due(update).is_none_or(|due| due <= now)
+    }
+
+    /// Returns when to send a waiting update, or `None` if it does not wait.
+    pub(in crate::proto) fn due(&self, update: &Update<'_>) -> Option<Duration> {
+        if update.own || self.least.is_zero() || !self.has_other_source(update) {
+            return None;
+        }
+        // If the peer is only slow to report, one late copy of this writer is enough to learn that.
+        let late = self.given.get(&update.number.replica).copied().flatten();
+        let since = late.map_or(update.at, |late| late.max(update.at));
+        Some(since.saturating_add(self.hold(update.at)))
+    }
+
+    /// Returns whether the peer probably gets this update from another node.
+    fn has_other_source(&self, update: &Update<'_>) -> bool {
+        let id = &update.number.replica;
+        if update.group.is_some() || self.pruned.contains(id) {
+            return true;
+        }
+        if let Some(late) = self.given.get(id) {
+            return late.is_some_and(|late| update.at < late);
+        }
+        if update.bytes.len() > LARGE {
+            return self.given.len() <= self.pruned.len();
+        }
+        self.in_mesh || self.pruned.len() >= MESH_ORIGINS && 16 * self.given.len() < self.pruned.len()
+    }
+
+    /// Returns how long an update applied at this time waits.
+    fn hold(&self, at: Duration) -> Duration {
+        let quiet = at.saturating_sub(self.raised).as_secs() / QUIET.as_secs();
+        let halved = self.hold / 2_u32.saturating_pow(u32::try_from(quiet).unwrap_or(u32::MAX));
+        halved.max(self.least)
+    }
+
+    /// Learns from an update that was sent to the peer. Groups give no information, because no other node has
+    /// the same group.
+    pub(in crate::proto) fn sent(&mut self, update: &Update<'_>) {
+        if update.own || update.group.is_some() || update.at < self.since {
+            return;
+        }
+        let id = update.number.replica;
+        let late = self.due(update);
+        self.pruned.remove(&id);
+        if let Some(known) = self.given.get_mut(&id) {
+            // Reports do not take this long. If the peer reports duplicates from now on, its routes have
+            // changed.
+            let is_old = |late: &mut Duration| update.at > late.saturating_add(2 * self.hold);
+            known.take_if(is_old);
+        } else {
+            self.make_room();
+            self.given.insert(id, late);
+        }
+    }
+
+    /// Learns that the peer also gets the updates of these writers from another node.
+    pub(in crate::proto) fn prune(&mut self, origins: &BTreeSet<ReplicaId>, config: &Config) {
+        let mut late = None;
+        for id in origins {
+            late = late.max(self.given.remove(id).flatten());
+            self.make_room();
+            self.pruned.insert(*id);
+        }
+        if let Some(late) = late {
+            // The peer had the update, but its report took longer than `hold`. The new value does not exceed
+            // `exchange_every`, because the exchange repairs a loss as fast.
+            let most = config.exchange_every.max(self.least);
+            self.hold = (self.hold(late) * 2).min(most);
+            self.raised = late;
+        }
+    }
+
+    /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
+    /// spite of reports. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
+    ///
+    /// A peer that sends a late copy now and then must not replace the faster source.
+    pub(in crate::proto) fn insists(&mut self, update: Dot, now: Duration) -> bool {
+        if self.told.len() >= MAX_ORIGINS {
+            self.told.retain(|_, streak| now < streak.since.saturating_add(PATIENCE));
+        }
+        let earlier = self.told.remove(&update.replica).filter(|streak| update.seq <= streak.last + 1);
+        let (since, count) =
+            earlier.map_or((now, 1), |streak| (streak.since, streak.count.saturating_add(1)));
+        let insists = count >= INSISTING && now >= since.saturating_add(PATIENCE);
+        if !insists && self.told.len() < MAX_ORIGINS {
+            self.told.insert(update.replica, Streak { since, last: update.seq, count });
+        }
+        insists
+    }
+
+    /// Forgets every second writer if a set is full. The sets keep their ratio, which decides about unknown
+    /// writers. Writers that are still active are learned again.
+    fn make_room(&mut self) {
+        if self.pruned.len() < MAX_ORIGINS && self.given.len() < MAX_ORIGINS {
+            return;
+        }
+        let mut keep = false;
+        let mut every_second = || {
+            keep = !keep;
+            keep
+        };
+        self.pruned.retain(|_| every_second());
+        self.given.retain(|_, _| every_second());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DELAY: Duration = Duration::from_millis(50);
+
+    fn origin(id: u128) -> ReplicaId {
+        ReplicaId::from_u128(id)
+    }
+
+    fn update(id: u128, at: Duration) -> Update<'static> {
+        Update { number: Dot::new(origin(id), 1), group: None, bytes: &[], at, own: false }
+    }
+
+    fn config() -> Config {
+        let mut config = Config::new("c");
+        config.relay_delay = DELAY;
+        config
+    }
+
+    fn relay() -> Relay {
+        Relay::new(Duration::ZERO, &config())
+    }
+
+    /// Returns the state of a link on which the peer has reported duplicates of this writer.
+    fn pruned(id: u128) -> Relay {
+        let mut relay = relay();
+        relay.sent(&update(id, Duration::ZERO));
+        relay.prune(&[origin(id)].into(), &config());
+        relay
+    }
+
+    fn waits(relay: &Relay, update: &Update<'_>) -> Option<Duration> {
+        relay.due(update).map(|due| due - update.at)
+    }
+
+    #[test]
+    fn updates_go_at_once_until_the_peer_reports_duplicates() {
+        let mut relay = relay();
+        assert_eq!(waits(&relay, &update(1, DELAY)), None);
+        relay.sent(&update(1, DELAY));
+        assert_eq!(waits(&relay, &update(1, DELAY)), None);
+        relay.prune(&[origin(1)].into(), &config());
+        assert_eq!(waits(&relay, &update(1, DELAY)), Some(DELAY));
+        assert!(!relay.is_due(&update(1, DELAY), DELAY));
+        assert!(relay.is_due(&update(1, DELAY), 2 * DELAY));
+        let own = Update { own: true, ..update(1, DELAY) };
+        assert_eq!(waits(&relay, &own), None, "nobody else has it earlier");
+    }
+
+    #[test]
+    fn an_update_that_the_peer_did_not_report_in_time_opens_the_link_for_its_origin() {
+        let mut relay = pruned(1);
+        relay.sent(&update(1, DELAY));
+        assert_eq!(waits(&relay, &update(1, 2 * DELAY + Duration::from_millis(1))), None);
+    }
+
+    /// A busy peer reports late. It gets one copy for each writer, not all copies of a burst.
+    #[test]
+    fn updates_that_already_wait_give_the_peer_time_to_report_the_first_one() {
+        let mut relay = pruned(1);
+        relay.sent(&update(1, DELAY));
+        assert_eq!(waits(&relay, &update(1, DELAY)), Some(2 * DELAY));
+        relay.prune(&[origin(1)].into(), &config());
+        assert_eq!(waits(&relay, &update(1, DELAY)), Some(2 * DELAY), "the wait has doubled");
+        assert_eq!(waits(&relay, &update(1, 9 * DELAY)), Some(2 * DELAY));
+    }
+
+    /// In a full mesh, a new writer costs no duplicates.
+    #[test]
+    fn an_unknown_origin_waits_if_the_peer_needs_nothing_from_here() {
+        let mut relay = relay();
+        for id in 0..8 {
+            assert_eq!(waits(&relay, &update(9, DELAY)), None, "{id} origins are known");
+            relay.sent(&update(id, DELAY));
+            relay.prune(&[origin(id)].into(), &config());
+        }
+        assert_eq!(waits(&relay, &update(9, DELAY)), Some(DELAY));
+        relay.sent(&update(7, DELAY));
+        relay.sent(&update(8, DELAY));
+        assert_eq!(waits(&relay, &update(9, DELAY)), None, "two of nine come from here");
+        for id in 10..50 {
+            relay.prune(&[origin(id)].into(), &config());
+        }
+        assert_eq!(waits(&relay, &update(9, DELAY)), Some(DELAY), "two of 49 come from here");
+    }
+
+    /// Without this rule, 30 nodes that all write at the same time receive each update 20 times.
+    #[test]
+    fn an_unknown_origin_waits_if_this_node_is_linked_to_all_members() {
+        let mut relay = Relay { in_mesh: true, ..relay() };
+        assert_eq!(waits(&relay, &update(1, DELAY)), Some(DELAY));
+        relay.sent(&update(1, DELAY));
+        assert_eq!(waits(&relay, &update(1, 3 * DELAY)), None, "the peer has no link to this writer");
+        assert_eq!(waits(&relay, &update(2, DELAY)), Some(DELAY));
+    }
+
+    /// In a mesh of 100 nodes, 98 copies of the first update reach each node.
+    #[test]
+    fn a_large_update_of_an_unknown_origin_waits_on_a_new_link() {
+        let mut relay = relay();
+        let large = |id, at| Update { bytes: &[0; LARGE + 1], ..update(id, at) };
+        assert_eq!(waits(&relay, &large(1, DELAY)), Some(DELAY));
+        relay.sent(&large(1, DELAY));
+        assert_eq!(waits(&relay, &large(1, 3 * DELAY)), None, "the peer has no other source");
+        assert_eq!(waits(&relay, &large(2, 3 * DELAY)), None, "it needs most origins from here");
+    }
+
+    /// The peer had the update, but its report was late. The next report gets more time.
+    #[test]
+    fn a_late_report_doubles_the_wait_and_quiet_minutes_halve_it() {
+        let mut relay = pruned(1);
+        for waited in [1, 2, 4] {
+            assert_eq!(waits(&relay, &update(1, DELAY)), Some(waited * DELAY));
+            relay.sent(&update(1, DELAY));
+            relay.prune(&[origin(1)].into(), &config());
+        }
+        let after = |minutes: u64| waits(&relay, &update(1, 9 * DELAY + Duration::from_secs(60 * minutes)));
+        assert_eq!([0, 1, 2, 3, 99].map(after), [8, 4, 2, 1, 1].map(|waited| Some(waited * DELAY)));
+    }
+
+    #[test]
+    fn the_wait_never_exceeds_the_time_between_exchanges() {
+        let mut relay = pruned(1);
+        for _ in 0..20 {
+            relay.sent(&update(1, DELAY));
+            relay.prune(&[origin(1)].into(), &config());
+        }
+        assert_eq!(waits(&relay, &update(1, DELAY)), Some(config().exchange_every));
+    }
+
+    /// The peer lost its other source for a while. Its reports were never late.
+    #[test]
+    fn a_route_that_comes_back_later_does_not_change_the_wait() {
+        let mut relay = pruned(1);
+        relay.sent(&update(1, DELAY));
+        relay.sent(&update(1, 10 * DELAY));
+        relay.prune(&[origin(1)].into(), &config());
+        assert_eq!(waits(&relay, &update(1, 20 * DELAY)), Some(DELAY));
+    }
+
+    #[test]
+    fn updates_from_before_the_connection_teach_nothing() {
+        let mut relay = Relay::new(2 * DELAY, &config());
+        relay.prune(&[origin(1)].into(), &config());
+        relay.sent(&update(1, DELAY));
+        assert_eq!(waits(&relay, &update(1, 3 * DELAY)), Some(DELAY));
+        relay.sent(&update(1, 2 * DELAY));
+        assert_eq!(waits(&relay, &update(1, 4 * DELAY)), None);
+    }
+
+    #[test]
+    fn any_number_of_origins_takes_bounded_memory_and_keeps_the_direction_of_the_link() {
+        let mut relay = relay();
+        for id in 0..10_000 {
+            relay.sent(&update(id, DELAY));
+            if id % 32 > 0 {
+                relay.prune(&[origin(id)].into(), &config());
+            }
+            assert!(relay.pruned.len() <= MAX_ORIGINS && relay.given.len() <= MAX_ORIGINS);
+        }
+        assert!(waits(&relay, &update(9_999, DELAY)).is_some(), "a recent one is known");
+        assert!(waits(&relay, &update(20_000, DELAY)).is_some(), "the peer needs almost nothing from here");
+    }
+
+    #[test]
+    fn a_peer_that_was_told_and_goes_on_insists() {
+        let (mut relay, second) = (relay(), Duration::from_secs(1));
+        let mut copy = |(seq, at): (u64, u32)| relay.insists(Dot::new(origin(1), seq), at * second);
+        let told = [(1, 0), (2, 1), (3, 2), (4, 6), (5, 7)].map(&mut copy);
+        assert_eq!(told, [false, false, false, true, false], "copies in transit say nothing");
+        assert_eq!([(10, 20), (11, 30), (13, 40), (15, 50)].map(copy), [false; 4], "nor do single late ones");
+        for id in 0..10_000 {
+            relay.insists(Dot::new(origin(id), 1), 60 * second);
+        }
+        assert!(relay.told.len() <= MAX_ORIGINS);
+    }
+
+    #[test]
+    fn nothing_waits_without_a_relay_delay() {
+        let mut config = config();
+        config.relay_delay = Duration::ZERO;
+        let mut relay = Relay::new(Duration::ZERO, &config);
+        relay.prune(&[origin(1)].into(), &config);
+        assert_eq!(waits(&relay, &update(1, DELAY)), None);
+    }
+}

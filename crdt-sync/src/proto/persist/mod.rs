@@ -1,0 +1,408 @@
+//! The interface between the engine and a store, and the state of that store.
+
+mod head;
+pub(in crate::proto) mod snapshot;
+
+use std::sync::Arc;
+
+use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
+
+pub(super) use self::head::Head;
+use super::config::Config;
+use super::error::RecoverError;
+use super::frame::group;
+use super::log::{Log, Position, Update};
+use super::wire::vector;
+use super::wire::{Reader, Writer};
+
+/// One stored update, or several updates merged into one.
+///
+/// ```
+/// use crdt_core::{Dot, ReplicaId};
+/// use crdt_sync::proto::Record;
+///
+/// let number = Dot::new(ReplicaId::from_u128(7), 1);
+/// let record = Record { index: 0, number, bytes: [1, 2, 3].into() };
+/// assert_eq!(record.bytes.len(), 3);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Its position among all updates that this node has ever applied, over all its starts.
+    pub index: u64,
+    /// The id of the update. For merged updates, the id of one of them.
+    pub number: Dot,
+    /// The encoded update, unchanged. For merged updates, their ids and the merged delta.
+    pub bytes: Arc<[u8]>,
+}
+
+/// The first byte of a record with merged updates. No delta starts with this byte.
+const GROUP: u8 = 0;
+
+impl Record {
+    fn new(index: u64, update: &Update<'_>) -> Self {
+        let Update { number, bytes, .. } = *update;
+        let bytes = update.group.map_or_else(|| bytes.into(), |numbers| group_bytes(numbers, bytes));
+        Self { index, number, bytes }
+    }
+
+    /// Returns the ids and the merged delta of a record with merged updates, and `None` for other records.
+    pub(super) fn group(&self) -> Result<Option<(CausalContext, &[u8])>, RecoverError> {
+        let Some((&GROUP, body)) = self.bytes.split_first() else { return Ok(None) };
+        let read = group::read(Reader::new(body));
+        read.map(Some).map_err(|error| RecoverError::Corrupt { reason: error.to_string() })
+    }
+}
+
+fn group_bytes(numbers: &CausalContext, bytes: &[u8]) -> Arc<[u8]> {
+    let mut to = Writer::default();
+    to.u8(GROUP);
+    group::write(numbers, bytes, &mut to);
+    to.finish().into()
+}
+
+/// Data for a store, from [`Engine::poll_persist`](super::Engine::poll_persist). The store must write all of
+/// it or nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Batch {
+    /// Pieces of a complete state.
+    pub snapshot: Option<Snapshot>,
+    /// Records to add, in this order. If a record with the same index exists, it is the same record. A batch
+    /// can therefore be written again if its result is unknown.
+    pub records: Vec<Record>,
+    /// The list of all members, if it has changed. It replaces the previous one. Only the engine can interpret its
+    /// bytes. [`Engine::recall`](super::Engine::recall) takes them at the next start.
+    pub members: Option<Vec<u8>>,
+}
+
+/// Pieces of a complete state. A large state takes many batches, so that it does not block the node or the
+/// store. The previous state stays valid until the last piece is stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Snapshot {
+    /// Whether these are the first pieces. The store then drops the pieces of an earlier unfinished state.
+    pub first: bool,
+    /// The next pieces. Only the engine can interpret their bytes.
+    pub pieces: Vec<Vec<u8>>,
+    /// Set with the last pieces. The new state then replaces the previous one, and the store drops all
+    /// records with a lower index than this. With the remaining records, a restarted node can serve its peers
+    /// from the log.
+    pub keep_from: Option<u64>,
+}
+
+/// The content of a store, for [`Engine::recover`](super::Engine::recover).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// The pieces of the last complete state. Empty if there never was one.
+    pub state: Vec<Vec<u8>>,
+    /// The pieces of an unfinished state. The engine ignores them.
+    pub unfinished: Vec<Vec<u8>>,
+    /// The records, sorted by index.
+    pub records: Vec<Record>,
+}
+
+impl Stored {
+    /// Applies a batch to this content. Useful for stores that keep their content in this form.
+    pub fn apply(&mut self, batch: &Batch) {
+        if let Some(snapshot) = &batch.snapshot {
+            if snapshot.first {
+                self.unfinished.clear();
+            }
+            self.unfinished.extend_from_slice(&snapshot.pieces);
+            if let Some(keep_from) = snapshot.keep_from {
+                self.state = std::mem::take(&mut self.unfinished);
+                self.records.retain(|record| record.index >= keep_from);
+            }
+        }
+        // Records that are written again replace the existing ones.
+        if let Some(first) = batch.records.first() {
+            self.records.retain(|record| record.index < first.index);
+        }
+        self.records.extend_from_slice(&batch.records);
+    }
+}
+
+/// A state whose pieces have all been produced.
+#[derive(Debug)]
+pub(super) struct Whole {
+    pub(super) head: Head,
+    /// The value of the state's `claims` when the saving began.
+    pub(super) claims: u64,
+    /// The size of its pieces in bytes.
+    pub(super) bytes: usize,
+}
+
+/// The largest number of runs of updates for which other nodes wait.
+const MAX_WANTED: usize = 1_024;
+
+/// The number of latest updates that [`Disk::lacks_others`] examines after each input.
+const LAST: Position = 8;
+
+/// After this many updates, the engine retries to write a state that could not be written.
+const PATIENCE: Position = 4_096;
+
+/// The state of the store, which is one more reader of the log.
+///
+/// A slow or failing store only costs a position in the log. A snapshot contains updates that the log dropped
+/// before they were durable, and updates that a state transfer brought without the log.
+#[derive(Debug)]
+pub(super) struct Disk {
+    /// Whether the store loses all its data with the process. Nothing in it then counts as durable.
+    volatile: bool,
+    durable: Arc<CausalContext>,
+    /// Everything in the log before this position is durable.
+    cursor: Position,
+    /// A caller waits until everything in the log before this position is durable.
+    awaited: Position,
+    /// Callers on other nodes wait until these updates are durable.
+    wanted: CausalContext,
+    /// The position of the first update that moved rights and is not durable, and the end of the last such
+    /// update.
+    sealed: (Position, Position),
+    /// The value of the state's `claims` at the last snapshot. `None` if the store has no snapshot.
+    claims: Option<u64>,
+    /// The size of the records since the last snapshot, and the size of that snapshot, in bytes.
+    logged: usize,
+    snapshot_bytes: usize,
+    /// The value of `logged` when the current snapshot began.
+    logged_before: usize,
+    next_snapshot: NextSnapshot,
+    flight: Option<Flight>,
+}
+
+/// The way in which the next snapshot is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NextSnapshot {
+    /// In pieces, while the document changes.
+    InPieces,
+    /// In one pass, because there were too many changes between the pieces of the last one.
+    InOnePass,
+    /// In one pass, but later: that failed too, so a part of the state cannot be written. This is the end of the
+    /// log at that time.
+    Later(Position),
+}
+
+/// A batch that the store is writing.
+#[derive(Debug)]
+struct Flight {
+    updates: CausalContext,
+    cursor: Position,
+    /// The size of its records in bytes.
+    bytes: usize,
+    /// The `claims` and the size of the state that this batch completes.
+    whole: Option<(u64, usize)>,
+}
+
+impl Disk {
+    /// Creates the state of a store. `durable` is its content. `stored` has the sizes of its snapshot and of
+    /// the later records.
+    pub(super) fn new(durable: CausalContext, end: Position, stored: Option<(usize, usize)>) -> Self {
+        let (snapshot_bytes, logged) = stored.unwrap_or_default();
+        Self {
+            volatile: false,
+            durable: Arc::new(durable),
+            cursor: end,
+            awaited: 0,
+            wanted: CausalContext::default(),
+            sealed: (0, 0),
+            claims: stored.map(|_| 0),
+            logged,
+            snapshot_bytes,
+            logged_before: 0,
+            next_snapshot: NextSnapshot::InPieces,
+            flight: None,
+        }
+    }
+
+    /// Returns the durable updates, or `None` if the store loses its data with the process.
+    pub(super) fn durable(&self) -> Option<&Arc<CausalContext>> {
+        (!self.volatile).then_some(&self.durable)
+    }
+
+    pub(super) fn holds(&self, updates: &CausalContext) -> bool {
+        self.durable.is_superset(updates)
+    }
+
+    /// Returns whether the store has all these updates when it has written the current batch.
+    pub(super) fn will_hold(&self, updates: &CausalContext) -> bool {
+        let lacking = updates.difference(&self.durable);
+        lacking.is_empty() || self.flight.as_ref().is_some_and(|flight| flight.updates.is_superset(&lacking))
+    }
+
+    /// Returns the end of the durable updates in the log.
+    pub(super) fn cursor(&self) -> Position {
+        self.cursor
+    }
+
+    /// Lets the durable updates share memory with the vector of this node.
+    pub(super) fn share(&mut self, own: &CausalContext) {
+        Arc::make_mut(&mut self.durable).share(own);
+    }
+
+    pub(super) fn set_volatile(&mut self) {
+        self.volatile = true;
+    }
+
+    /// Notes that a caller waits until everything in the log before `end` is durable.
+    pub(super) fn hurry(&mut self, end: Position) {
+        self.awaited = self.awaited.max(end);
+    }
+
+    /// Notes that callers on another node wait until these updates are durable.
+    pub(super) fn hurry_with(&mut self, updates: &CausalContext) {
+        self.wanted.union_with(&updates.difference(&self.durable));
+        if self.wanted.runs() > MAX_WANTED {
+            let most = MAX_WANTED as u64;
+            self.wanted = vector::shortened(std::mem::take(&mut self.wanted), most, most);
+        }
+    }
+
+    /// Notes that the update before `end` moved rights. It must be durable before a peer gets it. Otherwise a
+    /// crash would restore rights that a peer already has or has seen used.
+    pub(super) fn seal(&mut self, end: Position) {
+        if end > self.cursor {
+            let first = if self.sealed.1 > self.cursor { self.sealed.0 } else { end - 1 };
+            self.sealed = (first, end);
+            self.hurry(end);
+        }
+    }
+
+    /// Returns the position from which own updates wait for the store.
+    pub(super) fn sealed_from(&self) -> Position {
+        if self.sealed.1 > self.cursor { self.sealed.0.max(self.cursor) } else { Position::MAX }
+    }
+
+    /// Returns the end of the last update that moved rights if the store lacks it, and 0 otherwise.
+    pub(super) fn sealed_until(&self) -> Position {
+        if self.sealed.1 > self.cursor { self.sealed.1 } else { 0 }
+    }
+
+    /// Returns whether a caller waits for updates that are not durable yet. `held` are the updates of this node.
+    pub(super) fn is_awaited(&self, held: &CausalContext) -> bool {
+        let is_wanted = !self.wanted.is_empty() && !self.wanted.intersection(held).is_empty();
+        self.awaited > self.cursor || is_wanted
+    }
+
+    /// Returns whether the store lacks one of the latest updates, and another node wrote it.
+    pub(super) fn lacks_others(&self, log: &Log) -> bool {
+        let last = log.end().saturating_sub(LAST).max(self.cursor);
+        log.since(last).any(|update| !update.own)
+    }
+
+    /// Returns whether the updates that the store lacks do not fill a batch. If `is_own_only`, this node must have
+    /// written all of them.
+    pub(super) fn may_gather(&self, log: &Log, is_own_only: bool, config: &Config) -> bool {
+        let mut left = config.store_batch_bytes;
+        let fits = |update: Update<'_>| {
+            left = left.saturating_sub(update.cost());
+            (update.own || !is_own_only) && left > 0
+        };
+        log.since(self.cursor).all(fits)
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.flight.is_some()
+    }
+
+    /// Returns whether the store needs a snapshot. It needs one if records alone would be incomplete, or if
+    /// they have outgrown the last snapshot. A snapshot then costs no more than the records did.
+    pub(super) fn wants_snapshot(&self, log: &Log, claims: u64, config: &Config) -> bool {
+        let outgrown = self.logged > config.store_log_bytes.max(self.snapshot_bytes);
+        let due = self.claims != Some(claims) || self.cursor < log.start_as_came() || outgrown;
+        let waits = matches!(self.next_snapshot, NextSnapshot::Later(then) if log.end() < then + PATIENCE);
+        due && !waits
+    }
+
+    /// Notes that a state starts to go to the store.
+    pub(super) fn begins_snapshot(&mut self) {
+        self.logged_before = self.logged;
+    }
+
+    /// Notes that the saving of a state failed.
+    pub(super) fn missed_snapshot(&mut self, log: &Log) {
+        self.next_snapshot = match self.next_snapshot {
+            NextSnapshot::InPieces => NextSnapshot::InOnePass,
+            NextSnapshot::InOnePass | NextSnapshot::Later(_) => NextSnapshot::Later(log.end()),
+        };
+    }
+
+    /// Returns whether to write the next state in a single pass.
+    pub(super) fn saves_in_one_pass(&self) -> bool {
+        self.next_snapshot != NextSnapshot::InPieces
+    }
+
+    /// Starts a batch with updates that the store lacks, as many as fit. It has no records if the store has
+    /// no snapshot before them, or if the log has dropped updates that the store lacks.
+    pub(super) fn begin(&mut self, log: &Log, config: &Config) -> Vec<Record> {
+        let goes_on = self.claims.is_some() && self.cursor >= log.start_as_came();
+        let mut updates = CausalContext::default();
+        let (records, bytes) = match goes_on {
+            true => records(log, self.cursor, config.store_batch_bytes, &mut updates),
+            false => Default::default(),
+        };
+        let cursor = self.cursor + records.len() as u64;
+        self.flight = Some(Flight { updates, cursor, bytes, whole: None });
+        records
+    }
+
+    /// Cancels the batch, because there is nothing to write.
+    pub(super) fn cancel(&mut self) {
+        self.flight = None;
+    }
+
+    /// Adds the rest of the log to the batch with the last piece of a state. Returns these records, and the
+    /// index of the first record that stays in the store. Returns `None` if there is a gap between the state
+    /// and the log.
+    pub(super) fn finish(&mut self, state: &Whole, log: &Log) -> Option<(Vec<Record>, u64)> {
+        let flight = self.flight.as_mut()?;
+        if log.start_as_came() > flight.cursor.max(state.head.end) {
+            return None;
+        }
+        let (records, bytes) = records(log, flight.cursor, usize::MAX, &mut flight.updates);
+        flight.updates.union_with(&state.head.updates);
+        (flight.cursor, flight.bytes) = (log.end(), flight.bytes + bytes);
+        flight.whole = Some((state.claims, state.bytes));
+        // Merged updates can reach back further than the records that the store needs. The store has or had
+        // their original updates.
+        Some((records, log.start_as_came().min(state.head.end)))
+    }
+
+    /// Handles a successful write. Returns whether there was a batch.
+    pub(super) fn written(&mut self) -> bool {
+        let Some(flight) = self.flight.take() else { return false };
+        Arc::make_mut(&mut self.durable).union_with(&flight.updates);
+        if !self.wanted.is_empty() {
+            self.wanted = self.wanted.difference(&self.durable);
+        }
+        self.cursor = flight.cursor;
+        self.logged += flight.bytes;
+        if let Some((claims, bytes)) = flight.whole {
+            self.logged -= self.logged_before;
+            (self.snapshot_bytes, self.claims) = (bytes, Some(claims));
+            self.next_snapshot = NextSnapshot::InPieces;
+        }
+        true
+    }
+
+    /// Handles a failed write. The result of the batch is unknown, so its content is written again.
+    pub(super) fn failed(&mut self) {
+        self.flight = None;
+    }
+}
+
+/// Returns the log from a position on as records, and their size in bytes. The result has at least one update
+/// and about `limit` bytes. Adds the update ids to `numbers`.
+fn records(log: &Log, from: Position, limit: usize, numbers: &mut CausalContext) -> (Vec<Record>, usize) {
+    let first = from.max(log.start_as_came());
+    let mut bytes = 0usize;
+    let fits = |update: &Update<'_>| {
+        let before = bytes;
+        bytes = bytes.saturating_add(update.cost());
+        before == 0 || bytes <= limit
+    };
+    let updates: Vec<Update<'_>> = log.since(first).take_while(fits).collect();
+    let bytes = updates.iter().map(Update::cost).sum();
+    updates.iter().for_each(|update| update.add_to(numbers));
+    ((first..).zip(&updates).map(|(index, update)| Record::new(index, update)).collect(), bytes)
+}

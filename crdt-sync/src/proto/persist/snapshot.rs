@@ -1,0 +1,69 @@
+//! The saving of a complete state to the store.
+
+use crdt_core::clock::CausalContext;
+
+use super::{Head, Whole};
+use crate::proto::config::Config;
+use crate::proto::document::{Document, WalkId};
+
+/// The state at the start of the saving, in pieces, while writes continue. It works like a state transfer to
+/// the node's own store.
+///
+/// The new state becomes valid with the last piece, as for the receiver of a state transfer.
+pub(in crate::proto) struct Saving {
+    walk: WalkId,
+    whole: Whole,
+    /// The dots of the document at the start.
+    seen: CausalContext,
+    /// Whether a part of the state cannot be encoded, because a value of the application refuses. The other
+    /// parts alone would be a different state.
+    is_unwritable: bool,
+}
+
+/// The next step of the saving.
+pub(in crate::proto) enum Saved {
+    Piece(Vec<u8>),
+    /// All pieces have been produced.
+    Whole(Whole),
+    /// The saving failed.
+    Missed,
+}
+
+impl Saving {
+    pub(in crate::proto) fn begin(doc: &mut dyn Document, head: Head, claims: u64, config: &Config) -> Self {
+        let walk = doc.begin_walk(&CausalContext::default(), config.walk_stash);
+        Self { walk, whole: Whole { head, claims, bytes: 0 }, seen: doc.context(), is_unwritable: false }
+    }
+
+    /// Returns the next piece, starting with the head. Returns `None` after the last piece, or if the saving
+    /// has failed.
+    pub(in crate::proto) fn next(&mut self, doc: &mut dyn Document, config: &Config) -> Option<Vec<u8>> {
+        if self.is_of_no_use(doc) {
+            return None;
+        }
+        let piece = if self.whole.bytes == 0 {
+            self.whole.head.encode(&std::mem::take(&mut self.seen), config)
+        } else {
+            match doc.next_chunk(self.walk, config.walk_entries, config.batch_bytes)? {
+                Ok(chunk) => chunk.bytes,
+                Err(_) => {
+                    self.is_unwritable = true;
+                    return None;
+                }
+            }
+        };
+        self.whole.bytes += piece.len();
+        Some(piece)
+    }
+
+    fn is_of_no_use(&self, doc: &dyn Document) -> bool {
+        self.is_unwritable || doc.is_overflown(self.walk)
+    }
+
+    /// Ends the saving. Returns the metadata of the state if all its pieces were produced.
+    pub(in crate::proto) fn end(self, doc: &mut dyn Document) -> Saved {
+        let missed = self.is_of_no_use(doc);
+        doc.end_walk(self.walk);
+        if missed { Saved::Missed } else { Saved::Whole(self.whole) }
+    }
+}

@@ -1,0 +1,123 @@
+//! Deferred updates. A frozen node stores and forwards them, but does not apply them yet.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
+
+use super::State;
+use crate::proto::config::Config;
+use crate::proto::log::{Position, Update};
+use crate::proto::peer_id::PeerId;
+
+/// The deferred updates of a frozen node. They are the end of its log.
+pub(super) struct Frozen {
+    /// Everything in the log before this position is applied, and everything after it is deferred.
+    from: Position,
+    /// All applied and deferred updates.
+    held: Arc<CausalContext>,
+    /// The senders of the deferred updates, in the order of the log.
+    senders: VecDeque<PeerId>,
+    bytes: usize,
+    /// Whether the limit for deferred updates was exceeded. The node then accepts no more until it has
+    /// applied all of them. Otherwise it could accept a newer update after rejecting an older one.
+    full: bool,
+}
+
+/// The oldest deferred update.
+pub(in crate::proto) struct Held {
+    pub(in crate::proto) number: Dot,
+    /// The ids of all its members, if it consists of merged updates.
+    pub(in crate::proto) group: Option<CausalContext>,
+    pub(in crate::proto) from: PeerId,
+    /// Its size in the log, in bytes.
+    pub(in crate::proto) cost: usize,
+}
+
+impl State {
+    /// Starts to defer updates.
+    pub(in crate::proto) fn freeze(&mut self) {
+        let (from, held) = (self.log.end(), self.applied.clone());
+        let new = || Frozen { from, held, senders: VecDeque::new(), bytes: 0, full: false };
+        self.frozen.get_or_insert_with(new);
+    }
+
+    /// Ends the freeze if no deferred updates are left. Returns whether the node is no longer frozen.
+    pub(in crate::proto) fn thaw(&mut self) -> bool {
+        self.frozen.take_if(|frozen| frozen.senders.is_empty());
+        self.frozen.is_none()
+    }
+
+    /// Defers a new update, and adds it to the end of the log. Returns whether there was room for it. If not,
+    /// the node ignores the update.
+    pub(in crate::proto) fn hold(&mut self, update: Update<'_>, from: PeerId, config: &Config) -> bool {
+        let Some(frozen) = &mut self.frozen else { return false };
+        frozen.full |= frozen.bytes.saturating_add(update.cost()) > config.held_bytes;
+        if frozen.full {
+            return false;
+        }
+        frozen.bytes += update.cost();
+        frozen.senders.push_back(from);
+        update.add_to(Arc::make_mut(&mut frozen.held));
+        self.log.push(update);
+        true
+    }
+
+    /// Stages the oldest deferred update, if there is one.
+    pub(in crate::proto) fn stage_held(&mut self, config: &Config) -> Option<Held> {
+        let frozen = self.frozen.as_ref()?;
+        let (from, (update, _)) = (*frozen.senders.front()?, self.log.get(frozen.from)?);
+        let staged = self.doc.stage(update.bytes, &config.update_limits());
+        staged.expect("a deferred update was decoded when it arrived");
+        let (number, group, cost) = (update.number, update.group.cloned(), update.cost());
+        Some(Held { number, group, from, cost })
+    }
+
+    /// Applies the oldest deferred update, which must be staged.
+    pub(in crate::proto) fn apply_held(&mut self, held: &Held) {
+        self.doc.merge();
+        let applied = Arc::make_mut(&mut self.applied);
+        match &held.group {
+            Some(numbers) => applied.union_with(numbers),
+            None => applied.insert(held.number),
+        };
+        if let Some(frozen) = &mut self.frozen {
+            frozen.from += 1;
+            frozen.bytes -= held.cost;
+            frozen.senders.pop_front();
+        }
+        self.grown();
+    }
+
+    /// Returns all updates that this node has, applied or deferred.
+    pub(in crate::proto) fn held(&self) -> &Arc<CausalContext> {
+        self.frozen.as_ref().map_or(&self.applied, |frozen| &frozen.held)
+    }
+
+    /// Lets the deferred updates share memory with the applied ones.
+    pub(super) fn share_held(&mut self) {
+        if let Some(frozen) = &mut self.frozen {
+            Arc::make_mut(&mut frozen.held).share(&self.applied);
+        }
+    }
+
+    /// Returns the number of deferred updates and their size in bytes.
+    pub(in crate::proto) fn waiting(&self) -> (usize, usize) {
+        self.frozen.as_ref().map_or((0, 0), |frozen| (frozen.senders.len(), frozen.bytes))
+    }
+
+    pub(in crate::proto) fn is_frozen(&self) -> bool {
+        self.frozen.is_some()
+    }
+
+    /// Returns whether the limit for deferred updates was exceeded.
+    pub(in crate::proto) fn is_full(&self) -> bool {
+        self.frozen.as_ref().is_some_and(|frozen| frozen.full)
+    }
+
+    /// Returns the end of the applied updates in the log. Later updates are deferred.
+    pub(in crate::proto) fn applied_end(&self) -> Position {
+        self.frozen.as_ref().map_or(self.log.end(), |frozen| frozen.from)
+    }
+}

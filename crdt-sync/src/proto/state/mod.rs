@@ -1,0 +1,501 @@
+//! The document and its version vector. Both change only in this module.
+
+pub(in crate::proto) mod compaction;
+mod deferred;
+mod recover;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crdt_core::clock::{CausalContext, Clock, Intervals, Stamp};
+use crdt_core::codec::{DecodeError, Limits};
+use crdt_core::{Dot, Replica, ReplicaId, Span};
+
+use self::deferred::Frozen;
+pub(super) use self::recover::Loaded;
+use super::config::Config;
+use super::document::Document;
+use super::error::UpdateError;
+use super::log::{Log, Position, Update};
+use super::peer::Peer;
+use super::peer_id::PeerId;
+use super::persist::Head;
+use super::persist::snapshot::{Saved, Saving};
+use super::state::compaction::Compaction;
+use super::time::{Now, Steps};
+use super::transfer::sender::{Donation, MaxChunk, Start};
+use super::wire::vector::{self, Packing};
+
+/// The state of one node.
+///
+/// It maintains four invariants:
+///
+/// - An update is in `applied` only if `doc` has all of its content.
+/// - An update in `applied` is in `log` or in `lost`, or in both.
+/// - A state transfer out of the document belongs to a donation or to the saving, and ends with it.
+/// - Deferred updates are the end of `log`.
+pub(super) struct State<D: ?Sized = dyn Document> {
+    applied: Arc<CausalContext>,
+    packing: Packing,
+    /// The hash of `applied`. A change of `applied` clears it.
+    hash: Option<u64>,
+    log: Log,
+    compaction: Compaction,
+    /// Applied updates that the log has dropped or never had. Some may still be in the log, merged into a
+    /// group.
+    lost: CausalContext,
+    /// How often `lost` has grown by updates that were never in the log.
+    claims: u64,
+    /// Updates of which the document may have only parts.
+    parts: CausalContext,
+    /// The state transfers to peers. There are only a few, in the order of their start.
+    donations: Vec<(PeerId, Donation)>,
+    /// The size of the largest chunk in a state transfer to a peer, in bytes.
+    largest_chunk: usize,
+    saving: Option<Saving>,
+    /// Set while the node is frozen and applies nothing.
+    frozen: Option<Frozen>,
+    writer: Option<Writer>,
+    wall: Wall,
+    steps: Steps,
+    /// How far the wall clock has stepped back, until this is reported.
+    stepped: Option<Duration>,
+    /// The largest timestamp seen that is within the allowed clock skew.
+    highest: Stamp,
+    /// This must be the last field. A state with a document of a known type then coerces to one of any type
+    /// in place.
+    doc: D,
+}
+
+/// The right to write under one replica id: the replica, and the number of its next update. It is moved, and never
+/// copied or stored (I7).
+pub(crate) struct Writer {
+    replica: Replica,
+    next: u64,
+    /// The number of the last dot before the wall clock stepped back.
+    given: u64,
+}
+
+/// The wall time of the last input.
+#[derive(Clone, Default)]
+struct Wall(Arc<AtomicU64>);
+
+impl Clock for Wall {
+    fn now_millis(&mut self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl<D> State<D> {
+    /// Creates the state of a node with an empty document.
+    pub(super) fn new(doc: D) -> Self {
+        Self {
+            applied: Arc::default(),
+            packing: Packing::default(),
+            hash: None,
+            log: Log::default(),
+            compaction: Compaction::default(),
+            lost: CausalContext::default(),
+            claims: 0,
+            parts: CausalContext::default(),
+            donations: Vec::new(),
+            largest_chunk: 0,
+            saving: None,
+            frozen: None,
+            writer: None,
+            wall: Wall::default(),
+            steps: Steps::default(),
+            stepped: None,
+            highest: Stamp::default(),
+            doc,
+        }
+    }
+}
+
+impl<D: ?Sized> State<D> {
+    pub(super) fn doc(&self) -> &D {
+        &self.doc
+    }
+
+    /// Returns the document and the writing replica. Call [`ready_writer`](State::ready_writer) first.
+    pub(super) fn writing(&mut self) -> (&mut D, &mut Replica) {
+        let writer = self.writer.as_mut().expect("the node has a replica id to write with");
+        (&mut self.doc, &mut writer.replica)
+    }
+}
+
+impl State {
+    /// Starts to save the current state to the store.
+    pub(super) fn save(&mut self, config: &Config) {
+        let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
+        let head = Head { end: self.applied_end(), updates, parts };
+        self.stop_saving();
+        self.saving = Some(Saving::begin(&mut self.doc, head, self.claims, config));
+    }
+
+    pub(super) fn is_saving(&self) -> bool {
+        self.saving.is_some()
+    }
+
+    /// Returns the next piece of the state for the store. Any other result ends the saving.
+    pub(super) fn next_saved(&mut self, config: &Config) -> Saved {
+        if let Some(piece) = self.saving.as_mut().and_then(|saving| saving.next(&mut self.doc, config)) {
+            return Saved::Piece(piece);
+        }
+        self.stop_saving()
+    }
+
+    pub(super) fn stop_saving(&mut self) -> Saved {
+        self.saving.take().map_or(Saved::Missed, |saving| saving.end(&mut self.doc))
+    }
+
+    /// Makes sure that there is a replica id for writes. `id` is called before the first write. It is also
+    /// called if a member claims to know updates of the current id that this node has not written. New
+    /// updates under that id would count as known, and they would be lost.
+    pub(super) fn ready_writer(&mut self, id: impl FnOnce() -> ReplicaId, now: Now, config: &Config) {
+        self.read_clock(now, config);
+        self.wall.0.store(now.wall_ms, Ordering::Relaxed);
+        self.writer.take_if(|writer| writer.is_claimed(&self.doc));
+        self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest));
+    }
+
+    /// Takes the right to write out of a state that leaves memory.
+    pub(super) fn take_writer(&mut self) -> Option<Writer> {
+        self.writer.take()
+    }
+
+    /// Continues to write under an earlier id, if the document has everything that was written under it. A
+    /// document that lost a part would give the same dots to other data. Returns whether it has everything.
+    pub(super) fn resume(&mut self, mut writer: Writer) -> bool {
+        let id = writer.replica.id();
+        let last = self.applied.get(id).map_or(0, Intervals::max);
+        let has_all =
+            last + 1 == writer.next && self.doc.last_seen(id) == writer.replica.last().max(writer.given);
+        if has_all {
+            writer.restart_clock(self.wall.clone(), self.highest);
+            self.writer = Some(writer);
+        }
+        has_all
+    }
+
+    /// Applies the staged edit under the next update id. On an error, nothing changes. An edit without
+    /// changes gets no id.
+    pub(super) fn commit_edit(&mut self, now: Now, config: &Config) -> Result<Option<Dot>, UpdateError> {
+        let Some(bytes) = encode_update(&self.doc, config)? else { return Ok(None) };
+        let writer = self.writer.as_mut().expect("the node has a replica id to write with");
+        let number = Dot::new(writer.replica.id(), writer.next);
+        writer.next += 1;
+        self.commit(Update { number, group: None, bytes: &bytes, at: now.mono, own: true });
+        Ok(Some(number))
+    }
+
+    /// Decodes the next update into the staging area.
+    pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        self.doc.stage(bytes, limits)
+    }
+
+    /// Applies the staged update, which must be new. If it consists of merged updates, some of them may
+    /// already be applied.
+    pub(super) fn apply(&mut self, update: Update<'_>) {
+        debug_assert!(self.frozen.is_none() && !update.is_in(&self.applied), "a number is new");
+        self.commit(update);
+    }
+
+    fn commit(&mut self, update: Update<'_>) {
+        self.doc.merge();
+        update.add_to(Arc::make_mut(&mut self.applied));
+        self.log.push(update);
+        self.grown();
+    }
+
+    /// Merges a staged part of a state transfer. It has no update id, so no update is marked as applied.
+    pub(super) fn merge_part(&mut self) -> bool {
+        self.doc.merge()
+    }
+
+    /// Notes that a state transfer may bring parts of these updates.
+    pub(super) fn expect_parts(&mut self, updates: &CausalContext) {
+        self.parts.union_with(updates);
+        self.grown();
+    }
+
+    /// Marks these updates as applied after a complete state transfer.
+    pub(super) fn claim(&mut self, updates: &CausalContext) {
+        let news = updates.difference(&self.applied);
+        if news.is_empty() {
+            return;
+        }
+        Arc::make_mut(&mut self.applied).union_with(&news);
+        self.lost.union_with(&news);
+        self.claims += 1;
+        self.grown();
+    }
+
+    fn grown(&mut self) {
+        self.hash = None;
+        if !self.parts.is_empty() && self.applied.is_superset(&self.parts) {
+            self.parts = CausalContext::default();
+        }
+    }
+
+    /// Returns whether the log exceeds `limit` bytes and can drop something. Deferred updates cannot be
+    /// dropped.
+    pub(super) fn may_trim(&self, limit: usize) -> bool {
+        self.log.bytes() > limit && self.log.start() < self.applied_end()
+    }
+
+    /// Drops the oldest updates of a log that exceeds `limit` bytes. Returns how many it dropped.
+    pub(super) fn trim(&mut self, limit: usize) -> Option<u64> {
+        self.log.trim(limit, &mut self.lost)
+    }
+
+    /// Returns whether to merge old updates in the log.
+    pub(super) fn wants_compaction(&self, config: &Config) -> bool {
+        self.compaction.is_due(&self.log, config)
+    }
+
+    /// Merges the oldest updates in the log before a position, if that saves space. Returns how many updates
+    /// it merged. Deferred updates stay as they are.
+    pub(super) fn compact(&mut self, before: Position, config: &Config) -> u64 {
+        let before = before.min(self.applied_end());
+        self.compaction.run(&mut self.log, before, &self.doc, config)
+    }
+
+    /// Advances the clock of later writes to the staged timestamps, except those too far ahead of the wall
+    /// clock. Returns how far the worst of these is ahead.
+    pub(super) fn observe(&mut self, now: Now, config: &Config) -> Option<Duration> {
+        self.read_clock(now, config);
+        let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
+        let bound = now.wall_ms.saturating_add(drift);
+        let (mut worst, highest) = (None, &mut self.highest);
+        self.doc.staged_stamps(&mut |stamp| {
+            if stamp.millis() > bound {
+                worst = worst.max(Some(stamp.millis() - now.wall_ms));
+            } else {
+                *highest = stamp.max(*highest);
+            }
+        });
+        if let Some(writer) = &mut self.writer {
+            writer.replica.observe(self.highest);
+        }
+        worst.map(Duration::from_millis)
+    }
+
+    /// Follows the wall clock if it stepped back by more than a stamp may run ahead of it. Otherwise all later
+    /// writes would continue from the time before the step. A write still gets a larger stamp than every value
+    /// that it replaces.
+    pub(super) fn read_clock(&mut self, now: Now, config: &Config) {
+        let Some(back) = self.steps.read(now, config.max_drift) else { return };
+        self.stepped = self.stepped.max(Some(back));
+        self.highest = self.highest.min(Stamp::from_millis(now.wall_ms));
+        if let Some(writer) = &mut self.writer {
+            writer.restart_clock(self.wall.clone(), self.highest);
+        }
+    }
+
+    /// Returns by how much the wall clock stepped back since the last call.
+    pub(super) fn take_step(&mut self) -> Option<Duration> {
+        self.stepped.take()
+    }
+
+    /// Starts a state transfer to a peer. An earlier one to the same peer is dropped.
+    pub(super) fn give(
+        &mut self,
+        peer: PeerId,
+        id: u64,
+        (receiver, most): (&CausalContext, MaxChunk),
+        now: Now,
+        config: &Config,
+    ) {
+        self.stop_giving(peer);
+        let start = Start {
+            updates: CausalContext::clone(&self.applied),
+            parts: self.parts.clone(),
+            unseen: receiver.difference(&self.doc.context()),
+            most,
+        };
+        let deadline = now.mono + config.walk_timeout;
+        let pin = self.applied_end();
+        let donation = Donation::begin(&mut self.doc, receiver, id, start, pin, deadline, config);
+        self.donations.push((peer, donation));
+    }
+
+    pub(super) fn stop_giving(&mut self, peer: PeerId) -> Option<Donation> {
+        let at = self.donations.iter().position(|(to, _)| *to == peer)?;
+        let (_, donation) = self.donations.remove(at);
+        donation.end(&mut self.doc);
+        Some(donation)
+    }
+
+    pub(super) fn donations(&self) -> &[(PeerId, Donation)] {
+        &self.donations
+    }
+
+    pub(super) fn largest_chunk(&self) -> usize {
+        self.largest_chunk
+    }
+
+    pub(super) fn donation(&self, peer: PeerId) -> Option<&Donation> {
+        self.donations.iter().find(|(to, _)| *to == peer).map(|(_, donation)| donation)
+    }
+
+    /// Returns the next frame of the state transfer to this peer.
+    pub(super) fn next_piece(
+        &mut self,
+        peer: PeerId,
+        budget: usize,
+        now: Now,
+        config: &Config,
+    ) -> Option<Vec<u8>> {
+        let (_, donation) = self.donations.iter_mut().find(|(to, _)| *to == peer)?;
+        let frame = donation.next_frame(&mut self.doc, budget, config)?;
+        self.largest_chunk = self.largest_chunk.max(donation.largest);
+        donation.deadline = now.mono + config.walk_timeout;
+        Some(frame)
+    }
+
+    /// Handles the answer of a peer to a question of its state transfer.
+    pub(super) fn answered(
+        &mut self,
+        (peer, id): (PeerId, u64),
+        answer: (u64, &[Span]),
+        now: Now,
+        config: &Config,
+    ) {
+        let mut given = self.donations.iter_mut();
+        if let Some((_, donation)) = given.find(|(to, donation)| *to == peer && donation.id == id) {
+            donation.deadline = now.mono + config.walk_timeout;
+            donation.answered(&mut self.doc, answer, config);
+        }
+    }
+
+    pub(super) fn applied(&self) -> &Arc<CausalContext> {
+        &self.applied
+    }
+
+    pub(super) fn hash(&mut self) -> u64 {
+        *self.hash.get_or_insert_with(|| vector::hash(&self.applied))
+    }
+
+    /// Returns the hash of all updates that this node has, including deferred ones.
+    pub(super) fn held_hash(&mut self) -> u64 {
+        if self.is_frozen() { vector::hash(self.held()) } else { self.hash() }
+    }
+
+    /// Returns the updates that this node has and a peer lacks.
+    pub(super) fn missing(&self, theirs: &CausalContext) -> CausalContext {
+        self.held().difference(theirs)
+    }
+
+    /// Occasionally packs the updates of quiet replicas. Returns whether it did.
+    pub(super) fn pack(&mut self) -> bool {
+        let is_due = self.packing.is_due(&self.applied);
+        if is_due {
+            self.packing.turn(Arc::make_mut(&mut self.applied));
+            self.pack_lost();
+            self.share_held();
+        }
+        is_due
+    }
+
+    fn pack_lost(&mut self) {
+        if Packing::is_worthwhile(&self.lost) {
+            self.lost.pack(&|_, _| true);
+        }
+    }
+
+    pub(super) fn log(&self) -> &Log {
+        &self.log
+    }
+
+    /// Returns the updates that a peer can only get by a state transfer. They include updates in the log that
+    /// the peer does not accept.
+    pub(super) fn walked(&self, peer: &Peer) -> CausalContext {
+        let mut walked = self.lost.clone();
+        if peer.is_limited() {
+            let refused = self.log.since(self.log.start()).filter(|update| !peer.takes_update(update));
+            refused.for_each(|update| update.add_to(&mut walked));
+        }
+        walked
+    }
+
+    pub(super) fn lost(&self) -> &CausalContext {
+        &self.lost
+    }
+
+    pub(super) fn claims(&self) -> u64 {
+        self.claims
+    }
+
+    /// Returns whether the document may have parts of updates that are not applied.
+    pub(super) fn is_partial(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    pub(super) fn replica(&self) -> Option<ReplicaId> {
+        self.writer.as_ref().map(|writer| writer.replica.id())
+    }
+}
+
+impl Writer {
+    fn new(id: ReplicaId, wall: Wall, highest: Stamp) -> Self {
+        let mut replica = Replica::with_clock(id, wall);
+        replica.observe(highest);
+        Self { replica, next: 1, given: 0 }
+    }
+
+    /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has
+    /// every dot of this replica.
+    fn restart_clock(&mut self, wall: Wall, highest: Stamp) {
+        self.given = self.given.max(self.replica.last());
+        self.replica = Replica::with_clock(self.replica.id(), wall);
+        self.replica.observe(highest);
+    }
+
+    /// Returns whether the document has seen dots of this replica that it never created.
+    fn is_claimed(&self, doc: &dyn Document) -> bool {
+        doc.last_seen(self.replica.id()) > self.replica.last().max(self.given)
+    }
+}
+
+/// Returns the staged edit as an update, or `None` if it changes nothing. It must be acceptable for every
+/// node, because a node that rejects it would never get its content.
+fn encode_update(doc: &dyn Document, config: &Config) -> Result<Option<Vec<u8>>, UpdateError> {
+    let refused = |reason: String| UpdateError::Unencodable { reason };
+    let bytes = doc.encode_staged().map_err(|error| refused(error.to_string()))?;
+    let Some(bytes) = bytes else { return Ok(None) };
+    let (size, allowed) = (bytes.len(), config.max_update_bytes);
+    if size > allowed {
+        return Err(UpdateError::TooLarge { size, allowed });
+    }
+    match doc.check(&bytes, &config.update_limits()) {
+        Ok(()) => Ok(Some(bytes)),
+        Err(error) => Err(refused(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::OrSet;
+
+    use super::*;
+    use crate::proto::document::Typed;
+
+    #[test]
+    fn a_walk_ends_with_its_peer_or_its_snapshot() {
+        let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
+        let mut typed = State::new(Typed::<OrSet<u64>>::with_key([0; 16]));
+        let state: &mut State = &mut typed;
+        let most = MaxChunk { bytes: 1024, entries: 1024 };
+        for id in [1, 2] {
+            state.give(peer, id, (&nothing, most), Now::default(), &config);
+            state.save(&config);
+        }
+        assert_eq!(typed.doc().walks(), 2, "one to the peer and one to the store");
+        let state: &mut State = &mut typed;
+        assert!(state.stop_giving(peer).is_some());
+        while let Saved::Piece(_) = state.next_saved(&config) {}
+        assert_eq!(typed.doc().walks(), 0);
+    }
+}

@@ -1,0 +1,88 @@
+//! The lines of a table in a frame. They are sorted by name, so each one begins like the one before it.
+//!
+//! ```text
+//! count     the number of lines, then for each:
+//! shared    how many bytes it takes over from the line before it, at most 63
+//! rest      the length of the other bytes, and these bytes
+//! ```
+
+use super::{Reader, Writer};
+use crate::proto::error::FrameError;
+
+/// Limits the work that two bytes of a frame can cause.
+const MAX_SHARED: usize = 63;
+
+/// Collects lines for a frame.
+#[derive(Default)]
+pub(in crate::proto) struct Lines {
+    count: usize,
+    bytes: Writer,
+    last: Vec<u8>,
+}
+
+impl Lines {
+    pub(in crate::proto) fn push(&mut self, line: Vec<u8>) {
+        let shared = line.iter().zip(&self.last).take(MAX_SHARED).take_while(|(new, old)| new == old).count();
+        self.bytes.count(shared);
+        self.bytes.bytes(&line[shared..]);
+        (self.count, self.last) = (self.count + 1, line);
+    }
+
+    /// Returns the size of the lines in bytes.
+    pub(in crate::proto) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(in crate::proto) fn write(self, to: &mut Writer) {
+        to.count(self.count);
+        to.raw(&self.bytes.finish());
+    }
+}
+
+/// Calls `each` for every line, until a call fails.
+pub(in crate::proto) fn read(
+    from: &mut Reader<'_>,
+    mut each: impl FnMut(&[u8]) -> Result<(), FrameError>,
+) -> Result<(), FrameError> {
+    let mut line = Vec::new();
+    for _ in 0..from.number()? {
+        let shared = usize::from(from.u8()?);
+        if shared > line.len().min(MAX_SHARED) {
+            return Err(FrameError::Value);
+        }
+        line.truncate(shared);
+        line.extend_from_slice(from.bytes()?);
+        each(&line)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn all(bytes: &[u8]) -> Result<Vec<Vec<u8>>, FrameError> {
+        let mut lines = Vec::new();
+        read(&mut Reader::new(bytes), |line| {
+            lines.push(line.to_vec());
+            Ok(())
+        })?;
+        Ok(lines)
+    }
+
+    #[test]
+    fn lines_come_back_and_omit_their_common_beginning() {
+        let written = [b"node-10".to_vec(), b"node-11".to_vec(), b"no".to_vec(), vec![7; 100], vec![7; 100]];
+        let (mut lines, mut frame) = (Lines::default(), Writer::default());
+        written.iter().for_each(|line| lines.push(line.clone()));
+        lines.write(&mut frame);
+        let frame = frame.finish();
+        assert_eq!(frame[..15], *b"\x05\x00\x07node-10\x06\x011\x02\x00");
+        assert_eq!((frame.len(), all(&frame)), (15 + 102 + 39, Ok(written.to_vec())));
+    }
+
+    #[test]
+    fn a_line_cannot_take_over_more_than_the_last_one_has() {
+        assert_eq!(all(b"\x02\x00\x01a\x02\x00"), Err(FrameError::Value));
+    }
+}
