@@ -89,16 +89,16 @@ pub use error::{
 };
 pub use event::{Event, WalkOutcome, WalkRole};
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use machine::{Machine, Rested};
+pub(crate) use machine::{Machine, ParkedWriter};
 pub use membership::list::{Member, MemberState};
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::digest::Key;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::digest::{Line, Range, compare, key_of, plan};
+pub(crate) use multidoc::digest::{Digest, Range, compare, key_of, plan};
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::mux::{Next, Shut, Switch, Terms, Turn, in_frame};
+pub(crate) use multidoc::mux::{CloseReason, Mux, MuxEvent, Next, Terms, in_frame};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};

@@ -73,19 +73,19 @@ pub(super) struct Rights {
     /// Whether the document has changed since the last handover.
     pub(super) grown: bool,
     /// Set if the store lists the starts of this node.
-    pub(super) heritage: Option<Box<Heritage>>,
+    pub(super) inherited: Option<Box<InheritedRights>>,
     /// Whether a write lacked rights while no peer could give any.
     pub(super) lacks_peers: bool,
     /// Whether members refuse this node, because another process has its name.
     pub(super) is_double: bool,
     /// The rights of retired members that this node is taking over, by name.
-    pub(super) estates: BTreeMap<String, Estate>,
+    pub(super) retirements: BTreeMap<String, RetiredRights>,
 }
 
-/// The rights of a retired member. `bridge` moves them, as in a [`Heritage`].
+/// The rights of a retired member. `bridge` moves them, as in a [`InheritedRights`].
 #[derive(Debug)]
-pub(super) struct Estate {
-    pub(super) bridge: Replica,
+pub(super) struct RetiredRights {
+    pub(super) transfer_id: Replica,
     /// The updates that moved the rights, when that is done.
     pub(super) moved: Option<CausalContext>,
 }
@@ -95,10 +95,10 @@ pub(super) struct Estate {
 /// `bridge` is a writer with an id of its own, which moves these rights. Its balance is negative. The sum
 /// over all ids in `of` is then zero, and the next start counts nothing twice.
 #[derive(Debug)]
-pub(super) struct Heritage {
+pub(super) struct InheritedRights {
     /// The ids of earlier starts, and the ids of all bridges, including this one. Sorted.
     pub(super) of: Vec<ReplicaId>,
-    pub(super) bridge: Replica,
+    pub(super) transfer_id: Replica,
     /// Whether an operator has said that no other copy of the store runs.
     pub(super) is_sole: bool,
     /// The time until which peers may bring transfers to earlier starts, and the time of the next search for
@@ -111,12 +111,12 @@ const LATE: Duration = Duration::from_secs(10);
 /// The pause between two such looks.
 pub(super) const LATE_PAUSE: Duration = Duration::from_secs(1);
 
-impl Heritage {
-    pub(super) fn new(mut of: Vec<ReplicaId>, bridge: ReplicaId, is_sole: bool) -> Self {
-        of.push(bridge);
+impl InheritedRights {
+    pub(super) fn new(mut of: Vec<ReplicaId>, transfer_id: ReplicaId, is_sole: bool) -> Self {
+        of.push(transfer_id);
         of.sort_unstable();
         of.dedup();
-        Self { of, bridge: Replica::new(bridge), is_sole, late: Default::default() }
+        Self { of, transfer_id: Replica::new(transfer_id), is_sole, late: Default::default() }
     }
 
     /// Adds the ids of other starts.
@@ -325,7 +325,7 @@ impl Rights {
     pub(super) fn due(&self) -> Option<Duration> {
         let ask = (!self.drawn.is_empty()).then_some(self.ask_at);
         let give = (!self.requests.is_empty()).then_some(self.give_at);
-        let late = self.heritage.as_ref().filter(|_| self.grown).and_then(|heritage| heritage.late_due());
+        let late = self.inherited.as_ref().filter(|_| self.grown).and_then(|inherited| inherited.late_due());
         ask.into_iter().chain(give).chain(late).min()
     }
 }

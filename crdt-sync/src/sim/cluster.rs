@@ -90,7 +90,7 @@ enum Happening {
         pair: (usize, usize),
         side: usize,
     },
-    /// A node reads its table of members. `start` counts the starts of the node.
+    /// A node reads its member list. `start` counts the starts of the node.
     Look {
         node: usize,
         start: usize,

@@ -37,7 +37,7 @@ pub enum Links {
     /// Links exactly these pairs of nodes. The order within a pair does not matter. Pairs with an unknown
     /// node are ignored, and so are nodes linked to themselves.
     Pairs(Vec<(usize, usize)>),
-    /// Lets each node choose its links from its table of members, as real nodes do. These are all members, or a few
+    /// Lets each node choose its links from its member list, as real nodes do. These are all members, or a few
     /// with [`Config::few_links`](crate::proto::Config::few_links). A node without links dials one of the nodes
     /// `0..seeds`. Nodes then have [names](super::SimConfig::names).
     Members {

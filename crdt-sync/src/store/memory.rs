@@ -16,13 +16,13 @@ pub struct MemoryStore(Arc<Mutex<Content>>);
 pub(super) struct Content {
     /// The document without a name.
     pub(super) root: Stored,
-    /// The last table of members.
+    /// The last member list.
     pub(super) members: Vec<u8>,
     /// The named documents.
     pub(super) named: BTreeMap<String, Named>,
 }
 
-/// A named document: its description, its content, and its last table of members.
+/// A named document: its description, its content, and its last member list.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Named {
     info: DocumentInfo,

@@ -39,9 +39,9 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn status(&self) -> Result<NodeStatus, NodeError> {
-        let (hub, awake) = (self.hub(), self.awake());
-        let engine = awake.ask(|engine| engine.status_at(hub.now().mono))?;
-        Ok(hub.picture(engine, awake.conflicts.counts()))
+        let (hub, loaded) = (self.hub(), self.loaded());
+        let engine = loaded.ask(|engine| engine.status_at(hub.now().mono))?;
+        Ok(hub.collect_status(engine, loaded.conflicts.counts()))
     }
 
     /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and people need
@@ -181,7 +181,7 @@ impl Hub {
         let mut engine = self.read(|engine| engine.status_at(self.now().mono));
         // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
         engine.frozen &= self.has_root;
-        self.picture(engine, self.root.conflicts.counts())
+        self.collect_status(engine, self.root.conflicts.counts())
     }
 
     pub(in crate::net) fn add_peer(self: &Arc<Self>, address: String) -> Result<bool, NodeError> {
@@ -231,7 +231,7 @@ impl Hub {
         let cut_off = std::mem::take(&mut links.cut_off);
         drop(links);
         tracing::info!("healed");
-        self.hurry();
+        self.retry_now();
         for (name, address) in cut_off {
             spawn(self, call(self.clone(), name, address));
         }
@@ -255,7 +255,7 @@ impl Hub {
         tracing::info!("identity replaced");
         self.shows(identity.validity());
         self.recheck_all();
-        self.hurry();
+        self.retry_now();
         Ok(())
     }
 
@@ -272,7 +272,7 @@ impl Hub {
         let _in_span = self.span().entered();
         let was = self.trust.reinstate(name);
         tracing::info!(peer = name, "reinstated");
-        self.hurry();
+        self.retry_now();
         was
     }
 }

@@ -63,7 +63,7 @@ impl Host {
 impl Hub {
     async fn back_up(&self, file: &Path) -> Result<(), StoreError> {
         let file = file.to_owned();
-        let copied = self.archive.with(move |store| store.copy_to(&file)).await;
-        copied.unwrap_or_else(|| Err(panicked(&self.archive.place)))
+        let copied = self.store_handle.with(move |store| store.copy_to(&file)).await;
+        copied.unwrap_or_else(|| Err(panicked(&self.store_handle.place)))
     }
 }

@@ -15,8 +15,8 @@ use crate::net::Replicated;
 use crate::net::SharedMachine;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
-use crate::net::document::registry::Use;
-use crate::net::document::store::Archive;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::store::StoreHandle;
 use crate::net::document::typed::Document;
 use crate::net::env;
 use crate::net::error::StartError;
@@ -200,7 +200,7 @@ impl<T: Replicated> Builder<T> {
         let engine = Arc::new(SharedMachine::new(engine));
         let hub = self.settings.start(engine.clone(), true).await?;
         let document = Document::new(&hub, hub.root.clone(), engine);
-        let in_use = Use::new(hub.root.clone());
+        let in_use = DocumentGuard::new(hub.root.clone());
         Ok(Node::new(Arc::new(Running(hub)), in_use, document))
     }
 }
@@ -239,7 +239,7 @@ impl Settings {
             None => None,
         };
         let has_store = store.is_some();
-        let (archive, documents) = Archive::open(store).await.map_err(StartError::Store)?;
+        let (store_handle, documents) = StoreHandle::open(store).await.map_err(StartError::Store)?;
         let opened = socket::open(listen, quic, server);
         let (endpoint, replacement) =
             opened.map_err(|error| StartError::Listen { address: listen, error })?;
@@ -248,7 +248,7 @@ impl Settings {
             engine,
             (self.net, allowed),
             (endpoint, trust),
-            archive,
+            store_handle,
             (has_root, self.keeps_all, self.access),
         ));
         hub.documents.found(&hub.cluster, documents);

@@ -97,7 +97,7 @@ impl Host {
     pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
         let (in_use, document) = self.hub().open::<T>(name).await?;
         let node = Node::new(self.running.clone(), in_use, document);
-        if node.awake().is_first_use() {
+        if node.loaded().is_first_use() {
             self.hub().offer(name);
         }
         Ok(node)
@@ -148,7 +148,7 @@ impl Host {
     /// Returns how many documents are not in memory, because nobody uses them.
     #[must_use]
     pub fn resting(&self) -> usize {
-        self.hub().documents.resting()
+        self.hub().documents.evicted()
     }
 
     /// Returns about how much memory the other documents take, in bytes: see

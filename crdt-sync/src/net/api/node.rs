@@ -12,8 +12,8 @@ use super::builder::Builder;
 use super::host::{Host, Running};
 use super::subscription::Subscription;
 use crate::net::Replicated;
-use crate::net::document::loaded::{Awake, Unlock};
-use crate::net::document::registry::Use;
+use crate::net::document::loaded::{Loaded, Unlock};
+use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::Document;
 use crate::net::error::{NodeError, TryError, WaitError};
 use crate::net::hub::Hub;
@@ -54,7 +54,7 @@ pub struct Node<T: Replicated> {
 struct Inner<T: Replicated> {
     document: Arc<Document<T>>,
     /// Keeps the document in memory.
-    in_use: Use,
+    in_use: DocumentGuard,
     /// Closed with this use. Subscriptions then end.
     dropped: watch::Sender<()>,
     running: Arc<Running>,
@@ -81,7 +81,11 @@ impl<T: Replicated> Drop for Inner<T> {
 }
 
 impl<T: Replicated> Node<T> {
-    pub(in crate::net) fn new(running: Arc<Running>, in_use: Use, document: Arc<Document<T>>) -> Self {
+    pub(in crate::net) fn new(
+        running: Arc<Running>,
+        in_use: DocumentGuard,
+        document: Arc<Document<T>>,
+    ) -> Self {
         in_use.taken();
         Self { inner: Arc::new(Inner { document, in_use, dropped: watch::Sender::new(()), running }) }
     }
@@ -96,8 +100,8 @@ impl<T: Replicated> Node<T> {
     }
 
     /// Returns the document in memory, without its type.
-    pub(in crate::net) fn awake(&self) -> &Arc<Awake> {
-        &self.inner.document.awake
+    pub(in crate::net) fn loaded(&self) -> &Arc<Loaded> {
+        &self.inner.document.loaded
     }
 
     /// Returns the host of this node. It opens more documents, on the same port and links.
@@ -267,7 +271,7 @@ impl<T: Replicated> Node<T> {
         &self,
         write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
     ) -> Result<R, NodeError> {
-        self.awake().check_writable()?;
+        self.loaded().check_writable()?;
         if self.hub().is_retired() {
             return Err(NodeError::Retired);
         }
@@ -276,17 +280,17 @@ impl<T: Replicated> Node<T> {
 
     /// Does the same for an input that changes no data. It also works if this host may only read.
     fn act<R>(&self, write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R) -> Result<R, NodeError> {
-        let (hub, awake) = (self.hub(), self.awake());
-        let _inside = Inside::enter(awake)?;
+        let (hub, loaded) = (self.hub(), self.loaded());
+        let _inside = Inside::enter(loaded)?;
         hub.check_running()?;
-        awake.check_open()?;
-        awake.visited();
-        Ok(awake.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
+        loaded.check_open()?;
+        loaded.visited();
+        Ok(loaded.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
     }
 
     fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
-        let _inside = Inside::enter(self.awake())?;
-        self.awake().visited();
+        let _inside = Inside::enter(self.loaded())?;
+        self.loaded().visited();
         Ok(read(&self.inner.document.engine.read()))
     }
 
@@ -386,7 +390,7 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn token(&self) -> Result<Token, NodeError> {
-        self.awake().ask(Machine::token)
+        self.loaded().ask(Machine::token)
     }
 
     /// Returns a hash of the document. It is equal on nodes that show the same data.
@@ -394,7 +398,7 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn fingerprint(&self) -> Result<u128, NodeError> {
-        self.awake().ask(Machine::fingerprint)
+        self.loaded().ask(Machine::fingerprint)
     }
 
     /// Waits until this node shows all updates of the token.
@@ -403,7 +407,7 @@ impl<T: Replicated> Node<T> {
     /// [`WaitError::Timeout`] after the limit, with the number of missing updates.
     #[doc(alias("read your writes", "causal"))]
     pub async fn wait_for(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
-        self.awake().wait_for(self.hub(), token, limit).await
+        self.loaded().wait_for(self.hub(), token, limit).await
     }
 
     /// Waits until all updates of the token are in this node's store. They then survive a crash of the
@@ -444,7 +448,7 @@ impl<T: Replicated> Node<T> {
     /// which writes it when the store can.
     #[doc(alias("fsync", "flush"))]
     pub async fn durable(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
-        self.awake().durable(self.hub(), token, limit).await
+        self.loaded().durable(self.hub(), token, limit).await
     }
 
     /// Waits until `count` *other* nodes have reported all updates of the token: in their stores, or in
@@ -455,7 +459,7 @@ impl<T: Replicated> Node<T> {
     /// number of linked nodes. The data stays and continues to spread.
     #[doc(alias("quorum", "acknowledged"))]
     pub async fn replicated(&self, token: &Token, count: usize, limit: Duration) -> Result<(), WaitError> {
-        self.awake().replicated(self.hub(), token, count, limit).await
+        self.loaded().replicated(self.hub(), token, count, limit).await
     }
 
     /// Waits until this node has received everything that a peer had. Returns `false` if the limit passes first.
@@ -468,7 +472,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("synced", "ready", "loaded"))]
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
-        self.awake().asked(self.hub(), limit).await
+        self.loaded().asked(self.hub(), limit).await
     }
 
     /// Subscribes to the events of the node from now on: applied updates, peers that connect or disconnect,
@@ -480,13 +484,13 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("watch", "on_change"))]
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
-        Subscription::new(self.hub(), self.awake(), self.inner.dropped.subscribe())
+        Subscription::new(self.hub(), self.loaded(), self.inner.dropped.subscribe())
     }
 
     /// Returns the name of the document. It is empty for a node from [`builder`](Node::builder).
     #[must_use]
     pub fn document(&self) -> &str {
-        &self.awake().name
+        &self.loaded().name
     }
 
     /// Returns the name of the node, from its certificate.
@@ -529,9 +533,9 @@ impl<T: Replicated> Node<T> {
     /// handles refuse writes until it is opened again.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
-        match self.awake().is_root() {
+        match self.loaded().is_root() {
             true => self.hub().shutdown().await,
-            false => self.awake().shutdown(self.hub()).await,
+            false => self.loaded().shutdown(self.hub()).await,
         }
     }
 }

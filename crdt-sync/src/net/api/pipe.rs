@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use super::node::Node;
 use crate::net::Replicated;
-use crate::net::document::loaded::{Awake, Outlet};
-use crate::net::document::registry::Use;
+use crate::net::document::loaded::{Loaded, PeerSink};
+use crate::net::document::registry::DocumentGuard;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
@@ -20,11 +20,11 @@ use crate::proto::{PeerError, PeerId};
 
 /// The size of a message if the engine can choose it.
 const MESSAGE: usize = 16 << 10;
-/// After this many small messages within [`MOMENT`], the next ones wait for the rest of it. One message then
+/// After this many small messages within [`COALESCE_WINDOW`], the next ones wait for the rest of it. One message then
 /// carries all updates of that time. This reduces the cost of many guests.
 const SMALL_MESSAGES: u32 = 8;
 /// A browser draws about once in this time.
-const MOMENT: Duration = Duration::from_millis(15);
+const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 
 /// A link to a replica outside the cluster, such as a browser. The application carries its messages, usually over
 /// a WebSocket.
@@ -66,7 +66,7 @@ const MOMENT: Duration = Duration::from_millis(15);
 /// ```
 pub struct Pipe {
     hub: Arc<Hub>,
-    document: Use,
+    document: DocumentGuard,
     peer: PeerId,
     end: Arc<End>,
 }
@@ -85,7 +85,7 @@ struct State {
     small: u32,
 }
 
-impl Outlet for End {
+impl PeerSink for End {
     fn wake(&self) {
         self.wake.notify_one();
     }
@@ -105,7 +105,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("browser", "websocket", "guest"))]
     pub fn attach(&self, name: &str) -> Result<Pipe, NodeError> {
-        Pipe::new(self.hub(), self.awake(), name, true)
+        Pipe::new(self.hub(), self.loaded(), name, true)
     }
 
     /// Attaches a replica that may only read. Its first update fails with [`PeerError::ReadOnly`]. An engine of
@@ -114,17 +114,17 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// As [`attach`](Node::attach).
     pub fn attach_reader(&self, name: &str) -> Result<Pipe, NodeError> {
-        Pipe::new(self.hub(), self.awake(), name, false)
+        Pipe::new(self.hub(), self.loaded(), name, false)
     }
 }
 
 impl Pipe {
-    fn new(hub: &Arc<Hub>, document: &Arc<Awake>, name: &str, may_write: bool) -> Result<Self, NodeError> {
+    fn new(hub: &Arc<Hub>, document: &Arc<Loaded>, name: &str, may_write: bool) -> Result<Self, NodeError> {
         hub.check_running()?;
         document.ask(|_| ())?;
         let state = State { refused: None, since: env::instant(), small: 0 };
         let end = Arc::new(End { wake: Notify::new(), state: Mutex::new(state) });
-        let document = Use::new(document.clone());
+        let document = DocumentGuard::new(document.clone());
         document.taken();
         let pipe = Self { hub: hub.clone(), document, peer: hub.next_peer(), end };
         pipe.document.attach(hub, pipe.peer, pipe.end.clone(), |engine, now| {
@@ -220,7 +220,7 @@ impl End {
 
 impl State {
     fn count(&mut self, bytes: usize) {
-        if self.since.elapsed() >= MOMENT {
+        if self.since.elapsed() >= COALESCE_WINDOW {
             (self.since, self.small) = (env::instant(), 0);
         }
         self.small += u32::from(bytes < MESSAGE / 2);
@@ -228,7 +228,7 @@ impl State {
 
     /// Returns how long the next message waits, so that it can carry more.
     fn pause(&self) -> Option<Duration> {
-        let left = MOMENT.saturating_sub(self.since.elapsed());
+        let left = COALESCE_WINDOW.saturating_sub(self.since.elapsed());
         (self.small > SMALL_MESSAGES && !left.is_zero()).then_some(left)
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::watch;
 
 use crate::net::Replicated;
-use crate::net::document::loaded::Awake;
+use crate::net::document::loaded::Loaded;
 use crate::net::hub::Hub;
 use crate::net::status::notice::Notice;
 use crate::proto::{Event, Machine};
@@ -21,14 +21,14 @@ pub struct Subscription<T: Replicated> {
     ended: watch::Receiver<bool>,
     /// Sees the end of the last handle of the document.
     dropped: watch::Receiver<()>,
-    document: Weak<Awake>,
+    document: Weak<Loaded>,
     /// The name of the node.
     node: String,
     value: PhantomData<fn() -> T>,
 }
 
 impl<T: Replicated> Subscription<T> {
-    pub(in crate::net) fn new(hub: &Hub, document: &Arc<Awake>, dropped: watch::Receiver<()>) -> Self {
+    pub(in crate::net) fn new(hub: &Hub, document: &Arc<Loaded>, dropped: watch::Receiver<()>) -> Self {
         Self {
             notices: document.subscribe(hub.subscriber_events()),
             ended: hub.ended(),

@@ -15,10 +15,10 @@ use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
-use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId, Rested, UpdateError};
+use crate::proto::{Event, Machine, MemberState, Now, ParkedWriter, PeerError, PeerId, UpdateError};
 
 /// The other end of one peer of an engine, such as a QUIC link.
-pub(in crate::net) trait Outlet: Send + Sync {
+pub(in crate::net) trait PeerSink: Send + Sync {
     /// The engine may have a frame or a datagram for the peer.
     fn wake(&self);
 
@@ -29,7 +29,7 @@ pub(in crate::net) trait Outlet: Send + Sync {
 /// A document in memory. It does not depend on the type of the document.
 ///
 /// Its locks are held only for a moment, and never two at once.
-pub(in crate::net) struct Awake {
+pub(in crate::net) struct Loaded {
     /// The name of the document. It is empty for the document of [`Node::builder`](crate::Node::builder).
     pub(in crate::net) name: String,
     /// Whether the type of the document is a struct, so that hosts without the type can keep it.
@@ -47,7 +47,7 @@ pub(in crate::net) struct Awake {
     /// Whether a peer that has the document may have no conversation about it. The next change then opens one.
     is_quiet: AtomicBool,
     /// Whether the document waits for the store.
-    pub(in crate::net) is_unstored: AtomicBool,
+    pub(in crate::net) is_dirty: AtomicBool,
     /// The last known activity, and its time.
     active: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
@@ -59,9 +59,9 @@ pub(in crate::net) struct Awake {
     /// Whether each peer that answered lets this host write, by name.
     grants: Mutex<BTreeMap<String, bool>>,
     /// Whether the document was shut down and not opened since.
-    is_shut: AtomicBool,
+    is_closed: AtomicBool,
     /// The peers of the engine.
-    outlets: Mutex<BTreeMap<PeerId, Arc<dyn Outlet>>>,
+    sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
     visits: AtomicU64,
     /// Counts the inputs of the engine. Tasks that wait for an update or a report watch it.
@@ -99,7 +99,7 @@ struct Wanted {
     lacks_peers: bool,
 }
 
-impl Awake {
+impl Loaded {
     pub(in crate::net) fn new(name: &str, is_struct: bool, engine: Arc<SharedMachine>) -> Self {
         Machine::will_ask_to_save(&mut *engine.write());
         Self {
@@ -112,14 +112,14 @@ impl Awake {
             handles: AtomicUsize::new(0),
             compared: AtomicU64::new(0),
             is_quiet: AtomicBool::new(true),
-            is_unstored: AtomicBool::new(false),
+            is_dirty: AtomicBool::new(false),
             active: Mutex::new(((0, 0, 0), env::instant())),
             attached: AtomicU64::new(0),
             size: Mutex::default(),
             was_used: AtomicBool::new(false),
             grants: Mutex::default(),
-            is_shut: AtomicBool::new(false),
-            outlets: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+            sinks: Mutex::default(),
             visits: AtomicU64::new(0),
             progress: watch::Sender::new(0),
             timer: watch::Sender::new(None),
@@ -132,7 +132,7 @@ impl Awake {
         self.name.is_empty()
     }
 
-    /// Counts a use. The document stays in memory until [`unused`](Awake::unused).
+    /// Counts a use. The document stays in memory until [`unused`](Loaded::unused).
     pub(in crate::net) fn used(&self) {
         self.uses.fetch_add(1, Ordering::AcqRel);
     }
@@ -162,7 +162,7 @@ impl Awake {
 
     /// Returns whether the engine has peers.
     pub(in crate::net) fn has_peers(&self) -> bool {
-        !self.outlets().is_empty()
+        !self.sinks().is_empty()
     }
 
     pub(in crate::net) fn has_handles(&self) -> bool {
@@ -217,20 +217,20 @@ impl Awake {
 
     /// Removes the right to write from an unused engine and returns it with the state hash. Returns `None` if
     /// the engine has to stay.
-    pub(in crate::net) fn rest(&self) -> Option<(u64, Option<Rested>)> {
+    pub(in crate::net) fn evict(&self) -> Option<(u64, Option<ParkedWriter>)> {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
-        engine.can_rest().then(|| (engine.state_hash(), engine.rest()))
+        engine.can_evict().then(|| (engine.state_hash(), engine.park_writer()))
     }
 
     /// Refuses writes from now on.
-    pub(in crate::net) fn shut(&self) {
-        self.is_shut.store(true, Ordering::Release);
+    pub(in crate::net) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
     }
 
     /// Accepts writes again.
     pub(in crate::net) fn reopen(&self, hub: &Hub) {
-        if self.is_shut.swap(false, Ordering::AcqRel) {
+        if self.is_closed.swap(false, Ordering::AcqRel) {
             self.input(hub, |engine, now| engine.stay(now));
         }
     }
@@ -243,7 +243,7 @@ impl Awake {
 
     /// Returns an error if the document was shut down.
     pub(in crate::net) fn check_open(&self) -> Result<(), NodeError> {
-        if self.is_shut.load(Ordering::Acquire) { Err(NodeError::Stopped) } else { Ok(()) }
+        if self.is_closed.load(Ordering::Acquire) { Err(NodeError::Stopped) } else { Ok(()) }
     }
 
     /// Returns an error if all peers that answered let this host read only.
@@ -257,28 +257,28 @@ impl Awake {
         if is_read_only { Err(NodeError::Update(UpdateError::ReadOnly)) } else { Ok(()) }
     }
 
-    fn outlets(&self) -> MutexGuard<'_, BTreeMap<PeerId, Arc<dyn Outlet>>> {
-        self.outlets.lock()
+    fn sinks(&self) -> MutexGuard<'_, BTreeMap<PeerId, Arc<dyn PeerSink>>> {
+        self.sinks.lock()
     }
 
     /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
-    /// for the peer. The caller takes this data with [`output`](Awake::output) and passes received frames to
-    /// [`input`](Awake::input).
+    /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
+    /// [`input`](Loaded::input).
     pub(in crate::net) fn attach(
         &self,
         hub: &Hub,
         peer: PeerId,
-        outlet: Arc<dyn Outlet>,
+        sink: Arc<dyn PeerSink>,
         connect: impl FnOnce(&mut Machine, Now),
     ) {
-        self.outlets().insert(peer, outlet);
+        self.sinks().insert(peer, sink);
         self.attached.fetch_add(1, Ordering::Relaxed);
         self.input(hub, connect);
     }
 
     /// Disconnects a peer from the engine.
     pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
-        self.outlets().remove(&peer);
+        self.sinks().remove(&peer);
         self.input(hub, |engine, now| engine.disconnected(peer, now));
     }
 
@@ -353,14 +353,14 @@ impl Awake {
     /// Performs the requested actions after the lock is released.
     fn fulfil(&self, hub: &Hub, wanted: &Wanted) {
         for (peer, error) in &wanted.refused {
-            let outlet = self.outlets().get(peer).cloned();
-            if let Some(outlet) = outlet {
-                outlet.refuse(hub, error);
+            let sink = self.sinks().get(peer).cloned();
+            if let Some(sink) = sink {
+                sink.refuse(hub, error);
             }
         }
         self.set_timer(hub, wanted.due);
         if let Some(is_urgent) = wanted.store {
-            hub.unstored.add(self, is_urgent);
+            hub.dirty.add(self, is_urgent);
         }
         let lacks_members = !wanted.missing.is_empty() && !self.is_root();
         let seeks_members = lacks_members && hub.are_linked(&wanted.missing);
@@ -375,8 +375,8 @@ impl Awake {
             hub.offer(&self.name);
         }
         if !wanted.ready.is_empty() {
-            let outlets = self.outlets();
-            wanted.ready.iter().filter_map(|peer| outlets.get(peer)).for_each(|outlet| outlet.wake());
+            let sinks = self.sinks();
+            wanted.ready.iter().filter_map(|peer| sinks.get(peer)).for_each(|sink| sink.wake());
         }
         self.progressed();
     }
@@ -464,7 +464,7 @@ impl Awake {
             }
             Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
             Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
-            // The dialling tasks now read the table of members.
+            // The dialling tasks now read the member list.
             Event::Member(member) => {
                 if self.is_root() && member.state == MemberState::Retired {
                     hub.retired().push(member.name.clone());
@@ -506,7 +506,7 @@ impl Awake {
     }
 }
 
-impl Drop for Awake {
+impl Drop for Loaded {
     fn drop(&mut self) {
         self.conflicts.end();
     }

@@ -12,16 +12,18 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::access::Access;
-use super::loaded::Awake;
-use super::store::{Archive, is_volatile};
+use super::loaded::Loaded;
+use super::store::{StoreHandle, is_volatile};
 use super::typed::Document;
-use super::untyped::{Blind, Raw};
+use super::untyped::{UntypedBytes, UntypedStruct};
 use crate::net::Replicated;
 use crate::net::SharedMachine;
 use crate::net::env;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
-use crate::proto::{Config, Key, Line, MAX_NAME, Machine, RecoverError, Rested, Shut, Terms, Typed, key_of};
+use crate::proto::{
+    CloseReason, Config, Digest, Key, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms, Typed, key_of,
+};
 use crate::store::{DocumentInfo, Store, StoreError, StoreFault, inherit};
 
 /// Bytes of recent updates in memory for each named document.
@@ -44,53 +46,53 @@ pub(in crate::net) struct Documents {
 /// All documents by their keys. A document is in one of the two maps.
 #[derive(Default)]
 struct Table {
-    awake: BTreeMap<Key, Held>,
-    resting: BTreeMap<Key, Resting>,
+    loaded: BTreeMap<Key, Entry>,
+    evicted: BTreeMap<Key, Evicted>,
 }
 
 /// A document in memory.
-struct Held {
-    awake: Arc<Awake>,
+struct Entry {
+    loaded: Arc<Loaded>,
     /// A [`Document`] of its type.
     typed: Arc<dyn Any + Send + Sync>,
     make: Make,
     /// Whether the type is not known.
-    is_blind: bool,
+    is_untyped: bool,
 }
 
 /// A document in the store.
-struct Resting {
+struct Evicted {
     name: Box<str>,
     info: DocumentInfo,
     /// The right to write under the last replica id of this start.
-    rested: Option<Box<Rested>>,
+    parked: Option<Box<ParkedWriter>>,
     /// `None` until the program has opened the document with its type.
     make: Option<Make>,
 }
 
-impl Resting {
+impl Evicted {
     /// Returns the function that loads the document, with its type if the program has opened it.
     fn make(&self) -> Make {
-        self.make.unwrap_or(make_blind(self.info.is_struct))
+        self.make.unwrap_or(make_untyped(self.info.is_struct))
     }
 }
 
 /// Returns the function that loads a document without its type.
-fn make_blind(is_struct: bool) -> Make {
-    if is_struct { make::<Blind> } else { make::<Raw> }
+fn make_untyped(is_struct: bool) -> Make {
+    if is_struct { make::<UntypedStruct> } else { make::<UntypedBytes> }
 }
 
 /// Loads a document of one type.
-type Make = fn(&Arc<Hub>, &str, &mut dyn Store, Option<Rested>) -> Result<Held, OpenError>;
+type Make = fn(&Arc<Hub>, &str, &mut dyn Store, Option<ParkedWriter>) -> Result<Entry, OpenError>;
 
 /// A document in memory with its type, and the use that keeps it there.
-pub(in crate::net) type Opened<T> = (Use, Arc<Document<T>>);
+pub(in crate::net) type Opened<T> = (DocumentGuard, Arc<Document<T>>);
 
 /// A document that stays in memory as long as this value exists.
-pub(in crate::net) struct Use(Arc<Awake>);
+pub(in crate::net) struct DocumentGuard(Arc<Loaded>);
 
-impl Use {
-    pub(in crate::net) fn new(document: Arc<Awake>) -> Self {
+impl DocumentGuard {
+    pub(in crate::net) fn new(document: Arc<Loaded>) -> Self {
         document.used();
         Self(document)
     }
@@ -101,22 +103,22 @@ impl Use {
     }
 }
 
-impl Clone for Use {
+impl Clone for DocumentGuard {
     fn clone(&self) -> Self {
         Self::new(self.0.clone())
     }
 }
 
-impl Drop for Use {
+impl Drop for DocumentGuard {
     fn drop(&mut self) {
         self.0.unused();
     }
 }
 
-impl Deref for Use {
-    type Target = Arc<Awake>;
+impl Deref for DocumentGuard {
+    type Target = Arc<Loaded>;
 
-    fn deref(&self) -> &Arc<Awake> {
+    fn deref(&self) -> &Arc<Loaded> {
         &self.0
     }
 }
@@ -128,15 +130,15 @@ impl Documents {
 
     /// Notes the documents in the store.
     pub(in crate::net) fn found(&self, cluster: &str, documents: BTreeMap<String, DocumentInfo>) {
-        let resting = documents.into_iter().map(|(name, mut info)| {
+        let evicted = documents.into_iter().map(|(name, mut info)| {
             if info.state == 0 {
                 // Not known, so it must differ from that of every peer.
                 info.state = u64::from_le_bytes(env::random());
             }
-            let resting = Resting { name: name.as_str().into(), info, rested: None, make: None };
-            (key_of(cluster, &name), resting)
+            let evicted = Evicted { name: name.as_str().into(), info, parked: None, make: None };
+            (key_of(cluster, &name), evicted)
         });
-        self.table().resting = resting.collect();
+        self.table().evicted = evicted.collect();
     }
 
     pub(in crate::net) fn bytes(&self) -> usize {
@@ -150,36 +152,36 @@ impl Documents {
 
     pub(in crate::net) fn contains(&self, key: &Key) -> bool {
         let table = self.table();
-        table.awake.contains_key(key) || table.resting.contains_key(key)
+        table.loaded.contains_key(key) || table.evicted.contains_key(key)
     }
 
     pub(in crate::net) fn len(&self) -> usize {
         let table = self.table();
-        table.awake.len() + table.resting.len()
+        table.loaded.len() + table.evicted.len()
     }
 
     /// Returns all documents in memory.
-    pub(in crate::net) fn awake(&self) -> Vec<Use> {
-        self.table().awake.values().map(|held| Use::new(held.awake.clone())).collect()
+    pub(in crate::net) fn loaded(&self) -> Vec<DocumentGuard> {
+        self.table().loaded.values().map(|entry| DocumentGuard::new(entry.loaded.clone())).collect()
     }
 
     /// Returns the document in memory with the first key from this bound on.
-    pub(in crate::net) fn next_awake(&self, from: Bound<Key>) -> Option<(Key, Use)> {
+    pub(in crate::net) fn next_loaded(&self, from: Bound<Key>) -> Option<(Key, DocumentGuard)> {
         let table = self.table();
-        let (key, held) = table.awake.range((from, Bound::Unbounded)).next()?;
-        Some((*key, Use::new(held.awake.clone())))
+        let (key, entry) = table.loaded.range((from, Bound::Unbounded)).next()?;
+        Some((*key, DocumentGuard::new(entry.loaded.clone())))
     }
 
-    pub(in crate::net) fn resting(&self) -> usize {
-        self.table().resting.len()
+    pub(in crate::net) fn evicted(&self) -> usize {
+        self.table().evicted.len()
     }
 
     /// Returns the names of all documents.
     pub(in crate::net) fn names(&self) -> Vec<String> {
         let table = self.table();
-        let awake = table.awake.values().map(|held| held.awake.name.clone());
+        let loaded = table.loaded.values().map(|entry| entry.loaded.name.clone());
         let mut names: Vec<String> =
-            awake.chain(table.resting.values().map(|rest| rest.name.to_string())).collect();
+            loaded.chain(table.evicted.values().map(|evict| evict.name.to_string())).collect();
         names.sort_unstable();
         names
     }
@@ -187,26 +189,26 @@ impl Documents {
     /// Removes a document. Returns whether there was one, or `None` if it has handles.
     fn remove(&self, key: &Key) -> Option<bool> {
         let mut table = self.table();
-        if table.awake.get(key).is_some_and(|held| held.awake.has_handles()) {
+        if table.loaded.get(key).is_some_and(|entry| entry.loaded.has_handles()) {
             return None;
         }
-        let (awake, resting) = (table.awake.remove(key), table.resting.remove(key));
+        let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
         drop(table);
-        Some(awake.is_some() || resting.is_some())
+        Some(loaded.is_some() || evicted.is_some())
     }
 
     /// Moves a document out of memory if it is unused and the store has all of it.
-    pub(in crate::net) fn rest(&self, key: &Key) -> bool {
+    pub(in crate::net) fn evict(&self, key: &Key) -> bool {
         let mut table = self.table();
-        let Some(held) = table.awake.get(key).filter(|held| !held.awake.is_used()) else { return false };
-        let Some((state, rested)) = held.awake.rest() else { return false };
-        let info = DocumentInfo::new(state, held.awake.is_struct);
-        let (name, make) = (held.awake.name.as_str().into(), Some(held.make));
-        table.resting.insert(*key, Resting { name, info, rested: rested.map(Box::new), make });
-        let held = table.awake.remove(key);
+        let Some(entry) = table.loaded.get(key).filter(|entry| !entry.loaded.is_used()) else { return false };
+        let Some((state, parked)) = entry.loaded.evict() else { return false };
+        let info = DocumentInfo::new(state, entry.loaded.is_struct);
+        let (name, make) = (entry.loaded.name.as_str().into(), Some(entry.make));
+        table.evicted.insert(*key, Evicted { name, info, parked: parked.map(Box::new), make });
+        let entry = table.loaded.remove(key);
         drop(table);
         // This frees the document without the lock.
-        drop(held);
+        drop(entry);
         true
     }
 }
@@ -217,8 +219,8 @@ impl Hub {
     }
 
     /// Returns the store of a document.
-    pub(in crate::net) fn archive_of(&self, name: &str) -> &Arc<Archive> {
-        if is_volatile(name) { &self.memory } else { &self.archive }
+    pub(in crate::net) fn store_of(&self, name: &str) -> &Arc<StoreHandle> {
+        if is_volatile(name) { &self.memory } else { &self.store_handle }
     }
 
     /// Opens a document, or returns the open one.
@@ -230,8 +232,8 @@ impl Hub {
             return Err(OpenError::Name { len: name.len() });
         }
         self.check_running()?;
-        if !self.archive_of(name).has_names {
-            return Err(OpenError::OneDocument { place: self.archive_of(name).place.clone() });
+        if !self.store_of(name).has_names {
+            return Err(OpenError::OneDocument { place: self.store_of(name).place.clone() });
         }
         if let Some(document) = self.opened(name)? {
             return Ok(document);
@@ -240,7 +242,7 @@ impl Hub {
         if let Some(document) = self.opened(name)? {
             return Ok(document);
         }
-        self.unload_blind(name).await?;
+        self.unload_untyped(name).await?;
         self.load(name, make::<T>).await?;
         let document = self.opened(name)?.ok_or(OpenError::Host(NodeError::Stopped))?;
         drop(loading);
@@ -250,38 +252,38 @@ impl Hub {
     /// Returns a document in memory with its type.
     fn opened<T: Replicated>(&self, name: &str) -> Result<Option<Opened<T>>, OpenError> {
         let table = self.documents.table();
-        let Some(held) = table.awake.get(&self.key_of(name)) else { return Ok(None) };
-        if held.is_blind {
+        let Some(entry) = table.loaded.get(&self.key_of(name)) else { return Ok(None) };
+        if entry.is_untyped {
             return Ok(None);
         }
-        let document = held.typed.clone().downcast::<Document<T>>();
+        let document = entry.typed.clone().downcast::<Document<T>>();
         let document = document.map_err(|_| OpenError::OtherType { name: name.to_owned() })?;
-        let in_use = Use::new(held.awake.clone());
+        let in_use = DocumentGuard::new(entry.loaded.clone());
         drop(table);
         in_use.reopen(self);
         Ok(Some((in_use, document)))
     }
 
     /// Moves a document out of memory that is held without its type, so that it can be loaded with the type.
-    async fn unload_blind(&self, name: &str) -> Result<(), OpenError> {
-        let is_blind = |held: &Held| held.is_blind;
-        if !self.documents.table().awake.get(&self.key_of(name)).is_some_and(is_blind) {
+    async fn unload_untyped(&self, name: &str) -> Result<(), OpenError> {
+        let is_untyped = |entry: &Entry| entry.is_untyped;
+        if !self.documents.table().loaded.get(&self.key_of(name)).is_some_and(is_untyped) {
             return Ok(());
         }
         let (key, begun) = (self.key_of(name), env::instant());
         while let Some(document) = self.find(name) {
             let state = document.read(Machine::state_hash);
-            self.each_link(|link| link.talks.release(self, name, Shut::Rest(state)));
-            document.input(self, |engine, now| engine.hurry_store(&engine.token(), now));
-            self.unstored.add(&document, true);
+            self.each_link(|link| link.substreams.release(self, name, CloseReason::Idle(state)));
+            document.input(self, |engine, now| engine.flush_store(&engine.token(), now));
+            self.dirty.add(&document, true);
             drop(document);
-            if self.documents.rest(&key) {
+            if self.documents.evict(&key) {
                 break;
             }
             if begun.elapsed() > self.net.drain_timeout {
                 let reason = "the document is still in exchange or not stored yet; open it again".to_owned();
                 let fault = StoreFault::Disk { kind: ErrorKind::TimedOut, reason };
-                return Err(OpenError::Store(StoreError::new(&*self.archive_of(name).place, fault)));
+                return Err(OpenError::Store(StoreError::new(&*self.store_of(name).place, fault)));
             }
             sleep(Duration::from_millis(2)).await;
         }
@@ -296,7 +298,7 @@ impl Hub {
         self: &Arc<Self>,
         name: &str,
         theirs: Terms,
-    ) -> Result<Use, Shut<'static>> {
+    ) -> Result<DocumentGuard, CloseReason<'static>> {
         if let Some(document) = self.find(name) {
             return Ok(document);
         }
@@ -304,40 +306,40 @@ impl Hub {
         if let Some(document) = self.find(name) {
             return Ok(document);
         }
-        let resting = self.documents.table().resting.get(&self.key_of(name)).map(Resting::make);
-        let make = match resting {
+        let evicted = self.documents.table().evicted.get(&self.key_of(name)).map(Evicted::make);
+        let make = match evicted {
             Some(make) => make,
-            None if !self.keeps_all => return Err(Shut::Absent),
-            None if self.documents.len() >= MAX_DOCUMENTS => return Err(Shut::Later),
-            None => make_blind(theirs.is_struct),
+            None if !self.keeps_all => return Err(CloseReason::Absent),
+            None if self.documents.len() >= MAX_DOCUMENTS => return Err(CloseReason::Later),
+            None => make_untyped(theirs.is_struct),
         };
         if self.documents.bytes() > self.net.awake_bytes {
-            return Err(Shut::Later);
+            return Err(CloseReason::Later);
         }
         if let Err(error) = self.load(name, make).await {
             tracing::error!(node = %self.name, document = name, %error, "document not loaded");
         }
-        self.find(name).ok_or(Shut::Absent)
+        self.find(name).ok_or(CloseReason::Absent)
     }
 
     /// Returns a document in memory.
-    pub(in crate::net) fn find(&self, name: &str) -> Option<Use> {
+    pub(in crate::net) fn find(&self, name: &str) -> Option<DocumentGuard> {
         let table = self.documents.table();
-        table.awake.get(&self.key_of(name)).map(|held| Use::new(held.awake.clone()))
+        table.loaded.get(&self.key_of(name)).map(|entry| DocumentGuard::new(entry.loaded.clone()))
     }
 
     /// Loads a document that is not in memory. It is empty if the store does not have it.
     async fn load(self: &Arc<Self>, name: &str, make: Make) -> Result<(), OpenError> {
         let key = self.key_of(name);
-        let rested = self.documents.table().resting.get_mut(&key).and_then(|resting| resting.rested.take());
+        let parked = self.documents.table().evicted.get_mut(&key).and_then(|evicted| evicted.parked.take());
         let (hub, called) = (self.clone(), name.to_owned());
         let load =
-            self.archive_of(name).with(move |store| make(&hub, &called, store, rested.map(|rested| *rested)));
-        let held = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
-        self.documents.bytes.fetch_add(held.awake.measure(), Ordering::Relaxed);
+            self.store_of(name).with(move |store| make(&hub, &called, store, parked.map(|parked| *parked)));
+        let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
+        self.documents.bytes.fetch_add(entry.loaded.measure(), Ordering::Relaxed);
         let mut table = self.documents.table();
-        table.resting.remove(&key);
-        table.awake.insert(key, held);
+        table.evicted.remove(&key);
+        table.loaded.insert(key, entry);
         drop(table);
         self.documents_changed.notify_one();
         Ok(())
@@ -349,9 +351,9 @@ impl Hub {
         self.give_up_rights(name).await?;
         let (key, _loading) = (self.key_of(name), self.documents.loading.lock().await);
         let was_held = self.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
-        self.each_link(|link| _ = link.talks.shut(name, Shut::Absent));
+        self.each_link(|link| _ = link.substreams.close(name, CloseReason::Absent));
         let called = name.to_owned();
-        match self.archive_of(name).with(move |store| store.forget_document(&called)).await {
+        match self.store_of(name).with(move |store| store.forget_document(&called)).await {
             Some(Err(error)) => Err(OpenError::Store(error)),
             _ => Ok(was_held),
         }
@@ -360,7 +362,7 @@ impl Hub {
     /// Gives the rights in a document to a peer before the document is forgotten.
     async fn give_up_rights(self: &Arc<Self>, name: &str) -> Result<(), OpenError> {
         let holds_rights = || OpenError::HoldsRights { name: name.to_owned() };
-        let is_blind = |held: &Held| held.is_blind;
+        let is_untyped = |entry: &Entry| entry.is_untyped;
         if self.state_of(name).is_none() {
             return Ok(());
         }
@@ -368,10 +370,10 @@ impl Hub {
         if document.has_handles() {
             return Err(OpenError::InUse { name: name.to_owned() });
         }
-        if self.documents.table().awake.get(&self.key_of(name)).is_some_and(is_blind) {
+        if self.documents.table().loaded.get(&self.key_of(name)).is_some_and(is_untyped) {
             // Only documents with rights have a list of starts.
             let called = name.to_owned();
-            let starts = self.archive_of(name).with(move |store| store.begin_start(&called, &[])).await;
+            let starts = self.store_of(name).with(move |store| store.begin_start(&called, &[])).await;
             let has_starts = matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty());
             return if has_starts { Err(holds_rights()) } else { Ok(()) };
         }
@@ -388,24 +390,25 @@ impl Hub {
     }
 
     /// Returns the keys and state hashes of the documents among these that this host exchanges with the peer, sorted.
-    pub(in crate::net) fn lines(&self, peer: &str, keys: RangeInclusive<Key>) -> Vec<Line> {
+    pub(in crate::net) fn digests(&self, peer: &str, keys: RangeInclusive<Key>) -> Vec<Digest> {
         let table = self.documents.table();
-        let resting =
-            table.resting.range(keys.clone()).filter(|(_, resting)| self.may_see(peer, &resting.name));
-        let mut lines: Vec<Line> = resting.map(|(key, resting)| (*key, resting.info.state)).collect();
-        let awake = table.awake.range(keys).filter(|(_, held)| self.may_see(peer, &held.awake.name));
-        let awake: Vec<(Key, Use)> = awake.map(|(key, held)| (*key, Use::new(held.awake.clone()))).collect();
+        let evicted =
+            table.evicted.range(keys.clone()).filter(|(_, evicted)| self.may_see(peer, &evicted.name));
+        let mut digests: Vec<Digest> = evicted.map(|(key, evicted)| (*key, evicted.info.state)).collect();
+        let loaded = table.loaded.range(keys).filter(|(_, entry)| self.may_see(peer, &entry.loaded.name));
+        let loaded: Vec<(Key, DocumentGuard)> =
+            loaded.map(|(key, entry)| (*key, DocumentGuard::new(entry.loaded.clone()))).collect();
         drop(table);
-        lines.extend(awake.into_iter().map(|(key, awake)| (key, awake.read(Machine::state_hash))));
-        lines.sort_unstable();
-        lines
+        digests.extend(loaded.into_iter().map(|(key, loaded)| (key, loaded.read(Machine::state_hash))));
+        digests.sort_unstable();
+        digests
     }
 
     /// Returns the name of a document.
     pub(in crate::net) fn name_of(&self, key: &Key) -> Option<String> {
         let table = self.documents.table();
-        let awake = table.awake.get(key).map(|held| held.awake.name.clone());
-        awake.or_else(|| table.resting.get(key).map(|resting| resting.name.to_string()))
+        let loaded = table.loaded.get(key).map(|entry| entry.loaded.name.clone());
+        loaded.or_else(|| table.evicted.get(key).map(|evicted| evicted.name.to_string()))
     }
 
     /// Returns the terms of a conversation with a peer. Returns `None` if the peer may not see the document, or if
@@ -416,9 +419,9 @@ impl Hub {
             return None;
         }
         let (key, table) = (self.key_of(name), self.documents.table());
-        let (is_used, is_struct) = match (table.awake.get(&key), table.resting.get(&key)) {
-            (Some(held), _) => (held.awake.has_handles(), held.awake.is_struct),
-            (None, Some(resting)) => (false, resting.info.is_struct),
+        let (is_used, is_struct) = match (table.loaded.get(&key), table.evicted.get(&key)) {
+            (Some(entry), _) => (entry.loaded.has_handles(), entry.loaded.is_struct),
+            (None, Some(evicted)) => (false, evicted.info.is_struct),
             _ => return None,
         };
         Some(Terms { is_used, is_struct, is_read_only: access == Access::Read })
@@ -428,12 +431,12 @@ impl Hub {
     pub(in crate::net) fn state_of(&self, name: &str) -> Option<u64> {
         let key = self.key_of(name);
         let table = self.documents.table();
-        if let Some(resting) = table.resting.get(&key) {
-            return Some(resting.info.state);
+        if let Some(evicted) = table.evicted.get(&key) {
+            return Some(evicted.info.state);
         }
-        let awake = table.awake.get(&key).map(|held| Use::new(held.awake.clone()))?;
+        let loaded = table.loaded.get(&key).map(|entry| DocumentGuard::new(entry.loaded.clone()))?;
         drop(table);
-        Some(awake.read(Machine::state_hash))
+        Some(loaded.read(Machine::state_hash))
     }
 }
 
@@ -441,18 +444,18 @@ fn make<T: Replicated>(
     hub: &Arc<Hub>,
     name: &str,
     store: &mut dyn Store,
-    rested: Option<Rested>,
-) -> Result<Held, OpenError> {
+    parked: Option<ParkedWriter>,
+) -> Result<Entry, OpenError> {
     let (config, refused) = (hub.read(|engine| named(engine.config())), |error| refused(name, error));
-    let is_opaque = TypeId::of::<T>() == TypeId::of::<Raw>();
+    let is_opaque = TypeId::of::<T>() == TypeId::of::<UntypedBytes>();
     let engine = Machine::<Typed<T>>::named(config, env::random(), hub.now(), is_opaque);
     let mut engine = engine.map_err(|error| refused(error.into()))?;
-    let is_blind = is_opaque || TypeId::of::<T>() == TypeId::of::<Blind>();
-    recover(hub, engine.any_mut(), (name, T::IS_STRUCT, is_blind), store, rested)?;
+    let is_untyped = is_opaque || TypeId::of::<T>() == TypeId::of::<UntypedStruct>();
+    recover(hub, engine.any_mut(), (name, T::IS_STRUCT, is_untyped), store, parked)?;
     let engine = Arc::new(SharedMachine::new(engine));
-    let awake = Arc::new(Awake::new(name, T::IS_STRUCT, engine.clone()));
-    let typed = Document::new(hub, awake.clone(), engine);
-    Ok(Held { awake, typed, make: make::<T>, is_blind })
+    let loaded = Arc::new(Loaded::new(name, T::IS_STRUCT, engine.clone()));
+    let typed = Document::new(hub, loaded.clone(), engine);
+    Ok(Entry { loaded, typed, make: make::<T>, is_untyped })
 }
 
 fn refused(name: &str, error: RecoverError) -> OpenError {
@@ -463,19 +466,19 @@ fn refused(name: &str, error: RecoverError) -> OpenError {
 fn recover(
     hub: &Hub,
     engine: &mut Machine,
-    (name, is_struct, is_blind): (&str, bool, bool),
+    (name, is_struct, is_untyped): (&str, bool, bool),
     store: &mut dyn Store,
-    rested: Option<Rested>,
+    parked: Option<ParkedWriter>,
 ) -> Result<(), OpenError> {
     let (stored, now) = (store.load_document(name).map_err(OpenError::Store)?, hub.now());
     let members = store.document_members(name).map_err(OpenError::Store)?;
     let recovered = engine.recover_from(now, stored);
-    let recovered = recovered.and_then(|()| engine.keep_roll(&hub.name, &members, is_blind, now));
+    let recovered = recovered.and_then(|()| engine.keep_roster(&hub.name, &members, is_untyped, now));
     recovered.map_err(|error| refused(name, error))?;
-    if hub.archive_of(name).is_volatile {
+    if hub.store_of(name).is_volatile {
         engine.assume_volatile();
     }
-    let resumes = rested.is_some_and(|rested| engine.resume(rested));
+    let resumes = parked.is_some_and(|parked| engine.resume(parked));
     if !resumes && let Err(error) = inherit(engine, store, (name, is_struct), now) {
         tracing::warn!(document = name, %error, "replica id not stored, rights of earlier starts not taken over");
     }
@@ -488,7 +491,7 @@ fn named(config: &Config) -> Config {
     // At least one update must fit.
     let log_bytes = config.log_bytes.min(LOG_BYTES.max(config.max_update_bytes));
     Config {
-        // The document of the empty name keeps the table of members. An engine without a name keeps none.
+        // The document of the empty name keeps the member list. An engine without a name keeps none.
         name: String::new(),
         // The links belong to the host.
         few_links: false,

@@ -15,7 +15,7 @@ pub(in crate::net) fn is_volatile(document: &str) -> bool {
 }
 
 /// A store that several tasks use, one at a time.
-pub(in crate::net) struct Archive {
+pub(in crate::net) struct StoreHandle {
     /// `None` after it was closed.
     store: Mutex<Option<Box<dyn Store>>>,
     pub(in crate::net) place: String,
@@ -28,7 +28,7 @@ pub(in crate::net) struct Archive {
     pub(in crate::net) has_names: bool,
 }
 
-impl Archive {
+impl StoreHandle {
     /// Returns the store, and its named documents. Without a store, resting documents stay
     /// in memory, as bytes.
     pub(in crate::net) async fn open(
@@ -44,8 +44,8 @@ impl Archive {
         let (documents, store) = spawn_blocking(list).await.map_err(|_| panicked(&place))?;
         let (documents, store) = (documents?, Mutex::new(Some(store)));
         let has_names = documents.is_some();
-        let archive = Self { store, place, wait, is_volatile, is_given, has_names };
-        Ok((Arc::new(archive), documents.unwrap_or_default()))
+        let store_handle = Self { store, place, wait, is_volatile, is_given, has_names };
+        Ok((Arc::new(store_handle), documents.unwrap_or_default()))
     }
 
     /// Returns a store in memory for the volatile documents.

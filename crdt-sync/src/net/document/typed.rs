@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::loaded::Awake;
+use super::loaded::Loaded;
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::conflicts::{ConflictWatch, Journal, look_at_some};
 use crate::net::{Replicated, SharedMachine};
@@ -13,7 +13,7 @@ use crate::proto::Typed;
 
 /// A document in memory, with its type.
 pub(in crate::net) struct Document<T: Replicated> {
-    pub(in crate::net) awake: Arc<Awake>,
+    pub(in crate::net) loaded: Arc<Loaded>,
     /// The same engine as that of `awake`.
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The last conflicts.
@@ -24,13 +24,13 @@ impl<T: Replicated> Document<T> {
     /// Starts the tasks of a document that is in memory from now on.
     pub(in crate::net) fn new(
         hub: &Arc<Hub>,
-        awake: Arc<Awake>,
+        loaded: Arc<Loaded>,
         engine: Arc<SharedMachine<Typed<T>>>,
     ) -> Arc<Self> {
-        let document = Arc::new(Self { awake, engine, journal: Journal::default() });
-        let (awake, this) = (Arc::downgrade(&document.awake), Arc::downgrade(&document));
-        spawn(hub, keep_time(hub.clone(), awake, document.awake.timer()));
-        spawn(hub, watch_conflicts(document.awake.conflicts.clone(), this));
+        let document = Arc::new(Self { loaded, engine, journal: Journal::default() });
+        let (loaded, this) = (Arc::downgrade(&document.loaded), Arc::downgrade(&document));
+        spawn(hub, keep_time(hub.clone(), loaded, document.loaded.timer()));
+        spawn(hub, watch_conflicts(document.loaded.conflicts.clone(), this));
         document
     }
 }
@@ -38,7 +38,7 @@ impl<T: Replicated> Document<T> {
 /// Calls the engine of a document when its timer is due, until the document leaves memory.
 pub(in crate::net) async fn keep_time(
     hub: Arc<Hub>,
-    document: Weak<Awake>,
+    document: Weak<Loaded>,
     mut timer: watch::Receiver<Option<Instant>>,
 ) {
     loop {

@@ -8,18 +8,18 @@ use crdt_core::{Crdt, EwFlag};
 /// Holds a document of any derived struct. All its entries belong to unknown fields, which are kept, merged and
 /// passed on (I10). The one field here has the last tag, which no struct should use.
 #[derive(Crdt)]
-pub(in crate::net) struct Blind {
+pub(in crate::net) struct UntypedStruct {
     #[crdt(tag = 4_294_967_295)]
     _nothing: EwFlag,
 }
 
 /// Holds a document of any other type. Its entries are bytes, whose lengths the writer gives.
 #[derive(Default)]
-pub(in crate::net) struct Raw {
+pub(in crate::net) struct UntypedBytes {
     entries: usize,
 }
 
-impl Crdt for Raw {
+impl Crdt for UntypedBytes {
     type Entry = Opaque;
     type Slot = ();
     type Scratch = ();
@@ -66,7 +66,7 @@ impl Crdt for Raw {
     fn drain((): &mut (), _: impl FnMut(u64, Opaque)) {}
 }
 
-impl Wire for Raw {
+impl Wire for UntypedBytes {
     fn encode_entry(entry: &Opaque, out: &mut Writer) -> Result<(), EncodeError> {
         out.raw(&entry.bytes);
         Ok(())

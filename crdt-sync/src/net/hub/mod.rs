@@ -15,9 +15,9 @@ use tracing::Instrument;
 use super::SharedMachine;
 use super::config::NetConfig;
 use super::document::access::{Access, Rule};
-use super::document::loaded::Awake;
-use super::document::registry::{Documents, Use};
-use super::document::store::Archive;
+use super::document::loaded::Loaded;
+use super::document::registry::{DocumentGuard, Documents};
+use super::document::store::StoreHandle;
 use super::env;
 use super::error::NodeError;
 use super::link::connection::Link;
@@ -27,16 +27,16 @@ use super::status::inbound::Inbound;
 use super::status::notice::Notice;
 use super::status::report::{Connections, Traffic};
 use super::status::store_health::StoreHealth;
-use super::tasks::persist::named::Unstored;
+use super::tasks::persist::named::DirtySet;
 use super::tls::validity::Validity;
-use super::transport::admission::Admission;
-use super::transport::allowlist::{Door, Network};
+use super::transport::admission::HandshakeLimits;
+use super::transport::allowlist::{Admission, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
 use crate::proto::{Batch, Machine, Now, PeerId};
 
 /// The interval between two warnings about failed handshakes of strangers.
-const SELDOM: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
 /// of them.
 const SUBSCRIBER_EVENTS: usize = 1 << 20;
@@ -55,7 +55,7 @@ pub(super) struct Hub {
     pub(super) trust: Trust,
     pub(super) runtime: Handle,
     pub(super) max_frame: usize,
-    pub(super) admission: Door,
+    pub(super) admission: Admission,
     pub(super) store: StoreHealth,
     pub(super) clock: ClockWatch,
     pub(super) inbound: Inbound,
@@ -63,18 +63,18 @@ pub(super) struct Hub {
     pub(super) socket_lost: AtomicBool,
     /// The validity of the current certificate.
     validity: Mutex<Option<Validity>>,
-    /// The document of the empty name. Its engine also keeps the table of members.
-    pub(super) root: Arc<Awake>,
+    /// The document of the empty name. Its engine also keeps the member list.
+    pub(super) root: Arc<Loaded>,
     /// Whether the program has a document of the empty name.
     pub(super) has_root: bool,
     /// The documents with a name.
     pub(super) documents: Documents,
     /// Wakes the task that looks for idle documents.
     pub(super) documents_changed: Notify,
-    pub(super) unstored: Unstored,
-    pub(super) archive: Arc<Archive>,
+    pub(super) dirty: DirtySet,
+    pub(super) store_handle: Arc<StoreHandle>,
     /// The place where volatile documents rest.
-    pub(super) memory: Arc<Archive>,
+    pub(super) memory: Arc<StoreHandle>,
     /// Whether the host also keeps documents that it never opened.
     pub(super) keeps_all: bool,
     /// Whether the node links to its neighbours only.
@@ -94,7 +94,7 @@ pub(super) struct Hub {
     /// Counts the changes of the table of links. Dialling tasks watch it.
     link_changes: watch::Sender<u64>,
     /// Ends the pauses between attempts to dial.
-    hurry: watch::Sender<()>,
+    retry_now: watch::Sender<()>,
 }
 
 /// The connections of a node.
@@ -109,7 +109,7 @@ pub(super) struct Links {
     /// The addresses of the peers whose links were cut.
     pub(super) cut_off: BTreeMap<String, SocketAddr>,
     /// Names with a connection that is being settled.
-    pub(super) settling: BTreeSet<String>,
+    pub(super) resolving: BTreeSet<String>,
     /// The known state of each peer.
     pub(super) peers: PeerTable,
     /// Counts of connections. The number of open ones is not kept here.
@@ -136,7 +136,7 @@ impl Links {
     /// because strangers can cause any number of failures.
     pub(super) fn incoming_failed(&mut self) -> bool {
         self.counts.incoming_failed += 1;
-        let tell = self.told.is_none_or(|told| told.elapsed() >= SELDOM);
+        let tell = self.told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
         if tell {
             self.told = Some(env::instant());
         }
@@ -163,19 +163,19 @@ impl Hub {
         engine: Arc<SharedMachine>,
         (net, allowed): (NetConfig, Vec<Network>),
         (endpoint, trust): (quinn::Endpoint, Trust),
-        archive: Arc<Archive>,
+        store_handle: Arc<StoreHandle>,
         (has_root, keeps_all, access): (bool, bool, Option<Rule>),
     ) -> Self {
         let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
         let few_links = config.few_links;
         // Members that both use a document may have no link to each other.
-        let keeps_all = keeps_all || few_links && archive.has_names;
+        let keeps_all = keeps_all || few_links && store_handle.has_names;
         let begin = Now { mono: Duration::ZERO, wall_ms: env::wall_ms() };
         Self {
             name: name.to_owned(),
             cluster: config.cluster,
             incarnation: env::random(),
-            admission: Door::new(allowed, Admission::new(net.handshakes_per_ip)),
+            admission: Admission::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
             store: StoreHealth::default(),
             clock: ClockWatch::new(begin, config.max_drift),
             inbound: Inbound::default(),
@@ -186,12 +186,12 @@ impl Hub {
             trust,
             runtime: Handle::current(),
             max_frame: config.max_frame,
-            root: Arc::new(Awake::new("", false, engine)),
+            root: Arc::new(Loaded::new("", false, engine)),
             documents: Documents::default(),
             documents_changed: Notify::new(),
-            unstored: Unstored::default(),
-            archive,
-            memory: Archive::in_memory(),
+            dirty: DirtySet::default(),
+            store_handle,
+            memory: StoreHandle::in_memory(),
             has_root,
             keeps_all,
             few_links,
@@ -205,7 +205,7 @@ impl Hub {
             orphaned: AtomicBool::new(false),
             ended: watch::Sender::new(false),
             link_changes: watch::Sender::new(0),
-            hurry: watch::Sender::new(()),
+            retry_now: watch::Sender::new(()),
         }
     }
 
@@ -253,7 +253,7 @@ impl Hub {
     pub(super) fn next_batch(&self) -> Option<Batch> {
         let has_root = self.has_root;
         let poll =
-            |engine: &mut Machine, _| if has_root { engine.poll_persist() } else { engine.poll_roll() };
+            |engine: &mut Machine, _| if has_root { engine.poll_persist() } else { engine.poll_roster() };
         let batch = self.root.output(self, poll);
         self.store.given(batch.is_some());
         batch
@@ -312,7 +312,7 @@ impl Hub {
     }
 
     /// Records that a document is not exchanged with a peer. The link and its other documents continue.
-    pub(super) fn fault(&self, link: &Link, document: &Awake, error: LinkError) {
+    pub(super) fn fault(&self, link: &Link, document: &Loaded, error: LinkError) {
         let (name, address) = (link.name.clone(), link.address());
         tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
         document.notify(Notice::Refused { name, address, error });
@@ -328,13 +328,13 @@ impl Hub {
     }
 
     /// Returns a receiver that sees every request to dial at once from now on.
-    pub(super) fn hurries(&self) -> watch::Receiver<()> {
-        self.hurry.subscribe()
+    pub(super) fn retries(&self) -> watch::Receiver<()> {
+        self.retry_now.subscribe()
     }
 
     /// Ends all pauses between attempts to dial, because the cause of earlier failures may be gone.
-    pub(super) fn hurry(&self) {
-        self.hurry.send_replace(());
+    pub(super) fn retry_now(&self) {
+        self.retry_now.send_replace(());
         self.links_changed();
     }
 
@@ -348,8 +348,8 @@ impl Hub {
     }
 
     /// Returns all documents in memory.
-    pub(super) fn awake(&self) -> Vec<Use> {
-        std::iter::once(Use::new(self.root.clone())).chain(self.documents.awake()).collect()
+    pub(super) fn loaded(&self) -> Vec<DocumentGuard> {
+        std::iter::once(DocumentGuard::new(self.root.clone())).chain(self.documents.loaded()).collect()
     }
 
     /// Calls `each` with every link, without the lock on their table.
@@ -360,7 +360,7 @@ impl Hub {
 
     /// Sends a notice to the subscribers of all documents.
     pub(super) fn notify(&self, notice: &Notice) {
-        self.awake().iter().for_each(|document| document.notify(notice.clone()));
+        self.loaded().iter().for_each(|document| document.notify(notice.clone()));
     }
 
     /// Returns how many notices a subscriber can be behind.
@@ -403,7 +403,7 @@ impl Hub {
         }
         self.orphaned.store(true, Ordering::Release);
         tracing::error!(node = %self.name, "the runtime of the node is gone");
-        self.awake().iter().for_each(|document| document.progressed());
+        self.loaded().iter().for_each(|document| document.progressed());
     }
 
     pub(super) fn validity(&self) -> Option<Validity> {
@@ -419,7 +419,7 @@ impl Hub {
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         self.links().live.values().for_each(|link| link.wake.notify_one());
-        self.awake().iter().for_each(|document| document.progressed());
+        self.loaded().iter().for_each(|document| document.progressed());
         self.links_changed();
     }
 

@@ -10,11 +10,11 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::net::document::loaded::Outlet;
+use crate::net::document::loaded::PeerSink;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::report::{LinkStatus, Traffic};
-use crate::net::tasks::substreams::Talks;
+use crate::net::tasks::substreams::Substreams;
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
@@ -50,7 +50,7 @@ pub(in crate::net) struct Link {
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
     /// The conversations about named documents.
-    pub(in crate::net) talks: Talks,
+    pub(in crate::net) substreams: Substreams,
     heard: Mutex<Heard>,
     /// The number of the last probe. `answered` has the number of the last probe that the peer answered.
     asked: AtomicU64,
@@ -65,7 +65,7 @@ struct Heard {
 }
 
 /// The link is a peer of the document of the empty name.
-impl Outlet for Link {
+impl PeerSink for Link {
     fn wake(&self) {
         self.wake.notify_one();
     }
@@ -88,7 +88,7 @@ impl Link {
             name,
             incarnation,
             dialled,
-            talks: Talks::new(dialled, keeps_all, max_frame),
+            substreams: Substreams::new(dialled, keeps_all, max_frame),
             connection,
             wake: Notify::new(),
             frames_sent: AtomicU64::new(0),
@@ -146,7 +146,8 @@ impl Link {
             dialled: self.dialled,
             round_trip: self.connection.rtt(),
             since_heard: self.heard().elapsed(),
-            waiting_bytes: self.waiting.load(Ordering::Relaxed) + self.talks.waiting.load(Ordering::Relaxed),
+            waiting_bytes: self.waiting.load(Ordering::Relaxed)
+                + self.substreams.waiting.load(Ordering::Relaxed),
             waiting_datagram_bytes: DATAGRAM_BUFFER
                 .saturating_sub(self.connection.datagram_send_buffer_space()),
             traffic: self.traffic(),

@@ -130,10 +130,10 @@ impl ConflictWatch {
 
 /// The last conflicts of one document.
 pub(in crate::net) struct Journal<T: Replicated> {
-    lines: Mutex<VecDeque<Line<T::Entry>>>,
+    entries: Mutex<VecDeque<Record<T::Entry>>>,
 }
 
-struct Line<E> {
+struct Record<E> {
     record: ConflictRecord<E>,
     since: Instant,
     /// The encoded size of its values.
@@ -142,40 +142,40 @@ struct Line<E> {
 
 impl<T: Replicated> Default for Journal<T> {
     fn default() -> Self {
-        Self { lines: Mutex::default() }
+        Self { entries: Mutex::default() }
     }
 }
 
 impl<T: Replicated> Journal<T> {
-    fn lines(&self) -> MutexGuard<'_, VecDeque<Line<T::Entry>>> {
-        self.lines.lock()
+    fn entries(&self) -> MutexGuard<'_, VecDeque<Record<T::Entry>>> {
+        self.entries.lock()
     }
 
     /// Returns the last conflicts, the oldest first.
     pub(in crate::net) fn records(&self) -> Vec<ConflictRecord<T::Entry>> {
-        self.lines().iter().map(|line| line.record.clone()).collect()
+        self.entries().iter().map(|entry| entry.record.clone()).collect()
     }
 
     /// Adds a line. The oldest give way if there are too many, or they are too large.
-    fn add(&self, line: Line<T::Entry>) {
-        let mut lines = self.lines();
-        lines.push_back(line);
-        while lines.len() > KEPT || lines.iter().map(|line| line.bytes).sum::<usize>() > KEPT_BYTES {
-            lines.pop_front();
+    fn add(&self, entry: Record<T::Entry>) {
+        let mut entries = self.entries();
+        entries.push_back(entry);
+        while entries.len() > KEPT || entries.iter().map(|entry| entry.bytes).sum::<usize>() > KEPT_BYTES {
+            entries.pop_front();
         }
     }
 
     /// Notes which conflicts are settled, given whether a write still takes part in one.
-    fn settle(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
+    fn resolve_duplicates(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
         (counts.open, counts.most_siblings) = (0, 0);
-        for line in self.lines().iter_mut().filter(|line| line.record.settled_after.is_none()) {
-            if is_open(line.record.dot) {
+        for entry in self.entries().iter_mut().filter(|entry| entry.record.settled_after.is_none()) {
+            if is_open(entry.record.dot) {
                 counts.open += 1;
-                let others = line.record.writes.as_ref().map_or(1, |writes| writes.others.len());
+                let others = entry.record.writes.as_ref().map_or(1, |writes| writes.others.len());
                 counts.most_siblings = counts.most_siblings.max(others + 1);
             } else {
-                let after = line.since.elapsed();
-                line.record.settled_after = Some(after);
+                let after = entry.since.elapsed();
+                entry.record.settled_after = Some(after);
                 counts.settled += 1;
                 counts.settled_after = counts.settled_after.saturating_add(after);
             }
@@ -202,14 +202,14 @@ pub(in crate::net) fn look_at_some<T: Replicated>(
 ) -> bool {
     let found = watch.take();
     let engine = engine.read();
-    let lines: Vec<_> = found.iter().map(|found| look(engine.doc(), *found)).collect();
+    let entries: Vec<_> = found.iter().map(|found| look(engine.doc(), *found)).collect();
     let mut counts = watch.counts();
     let before = counts.unseen;
-    for line in lines {
-        counts.count(line.record.kind);
-        journal.add(line);
+    for entry in entries {
+        counts.count(entry.record.kind);
+        journal.add(entry);
     }
-    journal.settle(&mut counts, |dot| engine.doc().is_contested(dot));
+    journal.resolve_duplicates(&mut counts, |dot| engine.doc().is_contested(dot));
     drop(engine);
     let mut state = watch.state();
     // Conflicts without room in the queue were only counted.
@@ -230,7 +230,7 @@ impl ConflictCounts {
 }
 
 /// Describes a conflict.
-fn look<T: Replicated>(doc: &Doc<T>, (update, dot): (Dot, Dot)) -> Line<T::Entry> {
+fn look<T: Replicated>(doc: &Doc<T>, (update, dot): (Dot, Dot)) -> Record<T::Entry> {
     let writes = doc.conflict_of(dot);
     let kind = match &writes {
         None => ConflictKind::Unseen,
@@ -244,7 +244,7 @@ fn look<T: Replicated>(doc: &Doc<T>, (update, dot): (Dot, Dot)) -> Line<T::Entry
     // A conflict that is settled already was open for less than a moment.
     let settled_after = (kind == ConflictKind::Unseen).then_some(Duration::ZERO);
     let record = ConflictRecord { at: env::wall(), update, dot, kind, writes, settled_after };
-    Line { record, since: env::instant(), bytes }
+    Record { record, since: env::instant(), bytes }
 }
 
 /// Returns the bytes of all writes of a conflict.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use quinn::Incoming;
 use tokio::time::{sleep, timeout};
 
-use super::handshake::{Greeted, Unmet, Whom, greet};
+use super::handshake::{ExpectedPeer, Greeted, HandshakeError, greet};
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::report::Connections;
 use crate::net::transport::admission::{Answer, COOLING, Shaking};
@@ -27,7 +27,7 @@ pub(in crate::net) async fn guard(hub: Arc<Hub>, socket: Replacement) {
         hub.socket_lost.store(is_without, Ordering::Relaxed);
         if !is_without {
             // Dial unreachable peers at once.
-            hub.hurry();
+            hub.retry_now();
         }
     };
     socket.run(&hub.endpoint, is_without).await;
@@ -65,14 +65,14 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
     let handshake = async {
         let connection = incoming.accept().map_err(|error| LinkError::handshake(&error))?;
         let connection = connection.await.map_err(|error| LinkError::handshake(&error))?;
-        greet(connection, hub.incarnation, Whom::Anybody).await
+        greet(connection, hub.incarnation, ExpectedPeer::Anybody).await
     };
     match in_time(&hub, handshake).await {
         Ok(greeted) => {
             let _ = serve(&hub, greeted, Some(shaking)).await;
         }
-        Err(unmet) => {
-            if hub.is_stranger(address, unmet) {
+        Err(failed) => {
+            if hub.is_stranger(address, failed) {
                 shaking.fail();
                 sleep(COOLING).await;
             }
@@ -82,8 +82,8 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
 
 pub(in crate::net) async fn in_time(
     hub: &Hub,
-    handshake: impl Future<Output = Result<Greeted, Unmet>>,
-) -> Result<Greeted, Unmet> {
+    handshake: impl Future<Output = Result<Greeted, HandshakeError>>,
+) -> Result<Greeted, HandshakeError> {
     timeout(hub.net.handshake_timeout, handshake).await.unwrap_or(Err(LinkError::Timeout.into()))
 }
 
@@ -94,7 +94,7 @@ pub(in crate::net) async fn serve(
     greeted: Greeted,
     shaking: Option<Shaking>,
 ) -> Result<(), Close> {
-    let (kept, send, receive) = hub.settle(greeted).await?;
+    let (kept, send, receive) = hub.resolve_duplicates(greeted).await?;
     drop(shaking);
     hub.run(&kept.link, send, receive).await;
     Ok(())
@@ -102,7 +102,11 @@ pub(in crate::net) async fn serve(
 
 impl Hub {
     /// Records a failed handshake. Returns whether the peer is no member.
-    fn is_stranger(&self, address: std::net::SocketAddr, Unmet { name, error, .. }: Unmet) -> bool {
+    fn is_stranger(
+        &self,
+        address: std::net::SocketAddr,
+        HandshakeError { name, error, .. }: HandshakeError,
+    ) -> bool {
         let tell = self.links().incoming_failed();
         match &name {
             Some(name) if error.is_refusal() => self.report(name, address, error),

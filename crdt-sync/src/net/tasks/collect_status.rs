@@ -19,7 +19,7 @@ impl Hub {
     }
 
     /// Returns the status of the node, with the given status of a document.
-    pub(in crate::net) fn picture(&self, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
+    pub(in crate::net) fn collect_status(&self, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
         let (revoked, members) = (self.trust.revoked(), self.read(Machine::members));
         let links = self.links();
         let peers = links.peers(&revoked, &engine);

@@ -36,7 +36,7 @@ pub(in crate::net) struct Greeted {
 
 /// Which node must be at the other end.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::net) enum Whom<'a> {
+pub(in crate::net) enum ExpectedPeer<'a> {
     /// Any member.
     Anybody,
     /// The member that was configured for this address. If another one answers, that is an error.
@@ -49,15 +49,15 @@ pub(in crate::net) enum Whom<'a> {
 pub(in crate::net) async fn greet(
     connection: Connection,
     incarnation: [u8; 16],
-    whom: Whom<'_>,
-) -> Result<Greeted, Unmet> {
+    expected_peer: ExpectedPeer<'_>,
+) -> Result<Greeted, HandshakeError> {
     let nameless = || LinkError::handshake(&"the certificate of the peer names no node");
     let name = peer_name(&connection).ok_or_else(nameless)?;
-    match whom {
-        Whom::Configured(expected) if expected != name => {
+    match expected_peer {
+        ExpectedPeer::Configured(expected) if expected != name => {
             return Err(wrong_name(&connection, name, expected, Close::WrongName));
         }
-        Whom::Member(expected) if expected != name => {
+        ExpectedPeer::Member(expected) if expected != name => {
             return Err(wrong_name(&connection, name, expected, Close::Redundant));
         }
         _ => {}
@@ -65,7 +65,7 @@ pub(in crate::net) async fn greet(
     let pending = Pending(Some(connection.clone()));
     let dialled = connection.side().is_client();
     let stream = if dialled { connection.open_bi().await } else { connection.accept_bi().await };
-    let (mut send, mut receive) = stream.map_err(|error| Unmet::by_peer(&name, &error))?;
+    let (mut send, mut receive) = stream.map_err(|error| HandshakeError::by_peer(&name, &error))?;
     let mut preface = [FRAMING; PREFACE];
     preface[1..].copy_from_slice(&incarnation);
     let sent = send.write_all(&preface).await;
@@ -75,7 +75,7 @@ pub(in crate::net) async fn greet(
         let reason = connection.close_reason();
         connection.close(Close::Refused.code(), b"no preface");
         return Err(match reason {
-            Some(reason) => Unmet::by_peer(&name, &reason),
+            Some(reason) => HandshakeError::by_peer(&name, &reason),
             None => LinkError::handshake(&"no preface").into(),
         });
     }
@@ -102,14 +102,14 @@ impl Drop for Pending {
     }
 }
 
-fn wrong_name(connection: &Connection, found: String, expected: &str, close: Close) -> Unmet {
+fn wrong_name(connection: &Connection, found: String, expected: &str, close: Close) -> HandshakeError {
     let error = LinkError::WrongName { expected: expected.to_owned(), found: found.clone() };
     connection.close(close.code(), error.to_string().as_bytes());
-    Unmet { name: Some(found), close: Some(close), error }
+    HandshakeError { name: Some(found), close: Some(close), error }
 }
 
 /// A connection that failed before the exchange of prefaces was complete.
-pub(in crate::net) struct Unmet {
+pub(in crate::net) struct HandshakeError {
     /// The name in the peer's certificate, if there is one. The peer may still reject the certificate of this
     /// node.
     pub(in crate::net) name: Option<String>,
@@ -118,13 +118,13 @@ pub(in crate::net) struct Unmet {
     pub(in crate::net) error: LinkError,
 }
 
-impl From<LinkError> for Unmet {
+impl From<LinkError> for HandshakeError {
     fn from(error: LinkError) -> Self {
         Self { name: None, close: None, error }
     }
 }
 
-impl Unmet {
+impl HandshakeError {
     fn by_peer(name: &str, error: &quinn::ConnectionError) -> Self {
         let close = Close::of(error);
         // Before the prefaces, a peer reports a duplicate name only for its own name.
@@ -158,7 +158,7 @@ impl Drop for Kept {
         }
         drop(links);
         self.hub.root.detach(&self.hub, self.link.peer);
-        self.link.talks.end(&self.hub);
+        self.link.substreams.end(&self.hub);
         self.hub.links_changed();
     }
 }
@@ -186,20 +186,20 @@ impl Unkept {
 }
 
 /// The right to settle a connection to this name. Only one connection per name is settled at a time.
-struct Turn<'a> {
+struct NameGuard<'a> {
     hub: &'a Hub,
     name: &'a str,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for NameGuard<'_> {
     fn drop(&mut self) {
-        self.hub.links().settling.remove(self.name);
+        self.hub.links().resolving.remove(self.name);
     }
 }
 
 impl Hub {
     /// Keeps the connection, or closes it and returns the reason.
-    pub(in crate::net) async fn settle(
+    pub(in crate::net) async fn resolve_duplicates(
         self: &Arc<Self>,
         greeted: Greeted,
     ) -> Result<(Kept, SendStream, RecvStream), Close> {
@@ -239,7 +239,7 @@ impl Hub {
         }
         let link =
             Link::new((self.next_peer(), name), incarnation, connection, (self.keeps_all, self.max_frame));
-        let _turn = self.take_turn(&link.name)?;
+        let _guard = self.lock_name(&link.name)?;
         let old = self.links().live.get(&link.name).cloned();
         if let Some(old) = &old
             && let Some(reason) = objection(old, &link, decides).await
@@ -252,7 +252,7 @@ impl Hub {
         Ok((self.keep(link.clone())?, send, receive))
     }
 
-    fn take_turn<'a>(&'a self, name: &'a str) -> Result<Turn<'a>, Close> {
+    fn lock_name<'a>(&'a self, name: &'a str) -> Result<NameGuard<'a>, Close> {
         let mut links = self.links();
         if links.all_cut || links.cut.contains(name) {
             return Err(Close::Cut);
@@ -260,10 +260,10 @@ impl Hub {
         if links.peers.is_banished(name) {
             return Err(Close::Refused);
         }
-        if !links.settling.insert(name.to_owned()) {
+        if !links.resolving.insert(name.to_owned()) {
             return Err(Close::Redundant);
         }
-        Ok(Turn { hub: self, name })
+        Ok(NameGuard { hub: self, name })
     }
 
     /// Makes this the only connection to its peer.

@@ -26,18 +26,18 @@ pub(in crate::net) const BATCH: usize = 32 << 10;
 const FEW: u64 = 32;
 /// The link pauses only if a batch has locked the engine for this long. Batches of few large entries take less, and
 /// pauses would make their transfer ten times slower.
-const LONG_HOLD: Duration = Duration::from_micros(150);
+const LONG_LOCK_TIME: Duration = Duration::from_micros(150);
 /// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
 /// millisecond under its lock.
 pub(in crate::net) const FRAME: usize = 16 << 10;
-/// After this many small batches within [`MOMENT`], the node gathers the next ones for as long. A busy link
+/// After this many small batches within [`COALESCE_WINDOW`], the node gathers the next ones for as long. A busy link
 /// cannot afford a packet, two wake-ups and a lock for each update.
 const SMALL_BATCHES: u32 = 4;
 /// How long small batches are gathered. A link that sends a backlog pauses for the same time.
-const MOMENT: Duration = Duration::from_millis(1);
+const COALESCE_WINDOW: Duration = Duration::from_millis(1);
 /// How long one link may keep the engine locked while it builds frames, plus one frame. Waiting tasks then
 /// get the lock. With a shorter time, a busy link would spend its time on handing over the lock.
-const HOLD: Duration = Duration::from_micros(25);
+const MAX_LOCK_TIME: Duration = Duration::from_micros(25);
 
 impl Hub {
     /// Moves bytes until the connection ends. Reading and writing are separate tasks, so a peer that sends
@@ -53,7 +53,7 @@ impl Hub {
         tasks.spawn(self.clone().write(link.clone(), send).instrument(span.clone()));
         tasks.spawn(self.clone().read_frames(link.clone(), receive).instrument(span.clone()));
         tasks.spawn(self.clone().read_datagrams(link.clone()).instrument(span.clone()));
-        tasks.spawn(self.clone().talk(link.clone()).instrument(span));
+        tasks.spawn(self.clone().substream(link.clone()).instrument(span));
         tasks.spawn(link.clone().listen());
         tasks.join_next().await;
         let Some(reason) = link.connection.close_reason() else { return };
@@ -67,7 +67,7 @@ impl Hub {
     async fn write(self: Arc<Self>, link: Arc<Link>, mut send: SendStream) {
         let (mut batch, mut pace) = (Vec::new(), Pace::new());
         loop {
-            let (datagram, held) = self.fill(&link, &mut batch);
+            let (datagram, locked) = self.fill(&link, &mut batch);
             if let Some(datagram) = datagram {
                 // Digests may be lost, so it is fine if a full buffer drops one.
                 let _ = link.connection.send_datagram(datagram.into());
@@ -78,8 +78,8 @@ impl Hub {
             }
             if write_all(&link, &link.waiting, &mut send, &batch).await.is_err() {
                 return;
-            } else if pace.is_too_fast(batch.len(), held, self.root.visits()) {
-                sleep(MOMENT).await;
+            } else if pace.is_too_fast(batch.len(), locked, self.root.visits()) {
+                sleep(COALESCE_WINDOW).await;
             }
             batch.clear();
             // A batch can be as long as the longest frame.
@@ -90,16 +90,16 @@ impl Hub {
     /// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
     /// between. Returns the next datagram, and how long the engine was locked.
     fn fill(&self, link: &Link, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
-        let mut held = Duration::ZERO;
+        let mut locked = Duration::ZERO;
         let mut datagram = None;
         while self.root.output(self, |engine, now| {
             datagram = datagram.take().or_else(|| engine.poll_datagram(link.peer, now));
             let begun = env::instant();
             let has_more = poll(engine, link, (now, begun), batch);
-            held += begun.elapsed();
+            locked += begun.elapsed();
             has_more
         }) {}
-        (datagram, held)
+        (datagram, locked)
     }
 
     async fn read_frames(self: Arc<Self>, link: Arc<Link>, receive: RecvStream) {
@@ -130,7 +130,7 @@ impl Hub {
         while let Ok(datagram) = link.connection.read_datagram().await {
             if datagram.is_empty() || link.handle_datagram(&datagram) {
                 // Only a few arrive while two connections are settled. The transport may drop faster ones.
-                sleep(MOMENT).await;
+                sleep(COALESCE_WINDOW).await;
                 continue;
             }
             let (taken, pause) = self.input(|engine, now| {
@@ -148,13 +148,13 @@ impl Hub {
     }
 }
 
-/// Takes frames for up to [`HOLD`]. Returns whether the batch has room and the engine may have more frames.
+/// Takes frames for up to [`MAX_LOCK_TIME`]. Returns whether the batch has room and the engine may have more frames.
 fn poll(engine: &mut Machine, link: &Link, (now, begun): (Now, Instant), batch: &mut Vec<u8>) -> bool {
     while batch.len() < BATCH {
         let Some(frame) = engine.poll_transmit(link.peer, FRAME, now) else { return false };
         put_frame(&frame, batch);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
-        if begun.elapsed() > HOLD {
+        if begun.elapsed() > MAX_LOCK_TIME {
             return batch.len() < BATCH;
         }
     }
@@ -181,12 +181,12 @@ impl Pace {
 
     /// Counts a batch of this size, its time under the lock, and the application's calls so far. Returns whether the
     /// link should pause before the next batch.
-    fn is_too_fast(&mut self, bytes: usize, held: Duration, visits: u64) -> bool {
+    fn is_too_fast(&mut self, bytes: usize, locked: Duration, visits: u64) -> bool {
         let came = visits.wrapping_sub(std::mem::replace(&mut self.visits, visits));
         if bytes >= BATCH / 2 {
-            return held >= LONG_HOLD && (1..FEW).contains(&came);
+            return locked >= LONG_LOCK_TIME && (1..FEW).contains(&came);
         }
-        if self.since.elapsed() > MOMENT {
+        if self.since.elapsed() > COALESCE_WINDOW {
             (self.since, self.small) = (env::instant(), 0);
         }
         self.small += 1;
@@ -255,24 +255,24 @@ async fn next_len(receive: &mut RecvStream, max: usize) -> Result<usize, LinkErr
 
 #[cfg(test)]
 mod tests {
-    use super::{BATCH, FEW, HOLD, LONG_HOLD, Pace, SMALL_BATCHES};
+    use super::{BATCH, FEW, LONG_LOCK_TIME, MAX_LOCK_TIME, Pace, SMALL_BATCHES};
 
     #[test]
     fn a_link_with_a_backlog_pauses_for_an_occasional_user() {
         let mut pace = Pace::new();
-        assert!(!pace.is_too_fast(BATCH, LONG_HOLD, 0), "nobody came");
-        assert!(pace.is_too_fast(BATCH, LONG_HOLD, 1), "somebody did");
-        assert!(!pace.is_too_fast(BATCH, LONG_HOLD, 1), "nobody since");
-        assert!(pace.is_too_fast(BATCH, LONG_HOLD, FEW), "not often enough to fill a batch");
-        assert!(!pace.is_too_fast(BATCH, LONG_HOLD, 2 * FEW), "these want the link to follow");
-        assert!(!pace.is_too_fast(BATCH, HOLD, 2 * FEW + 1), "a short lock delays nobody");
+        assert!(!pace.is_too_fast(BATCH, LONG_LOCK_TIME, 0), "nobody came");
+        assert!(pace.is_too_fast(BATCH, LONG_LOCK_TIME, 1), "somebody did");
+        assert!(!pace.is_too_fast(BATCH, LONG_LOCK_TIME, 1), "nobody since");
+        assert!(pace.is_too_fast(BATCH, LONG_LOCK_TIME, FEW), "not often enough to fill a batch");
+        assert!(!pace.is_too_fast(BATCH, LONG_LOCK_TIME, 2 * FEW), "these want the link to follow");
+        assert!(!pace.is_too_fast(BATCH, MAX_LOCK_TIME, 2 * FEW + 1), "a short lock delays nobody");
     }
 
     #[test]
     fn small_batches_are_gathered_once_they_follow_each_other() {
         let mut pace = Pace::new();
         let waits: Vec<bool> =
-            (0..=SMALL_BATCHES).map(|visits| pace.is_too_fast(100, HOLD, visits.into())).collect();
+            (0..=SMALL_BATCHES).map(|visits| pace.is_too_fast(100, MAX_LOCK_TIME, visits.into())).collect();
         let at_last: Vec<bool> = (0..=SMALL_BATCHES).map(|batch| batch == SMALL_BATCHES).collect();
         assert_eq!(waits, at_last);
     }

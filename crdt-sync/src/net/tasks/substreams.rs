@@ -15,15 +15,15 @@ use tokio::time::sleep;
 
 use super::stream::{BATCH, FRAME, next_frame, write_all};
 use crate::net::document::access::Access;
-use crate::net::document::loaded::Outlet;
-use crate::net::document::registry::Use;
+use crate::net::document::loaded::PeerSink;
+use crate::net::document::registry::DocumentGuard;
 use crate::net::env::spread_below;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::transport::link_error::{LinkError, readable};
 use crate::proto::{
-    Key, Line, Machine, Next, Now, PeerError, PeerId, Range, Shut, Switch, Terms, Turn, compare, in_frame,
-    plan, put_frame,
+    CloseReason, Digest, Key, Machine, Mux, MuxEvent, Next, Now, PeerError, PeerId, Range, Terms, compare,
+    in_frame, plan, put_frame,
 };
 
 /// The largest number of bytes that a conversation adds to a frame of its engine.
@@ -36,8 +36,8 @@ const RETRY: Duration = Duration::from_secs(60);
 const SOON: Duration = Duration::from_secs(1);
 
 /// The conversations on one link.
-pub(in crate::net) struct Talks {
-    switch: Mutex<Switch<Arc<Talk>>>,
+pub(in crate::net) struct Substreams {
+    mux: Mutex<Mux<Arc<Substream>>>,
     wake: Notify,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
@@ -46,9 +46,9 @@ pub(in crate::net) struct Talks {
 }
 
 /// One conversation. It is a peer of the document's engine.
-pub(in crate::net) struct Talk {
+pub(in crate::net) struct Substream {
     link: Weak<Link>,
-    document: Use,
+    document: DocumentGuard,
     peer: PeerId,
     /// The rights of the peer for the document.
     access: Access,
@@ -56,97 +56,97 @@ pub(in crate::net) struct Talk {
     is_restricted: bool,
 }
 
-impl Outlet for Talk {
+impl PeerSink for Substream {
     fn wake(&self) {
         if let Some(link) = self.link.upgrade() {
-            link.talks.switch().wake(&self.document.name);
-            link.talks.wake.notify_one();
+            link.substreams.mux().wake(&self.document.name);
+            link.substreams.wake.notify_one();
         }
     }
 
     fn refuse(&self, hub: &Hub, error: &PeerError) {
         let Some(link) = self.link.upgrade() else { return };
-        if link.talks.shut(&self.document.name, Shut::Fault(&error.to_string())) {
+        if link.substreams.close(&self.document.name, CloseReason::Fault(&error.to_string())) {
             hub.fault(&link, &self.document, LinkError::Protocol(error.clone()));
         }
     }
 }
 
-impl Talks {
+impl Substreams {
     pub(in crate::net) fn new(dialled: bool, keeps_all: bool, max_frame: usize) -> Self {
         Self {
-            switch: Mutex::new(Switch::new(dialled, keeps_all, max_frame)),
+            mux: Mutex::new(Mux::new(dialled, keeps_all, max_frame)),
             wake: Notify::new(),
             waiting: AtomicUsize::new(0),
             is_resuming: AtomicBool::new(false),
         }
     }
 
-    fn switch(&self) -> MutexGuard<'_, Switch<Arc<Talk>>> {
-        self.switch.lock()
+    fn mux(&self) -> MutexGuard<'_, Mux<Arc<Substream>>> {
+        self.mux.lock()
     }
 
     /// Opens a conversation about this document, unless one is open.
     pub(in crate::net) fn open(&self, name: &str, terms: Terms) {
-        self.switch().open(name, terms);
+        self.mux().open(name, terms);
         self.wake.notify_one();
     }
 
     /// Opens a conversation about a document that has changed, if the peer has the document.
     fn changed(&self, name: &str, terms: Terms) {
-        self.switch().changed(name, terms);
+        self.mux().changed(name, terms);
         self.wake.notify_one();
     }
 
     /// Returns whether a program uses the document of a conversation, here or at the peer.
     pub(in crate::net) fn is_used(&self, name: &str) -> bool {
-        self.switch().is_used(name)
+        self.mux().is_used(name)
     }
 
     /// Ends a conversation. Returns whether there was one.
-    pub(in crate::net) fn shut(&self, name: &str, reason: Shut<'_>) -> bool {
-        let was_open = self.switch().shut(name, reason);
+    pub(in crate::net) fn close(&self, name: &str, reason: CloseReason<'_>) -> bool {
+        let was_open = self.mux().close(name, reason);
         self.wake.notify_one();
         was_open
     }
 
     /// Ends a conversation, and ignores further data of the peer in it.
-    pub(in crate::net) fn release(&self, hub: &Hub, name: &str, reason: Shut<'_>) {
-        let talk = self.switch().release(name, reason);
+    pub(in crate::net) fn release(&self, hub: &Hub, name: &str, reason: CloseReason<'_>) {
+        let substream = self.mux().release(name, reason);
         self.wake.notify_one();
-        if let Some(talk) = talk {
-            talk.document.detach(hub, talk.peer);
+        if let Some(substream) = substream {
+            substream.document.detach(hub, substream.peer);
         }
     }
 
     /// Disconnects all engines, because the link is gone.
     pub(in crate::net) fn end(&self, hub: &Hub) {
-        let talks = self.switch().unlinked();
-        talks.iter().for_each(|talk| talk.document.detach(hub, talk.peer));
+        let substreams = self.mux().unlinked();
+        substreams.iter().for_each(|substream| substream.document.detach(hub, substream.peer));
     }
 }
 
 impl Hub {
     /// Opens conversations about this document with all peers that may see it.
     pub(in crate::net) fn offer(&self, name: &str) {
-        self.each_link(|link| self.open_talk(link, name));
+        self.each_link(|link| self.open_substream(link, name));
     }
 
     /// Opens a conversation, if this host has the document and the peer may see it.
-    fn open_talk(&self, link: &Link, name: &str) {
+    fn open_substream(&self, link: &Link, name: &str) {
         if let Some(terms) = self.terms(&link.name, name) {
-            link.talks.open(name, terms);
+            link.substreams.open(name, terms);
         }
     }
 
     /// Applies the access rule to all conversations again.
     pub(in crate::net) fn recheck_access(&self) {
         self.each_link(|link| {
-            let talks = link.talks.switch().talks();
-            for (name, talk) in talks {
-                if self.access(&link.name, &name) != talk.access {
-                    link.talks.release(self, &name, Shut::Absent);
-                    self.open_talk(link, &name);
+            let substreams = link.substreams.mux().substreams();
+            for (name, substream) in substreams {
+                if self.access(&link.name, &name) != substream.access {
+                    link.substreams.release(self, &name, CloseReason::Absent);
+                    self.open_substream(link, &name);
                 }
             }
         });
@@ -159,35 +159,35 @@ impl Hub {
 
     fn tell_change(&self, link: &Link, name: &str) {
         if let Some(terms) = self.terms(&link.name, name) {
-            link.talks.changed(name, terms);
+            link.substreams.changed(name, terms);
         }
     }
 
     /// Exchanges the named documents with a peer until the connection ends. Waits forever if the peer has none.
-    pub(in crate::net) async fn talk(self: Arc<Self>, link: Arc<Link>) {
+    pub(in crate::net) async fn substream(self: Arc<Self>, link: Arc<Link>) {
         let connection = &link.connection;
         let opened = if link.dialled { connection.open_bi().await } else { connection.accept_bi().await };
         let Ok((send, receive)) = opened else { return };
         let read = async {
-            if let Err(error) = self.read_talks(&link, receive).await {
+            if let Err(error) = self.read_substreams(&link, receive).await {
                 self.refuse_link(&link, error);
             }
         };
         tokio::select! {
             () = read => {}
-            () = self.write_talks(&link, send) => {}
+            () = self.write_substreams(&link, send) => {}
         }
     }
 
-    async fn write_talks(&self, link: &Link, mut send: SendStream) {
+    async fn write_substreams(&self, link: &Link, mut send: SendStream) {
         let mut batch = Vec::new();
         loop {
             while batch.len() < BATCH && self.add_next(link, &mut batch) {}
             if batch.is_empty() {
-                link.talks.wake.notified().await;
+                link.substreams.wake.notified().await;
                 continue;
             }
-            if write_all(link, &link.talks.waiting, &mut send, &batch).await.is_err() {
+            if write_all(link, &link.substreams.waiting, &mut send, &batch).await.is_err() {
                 return;
             }
             batch.clear();
@@ -198,27 +198,27 @@ impl Hub {
     /// Adds the next frames to the batch. Returns `false` if there was no frame.
     fn add_next(&self, link: &Link, batch: &mut Vec<u8>) -> bool {
         // The lock is released before the engine is called.
-        let next = link.talks.switch().next();
-        let (number, talk) = match next {
+        let next = link.substreams.mux().next();
+        let (number, substream) = match next {
             None => return false,
             Some(Next::Frame(frame)) => {
                 put_frame(&frame, batch);
                 return true;
             }
-            Some(Next::Engine(number, talk)) => (number, talk),
+            Some(Next::Engine(number, substream)) => (number, substream),
         };
         let mut add = |bytes: &[u8], is_datagram| {
             put_frame(&in_frame(number, bytes, is_datagram), batch);
             link.frames_sent.fetch_add(1, Ordering::Relaxed);
         };
         // Small frames share a turn. The result is the frame that ends it.
-        let frame = talk.document.output(self, |engine: &mut Machine, now: Now| {
-            if let Some(datagram) = engine.poll_datagram(talk.peer, now) {
+        let frame = substream.document.output(self, |engine: &mut Machine, now: Now| {
+            if let Some(datagram) = engine.poll_datagram(substream.peer, now) {
                 add(&datagram, true);
             }
             let mut bytes = 0;
             loop {
-                let frame = engine.poll_transmit(talk.peer, FRAME, now)?;
+                let frame = engine.poll_transmit(substream.peer, FRAME, now)?;
                 bytes += frame.len();
                 if bytes > SMALL_FRAMES {
                     return Some(frame);
@@ -227,17 +227,17 @@ impl Hub {
             }
         });
         let Some(frame) = frame else { return true };
-        let mut switch = link.talks.switch();
-        if let Some(frame) = switch.part(&talk.document.name, frame) {
+        let mut mux = link.substreams.mux();
+        if let Some(frame) = mux.part(&substream.document.name, frame) {
             add(&frame, false);
             // Other documents have their turn first.
-            switch.wake(&talk.document.name);
+            mux.wake(&substream.document.name);
         }
         true
     }
 
     /// Reads frames until one breaks a rule of the link, or the stream ends.
-    async fn read_talks(
+    async fn read_substreams(
         self: &Arc<Self>,
         link: &Arc<Link>,
         mut receive: RecvStream,
@@ -246,39 +246,43 @@ impl Hub {
         loop {
             next_frame(&mut receive, self.max_frame + ENVELOPE, &mut frame).await?;
             link.frames_received.fetch_add(1, Ordering::Relaxed);
-            let turn = link.talks.switch().handle(&frame).map_err(LinkError::Protocol)?;
-            if let Some(pause) = self.handle_turn(link, turn).await {
+            let event = link.substreams.mux().handle(&frame).map_err(LinkError::Protocol)?;
+            if let Some(pause) = self.handle_event(link, event).await {
                 sleep(pause).await;
             }
-            link.talks.wake.notify_one();
+            link.substreams.wake.notify_one();
             tokio::task::coop::consume_budget().await;
         }
     }
 
     /// Acts on a frame of the peer. Returns how long not to read from it.
-    async fn handle_turn(self: &Arc<Self>, link: &Arc<Link>, turn: Turn<'_, Arc<Talk>>) -> Option<Duration> {
-        match turn {
-            Turn::Nothing => None,
-            Turn::Greeted => {
+    async fn handle_event(
+        self: &Arc<Self>,
+        link: &Arc<Link>,
+        event: MuxEvent<'_, Arc<Substream>>,
+    ) -> Option<Duration> {
+        match event {
+            MuxEvent::Nothing => None,
+            MuxEvent::Greeted => {
                 self.greet(link);
                 None
             }
-            Turn::Ranges(ranges) => {
-                let answers = compare(&self.lines(&link.name, Range::ALL.keys()), &ranges);
-                link.talks.switch().answer(answers);
+            MuxEvent::Ranges(ranges) => {
+                let answers = compare(&self.digests(&link.name, Range::ALL.keys()), &ranges);
+                link.substreams.mux().answer(answers);
                 None
             }
-            Turn::Lines(range, lines) => {
-                self.handle_lines(link, range, &lines);
+            MuxEvent::Digests(range, digests) => {
+                self.handle_digests(link, range, &digests);
                 None
             }
-            Turn::Want(keys) => {
+            MuxEvent::Want(keys) => {
                 let names = keys.iter().filter_map(|key| self.name_of(key));
-                names.for_each(|name| self.open_talk(link, &name));
+                names.for_each(|name| self.open_substream(link, &name));
                 None
             }
-            Turn::Asked(name, theirs) => {
-                if link.talks.switch().is_open(&name) || self.find(&name).is_some() {
+            MuxEvent::Asked(name, theirs) => {
+                if link.substreams.mux().is_open(&name) || self.find(&name).is_some() {
                     // The peer may send frames of its engine now.
                     self.take_part(link, &name, theirs).await;
                 } else {
@@ -289,20 +293,20 @@ impl Hub {
                 }
                 None
             }
-            Turn::Frame(talk, bytes) => {
-                self.pass(&talk, |engine, now| engine.handle_frame(talk.peer, bytes, now))
+            MuxEvent::Frame(substream, bytes) => {
+                self.pass(&substream, |engine, now| engine.handle_frame(substream.peer, bytes, now))
             }
-            Turn::Long(talk, bytes) => {
-                self.pass(&talk, |engine, now| engine.handle_frame(talk.peer, &bytes, now))
+            MuxEvent::Long(substream, bytes) => {
+                self.pass(&substream, |engine, now| engine.handle_frame(substream.peer, &bytes, now))
             }
-            Turn::Digest(talk, bytes) => {
-                self.pass(&talk, |engine, now| engine.handle_datagram(talk.peer, bytes, now))
+            MuxEvent::Datagram(substream, bytes) => {
+                self.pass(&substream, |engine, now| engine.handle_datagram(substream.peer, bytes, now))
             }
-            Turn::Ended(name, talk, reason) => {
-                if let Some(talk) = &talk {
-                    talk.document.detach(self, talk.peer);
+            MuxEvent::Ended(name, substream, reason) => {
+                if let Some(substream) = &substream {
+                    substream.document.detach(self, substream.peer);
                 }
-                let is_restricted = talk.is_some_and(|talk| talk.is_restricted);
+                let is_restricted = substream.is_some_and(|substream| substream.is_restricted);
                 self.answer(link, &name, reason, is_restricted);
                 None
             }
@@ -312,45 +316,45 @@ impl Hub {
     /// Takes part in a conversation of the peer, or declines it.
     async fn take_part(self: &Arc<Self>, link: &Arc<Link>, name: &str, theirs: Terms) {
         let document = match self.access(&link.name, name) {
-            Access::None => Err(Shut::Absent),
+            Access::None => Err(CloseReason::Absent),
             _ => self.wake(name, theirs).await,
         };
         match document {
             Ok(document) => self.begin(link, document, theirs),
-            Err(reason) => _ = link.talks.shut(name, reason),
+            Err(reason) => _ = link.substreams.close(name, reason),
         }
-        link.talks.wake.notify_one();
+        link.substreams.wake.notify_one();
     }
 
     /// Starts to compare the documents of the two hosts.
     fn greet(&self, link: &Arc<Link>) {
         // The peer has no conversation about documents that do not differ. The next change opens one.
-        self.documents.awake().iter().for_each(|document| document.quiet());
-        let lines = self.lines(&link.name, Range::ALL.keys());
+        self.documents.loaded().iter().for_each(|document| document.quiet());
+        let digests = self.digests(&link.name, Range::ALL.keys());
         if !self.keeps_all {
-            link.talks.switch().tell(&lines);
-        } else if link.dialled && link.talks.switch().peer_keeps_all() == Some(true) {
-            link.talks.switch().compare(Range::ALL.hash(&lines));
+            link.substreams.mux().tell(&digests);
+        } else if link.dialled && link.substreams.mux().peer_keeps_all() == Some(true) {
+            link.substreams.mux().compare(Range::ALL.hash(&digests));
         }
         // The peer may not have these documents yet, so it must learn which ones are in use.
-        for document in self.documents.awake().iter().filter(|document| document.has_handles()) {
-            self.open_talk(link, &document.name);
+        for document in self.documents.loaded().iter().filter(|document| document.has_handles()) {
+            self.open_substream(link, &document.name);
         }
     }
 
     /// Opens conversations about the documents that differ from those of the peer.
-    fn handle_lines(&self, link: &Arc<Link>, range: Option<Range>, theirs: &[Line]) {
+    fn handle_digests(&self, link: &Arc<Link>, range: Option<Range>, theirs: &[Digest]) {
         // A comparison has thousands of these frames, so each reads only its own documents.
         let own = match range {
-            Some(range) => self.lines(&link.name, range.keys()),
+            Some(range) => self.digests(&link.name, range.keys()),
             None => {
                 let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
-                keys.into_iter().flat_map(|key| self.lines(&link.name, key..=key)).collect()
+                keys.into_iter().flat_map(|key| self.digests(&link.name, key..=key)).collect()
             }
         };
         let plan = plan(&own, range, theirs);
         for name in plan.same.iter().chain(&plan.open).filter_map(|key| self.name_of(key)) {
-            link.talks.switch().shares(&name);
+            link.substreams.mux().shares(&name);
         }
         // These have the order of the lines.
         let mut same = plan.same.iter().peekable();
@@ -359,72 +363,77 @@ impl Hub {
                 self.name_of(key).iter().for_each(|name| self.watch_quiet(link, name, *state));
             }
         }
-        plan.open.iter().filter_map(|key| self.name_of(key)).for_each(|name| self.open_talk(link, &name));
+        plan.open
+            .iter()
+            .filter_map(|key| self.name_of(key))
+            .for_each(|name| self.open_substream(link, &name));
         if self.keeps_all && !plan.missing.is_empty() {
-            link.talks.switch().want(&plan.missing);
+            link.substreams.mux().want(&plan.missing);
         }
     }
 
     /// Connects the engine of a document to the peer.
-    fn begin(&self, link: &Arc<Link>, document: Use, theirs: Terms) {
+    fn begin(&self, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
         let Some(ours) = self.terms(&link.name, &document.name) else {
-            link.talks.shut(&document.name, Shut::Absent);
+            link.substreams.close(&document.name, CloseReason::Absent);
             return;
         };
         document.granted(&link.name, !theirs.is_read_only);
         let is_restricted = ours.is_read_only || theirs.is_read_only;
         let access = if ours.is_read_only { Access::Read } else { Access::Write };
         let (peer, link_back) = (self.next_peer(), Arc::downgrade(link));
-        let talk = Talk { link: link_back, document, peer, access, is_restricted };
-        let talk = Arc::new(talk);
-        if !link.talks.switch().begin(&talk.document.name, ours, talk.clone()) {
+        let substream = Substream { link: link_back, document, peer, access, is_restricted };
+        let substream = Arc::new(substream);
+        if !link.substreams.mux().begin(&substream.document.name, ours, substream.clone()) {
             return;
         }
-        talk.document.attach(self, talk.peer, talk.clone(), |engine, now| match ours.is_read_only {
-            true => engine.connected_guest(talk.peer, &link.name, false, now),
-            false => engine.connected(talk.peer, &link.name, now),
+        substream.document.attach(self, substream.peer, substream.clone(), |engine, now| {
+            match ours.is_read_only {
+                true => engine.connected_guest(substream.peer, &link.name, false, now),
+                false => engine.connected(substream.peer, &link.name, now),
+            }
         });
-        let current = link.talks.switch().engine(&talk.document.name).map(|current| current.peer);
+        let current = link.substreams.mux().engine(&substream.document.name).map(|current| current.peer);
         if current != Some(peer) {
             // The conversation or the link ended before the engine was connected. The document could never rest.
-            talk.document.detach(self, talk.peer);
+            substream.document.detach(self, substream.peer);
         }
     }
 
     fn pass(
         &self,
-        talk: &Talk,
+        substream: &Substream,
         input: impl FnOnce(&mut Machine, Now) -> Result<(), PeerError>,
     ) -> Option<Duration> {
-        let (taken, pause) = talk.document.input(self, |engine, now| {
+        let (taken, pause) = substream.document.input(self, |engine, now| {
             let taken = input(engine, now);
-            (taken, engine.pause(talk.peer, now))
+            (taken, engine.pause(substream.peer, now))
         });
         if let Err(error) = taken {
             // Frames that were under way find an engine that has refused the peer before.
-            talk.refuse(self, &error);
+            substream.refuse(self, &error);
         }
         pause
     }
 
     /// Ends a conversation that the peer has ended. Opens another one if the two documents differ. If one side may
     /// only read, they can differ forever.
-    fn answer(self: &Arc<Self>, link: &Arc<Link>, name: &str, reason: Shut<'_>, is_restricted: bool) {
+    fn answer(self: &Arc<Self>, link: &Arc<Link>, name: &str, reason: CloseReason<'_>, is_restricted: bool) {
         let state = self.state_of(name);
-        let own = state.map_or(Shut::Absent, Shut::Rest);
-        link.talks.switch().ended(name, own);
+        let own = state.map_or(CloseReason::Absent, CloseReason::Idle);
+        link.substreams.mux().ended(name, own);
         let Some(state) = state else { return };
         match reason {
-            Shut::Rest(theirs) if theirs != state && !is_restricted => self.open_talk(link, name),
-            Shut::Rest(theirs) => {
+            CloseReason::Idle(theirs) if theirs != state && !is_restricted => self.open_substream(link, name),
+            CloseReason::Idle(theirs) => {
                 if let Some(document) = self.find(name).filter(|_| theirs == state) {
                     document.compared(state);
                 }
                 self.watch_quiet(link, name, state);
             }
-            Shut::Absent => self.watch_quiet(link, name, state),
-            Shut::Later => self.defer(link, name),
-            Shut::Fault(text) => {
+            CloseReason::Absent => self.watch_quiet(link, name, state),
+            CloseReason::Later => self.defer(link, name),
+            CloseReason::Fault(text) => {
                 if let Some(document) = self.find(name) {
                     let reason = readable(text.as_bytes());
                     self.fault(link, &document, LinkError::RefusedByPeer { reason });
@@ -433,7 +442,7 @@ impl Hub {
                 let retry = async move {
                     sleep(RETRY).await;
                     if let (Some(hub), Some(link)) = (hub.upgrade(), link.upgrade()) {
-                        hub.open_talk(&link, &name);
+                        hub.open_substream(&link, &name);
                     }
                 };
                 spawn(self, retry);
@@ -444,9 +453,9 @@ impl Hub {
     /// Opens another conversation when one of the hosts has room for the document again.
     fn defer(self: &Arc<Self>, link: &Arc<Link>, name: &str) {
         if let Some(terms) = self.terms(&link.name, name) {
-            link.talks.switch().defer(name, terms);
+            link.substreams.mux().defer(name, terms);
         }
-        if link.talks.is_resuming.swap(true, Ordering::AcqRel) {
+        if link.substreams.is_resuming.swap(true, Ordering::AcqRel) {
             return;
         }
         // Other conversations may have ended before.
@@ -454,9 +463,9 @@ impl Hub {
         let resume = async move {
             sleep(spread_below(SOON)).await;
             if let Some(link) = link.upgrade() {
-                link.talks.is_resuming.store(false, Ordering::Release);
-                link.talks.switch().resume();
-                link.talks.wake.notify_one();
+                link.substreams.is_resuming.store(false, Ordering::Release);
+                link.substreams.mux().resume();
+                link.substreams.wake.notify_one();
             }
         };
         spawn(self, resume);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout_at;
 
 use super::dial::overlay::Demand;
-use crate::net::document::loaded::Awake;
+use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env;
 use crate::net::error::{NodeError, WaitError};
@@ -14,7 +14,7 @@ use crate::net::hub::Hub;
 use crate::proto::{Machine, PeerState, PeerStatus, Token};
 
 /// The minimum time for a shutdown if peers or the store do not answer.
-const FAREWELL: Duration = Duration::from_millis(250);
+const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 
 /// A node with few links makes twice as many after each such time in which a call has not found enough replicas.
 const MORE_LINKS: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ thread_local! {
 pub(in crate::net) struct Inside;
 
 impl Inside {
-    pub(in crate::net) fn enter(document: &Awake) -> Result<Self, NodeError> {
+    pub(in crate::net) fn enter(document: &Loaded) -> Result<Self, NodeError> {
         let document = std::ptr::from_ref(document).addr();
         INSIDE.with_borrow_mut(|inside| {
             if inside.contains(&document) {
@@ -48,7 +48,7 @@ impl Drop for Inside {
     }
 }
 
-impl Awake {
+impl Loaded {
     /// Reads the engine for the user.
     pub(in crate::net) fn ask<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
         self.visited();
@@ -83,7 +83,7 @@ impl Awake {
         if self.ask(|engine| engine.durable().is_none())? {
             return Err(WaitError::Volatile);
         }
-        self.input(hub, |engine, now| engine.hurry_store(token, now));
+        self.input(hub, |engine, now| engine.flush_store(token, now));
         if self.wait(hub, limit, |engine| engine.covers_durably(token)).await? {
             return Ok(());
         }
@@ -178,7 +178,7 @@ impl Awake {
 
     /// Shuts down one document of a host that continues.
     pub(in crate::net) async fn shutdown(&self, hub: &Hub) -> bool {
-        self.shut();
+        self.close();
         if hub.is_orphaned() {
             return self.read(is_kept);
         }
@@ -190,18 +190,19 @@ impl Awake {
     /// Waits until no linked peer and no store lacks data. Sent data is not enough: the peer's process may
     /// not have read it when the connection closes, or may need a state transfer first.
     async fn flushed(&self, hub: &Hub) {
-        let (mut progress, mut hurried) = (self.progress(), None);
+        let (mut progress, mut flushed_at) = (self.progress(), None);
         loop {
             progress.mark_unchanged();
             // The list of members is in the same file. Named documents write theirs after the end, too.
-            let needs_roll = self.is_root() && hub.archive.is_given;
-            let is_stored = |engine: &Machine| engine.is_stored() && (!needs_roll || engine.is_roll_stored());
+            let needs_roster = self.is_root() && hub.store_handle.is_given;
+            let is_stored =
+                |engine: &Machine| engine.is_stored() && (!needs_roster || engine.is_roster_stored());
             let state = |engine: &Machine| (engine.status(), is_stored(engine), engine.has_left());
             let (status, is_stored, has_left) = self.read(state);
-            if !is_stored && hurried != Some(status.updates) {
+            if !is_stored && flushed_at != Some(status.updates) {
                 // Makes the store write at once. Giving away rights may have added an update.
-                hurried = Some(status.updates);
-                self.input(hub, |engine, now| engine.hurry_store(&engine.token(), now));
+                flushed_at = Some(status.updates);
+                self.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
             }
             let (peers, ready) = (status.peers, is_stored && has_left);
             let behind = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates != Some(0);
@@ -216,7 +217,7 @@ impl Hub {
     /// Stops the host and all its documents.
     pub(in crate::net) async fn shutdown(&self) -> bool {
         self.stop();
-        let documents = self.awake();
+        let documents = self.loaded();
         let are_kept =
             || documents.iter().all(|document| is_volatile(&document.name) || document.read(is_kept));
         if self.is_orphaned() {
@@ -234,7 +235,7 @@ impl Hub {
         let kept = are_kept();
         self.end("shut down");
         // The peers are notified, and the store is closed. If they did not finish in time, they may hang.
-        let limit = if flushed { self.net.drain_timeout } else { FAREWELL };
+        let limit = if flushed { self.net.drain_timeout } else { MIN_SHUTDOWN_TIME };
         within(limit, async { tokio::join!(self.endpoint.wait_idle(), self.store.closed()) }).await;
         flushed && kept
     }

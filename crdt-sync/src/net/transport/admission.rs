@@ -23,7 +23,7 @@ const ALL: usize = 256;
 pub(in crate::net) const COOLING: Duration = Duration::from_secs(1);
 
 /// Counts the handshakes under way.
-pub(in crate::net) struct Admission {
+pub(in crate::net) struct HandshakeLimits {
     per_address: usize,
     counts: Arc<Mutex<Counts>>,
 }
@@ -61,7 +61,7 @@ pub(in crate::net) struct Shaking {
     counts: Arc<Mutex<Counts>>,
 }
 
-impl Admission {
+impl HandshakeLimits {
     /// Allows at most this many concurrent handshakes per address.
     pub(in crate::net) fn new(per_address: usize) -> Self {
         Self { per_address, counts: Arc::default() }
@@ -127,7 +127,7 @@ fn network(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn shake(admission: &Admission, address: &str, validated: bool) -> Option<Shaking> {
+    fn shake(admission: &HandshakeLimits, address: &str, validated: bool) -> Option<Shaking> {
         match admission.ask(address.parse().unwrap(), validated) {
             Answer::Shake(shaking) => Some(shaking),
             Answer::Validate | Answer::Refuse | Answer::Ignore => None,
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn forged_addresses_do_not_lock_out_their_real_owner() {
-        let admission = Admission::new(4);
+        let admission = HandshakeLimits::new(4);
         let forged: Vec<_> = (0..9).filter_map(|_| shake(&admission, "10.0.0.1", false)).collect();
         assert_eq!(forged.len(), 2);
         assert!(matches!(admission.ask("10.0.0.1".parse().unwrap(), false), Answer::Validate));
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_address_with_only_failed_handshakes_gets_no_answer_until_one_expires() {
-        let admission = Admission::new(2);
+        let admission = HandshakeLimits::new(2);
         let ask = |address: &str| admission.ask(address.parse().unwrap(), true);
         let mut one = shake(&admission, "10.0.0.1", true).unwrap();
         let two = shake(&admission, "10.0.0.1", true).unwrap();
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn all_addresses_together_have_a_bound() {
-        let admission = Admission::new(4);
+        let admission = HandshakeLimits::new(4);
         let ask =
             |n: usize, validated| shake(&admission, &format!("10.0.{}.{}", n / 256, n % 256), validated);
         let unproved: Vec<_> = (0..1_000).filter_map(|n| ask(n, false)).collect();
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_network_of_ipv6_counts_as_one_address() {
-        let admission = Admission::new(2);
+        let admission = HandshakeLimits::new(2);
         let _one = shake(&admission, "2001:db8::1", true).unwrap();
         let _two = shake(&admission, "2001:db8::2", true).unwrap();
         assert!(shake(&admission, "2001:db8::3", true).is_none());

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use super::admission::{Admission, Answer};
+use super::admission::{Answer, HandshakeLimits};
 
 /// The addresses that begin with the same bits: `10.0.0.0/8`, `2001:db8::/32`, or one address alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,14 +51,14 @@ fn number(address: IpAddr) -> u128 {
 }
 
 /// Decides which connections may begin a handshake: first by address, then by number.
-pub(in crate::net) struct Door {
+pub(in crate::net) struct Admission {
     /// Without networks, all addresses are allowed.
     allowed: Vec<Network>,
-    admission: Admission,
+    admission: HandshakeLimits,
 }
 
-impl Door {
-    pub(in crate::net) fn new(allowed: Vec<Network>, admission: Admission) -> Self {
+impl Admission {
+    pub(in crate::net) fn new(allowed: Vec<Network>, admission: HandshakeLimits) -> Self {
         Self { allowed, admission }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crdt_core::codec::Limits;
 
-pub(super) use self::peer_limits::Takes;
+pub(super) use self::peer_limits::PeerLimits;
 
 use super::error::ConfigError;
 use super::rights::MAX_WANTS;
@@ -322,7 +322,7 @@ impl Config {
     }
 
     /// Returns into how many ranges a differing range is divided.
-    pub(super) fn walk_pieces(&self) -> usize {
+    pub(super) fn transfer_pieces(&self) -> usize {
         self.walk_ranges.clamp(2, 16)
     }
 
@@ -338,7 +338,7 @@ impl Config {
         check("max_update_bytes", update, "takes 1 KiB to 1 GiB")?;
         check(
             "max_frame",
-            self.max_frame >= self.takes().frame_bytes(),
+            self.max_frame >= self.accepts().frame_bytes(),
             "must hold one update and three vectors at their limits",
         )?;
         check("max_frame", u32::try_from(self.max_frame).is_ok(), "takes at most 4 GiB")?;

@@ -5,7 +5,7 @@ use crate::proto::error::PeerError;
 
 /// The limits that a node announces in its hello. Each peer keeps to them on its own link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::proto) struct Takes {
+pub(in crate::proto) struct PeerLimits {
     pub(in crate::proto) update_bytes: u64,
     pub(in crate::proto) chunk_bytes: u64,
     /// The limit for one version vector. Only nodes of the first release refuse more.
@@ -13,7 +13,7 @@ pub(in crate::proto) struct Takes {
     pub(in crate::proto) runs: u64,
 }
 
-impl Takes {
+impl PeerLimits {
     pub(in crate::proto) fn new([update_bytes, chunk_bytes, replicas, runs]: [u64; 4]) -> Self {
         Self { update_bytes, chunk_bytes, replicas, runs }
     }
@@ -57,8 +57,8 @@ pub(super) fn least_frame(update_bytes: u64, replicas: u64, runs: u64) -> u64 {
 }
 
 impl Config {
-    pub(in crate::proto) fn takes(&self) -> Takes {
+    pub(in crate::proto) fn accepts(&self) -> PeerLimits {
         let limits = [self.max_update_bytes, self.max_chunk_bytes, self.max_replicas, self.max_runs];
-        Takes::new(limits.map(|limit| limit as u64))
+        PeerLimits::new(limits.map(|limit| limit as u64))
     }
 }

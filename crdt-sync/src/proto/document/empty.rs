@@ -5,7 +5,7 @@ use crdt_core::codec::{DecodeError, EncodeError, Limits, Shape, Unreadable};
 use crdt_core::view::Rights;
 use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
 
-use super::{Chunk, Document, Drawn, WalkId};
+use super::{Chunk, Document, Drawn, TransferId};
 use crate::proto::rights::Place;
 
 /// Accepts every delta and ignores it. Its engine must be frozen, so that it never reports an update as applied.
@@ -76,29 +76,29 @@ impl Document for Nothing {
         None
     }
 
-    fn begin_walk(&mut self, _: &CausalContext, _: usize) -> WalkId {
-        WalkId(0)
+    fn begin_transfer(&mut self, _: &CausalContext, _: usize) -> TransferId {
+        TransferId(0)
     }
 
-    fn end_walk(&mut self, _: WalkId) {}
+    fn end_transfer(&mut self, _: TransferId) {}
 
-    fn compare(&mut self, _: WalkId, _: u64, _: usize) -> Vec<Span> {
+    fn compare(&mut self, _: TransferId, _: u64, _: usize) -> Vec<Span> {
         Vec::new()
     }
 
-    fn narrow(&mut self, _: WalkId, _: &[Span], _: usize, _: usize) -> Vec<Span> {
+    fn narrow(&mut self, _: TransferId, _: &[Span], _: usize, _: usize) -> Vec<Span> {
         Vec::new()
     }
 
-    fn is_comparing(&self, _: WalkId) -> bool {
+    fn is_comparing(&self, _: TransferId) -> bool {
         false
     }
 
-    fn is_overflown(&self, _: WalkId) -> bool {
+    fn is_overflown(&self, _: TransferId) -> bool {
         false
     }
 
-    fn next_chunk(&mut self, _: WalkId, _: usize, _: usize) -> Option<Result<Chunk, EncodeError>> {
+    fn next_chunk(&mut self, _: TransferId, _: usize, _: usize) -> Option<Result<Chunk, EncodeError>> {
         None
     }
 

@@ -74,27 +74,27 @@ pub(crate) trait Document {
     fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>>;
 
     /// Starts a state transfer to a receiver that has seen these dots. It continues until
-    /// [`end_walk`](Document::end_walk).
-    fn begin_walk(&mut self, receiver: &CausalContext, keep_at_most: usize) -> WalkId;
+    /// [`end_transfer`](Document::end_walk).
+    fn begin_transfer(&mut self, receiver: &CausalContext, keep_at_most: usize) -> TransferId;
 
-    fn end_walk(&mut self, walk: WalkId);
+    fn end_transfer(&mut self, transfer: TransferId);
 
     /// See [`Walk::compare`].
-    fn compare(&mut self, walk: WalkId, salt: u64, pieces: usize) -> Vec<Span>;
+    fn compare(&mut self, transfer: TransferId, salt: u64, pieces: usize) -> Vec<Span>;
 
     /// See [`Walk::narrow`].
-    fn narrow(&mut self, walk: WalkId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span>;
+    fn narrow(&mut self, transfer: TransferId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span>;
 
-    fn is_comparing(&self, walk: WalkId) -> bool;
+    fn is_comparing(&self, transfer: TransferId) -> bool;
 
     /// Returns whether the transfer has failed because more entries were removed than it may keep.
-    fn is_overflown(&self, walk: WalkId) -> bool;
+    fn is_overflown(&self, transfer: TransferId) -> bool;
 
     /// Returns the next chunk of a state transfer, with about this many entries and bytes. See
     /// [`Walk::next_chunk`].
     fn next_chunk(
         &mut self,
-        walk: WalkId,
+        transfer: TransferId,
         max_entries: usize,
         max_bytes: usize,
     ) -> Option<Result<Chunk, EncodeError>>;
@@ -133,7 +133,7 @@ pub(crate) trait Document {
 
 /// The id of one state transfer of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct WalkId(u64);
+pub(crate) struct TransferId(u64);
 
 /// A chunk of a state transfer.
 pub(crate) struct Chunk {
@@ -164,14 +164,14 @@ pub(crate) struct Typed<T: Wire> {
     doc: Doc<T>,
     staged: Delta<T>,
     /// The current state transfers, in the order of their start. There are only a few.
-    walks: Vec<Passage<T>>,
-    last_walk: u64,
+    transfers: Vec<Passage<T>>,
+    last_transfer: u64,
 }
 
 /// A state transfer in progress.
 struct Passage<T: Wire> {
-    id: WalkId,
-    walk: Walk<T>,
+    id: TransferId,
+    transfer: Walk<T>,
     is_overflown: bool,
 }
 
@@ -179,7 +179,7 @@ impl<T: Wire> Typed<T> {
     /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
     pub(crate) fn with_key(key: [u8; 16]) -> Self {
         let (doc, staged) = (Doc::with_key(key), Delta::default());
-        Self { form: Form::Short, doc, staged, walks: Vec::new(), last_walk: 0 }
+        Self { form: Form::Short, doc, staged, transfers: Vec::new(), last_transfer: 0 }
     }
 
     pub(crate) fn set_form(&mut self, form: Form) {
@@ -224,19 +224,19 @@ impl<T: Wire> Typed<T> {
 
     /// Returns the number of current state transfers.
     #[cfg(test)]
-    pub(crate) fn walks(&self) -> usize {
-        self.walks.len()
+    pub(crate) fn transfers(&self) -> usize {
+        self.transfers.len()
     }
 
-    fn passage(&self, walk: WalkId) -> &Passage<T> {
-        let passage = self.walks.iter().find(|passage| passage.id == walk);
+    fn passage(&self, transfer: TransferId) -> &Passage<T> {
+        let passage = self.transfers.iter().find(|passage| passage.id == transfer);
         passage.expect("the state transfer is still running")
     }
 
     /// Returns a state transfer and the document.
-    fn passing(&mut self, walk: WalkId) -> (&mut Walk<T>, &Doc<T>) {
-        let passage = self.walks.iter_mut().find(|passage| passage.id == walk);
-        (&mut passage.expect("the state transfer is still running").walk, &self.doc)
+    fn passing(&mut self, transfer: TransferId) -> (&mut Walk<T>, &Doc<T>) {
+        let passage = self.transfers.iter_mut().find(|passage| passage.id == transfer);
+        (&mut passage.expect("the state transfer is still running").transfer, &self.doc)
     }
 }
 
@@ -302,8 +302,8 @@ impl<T: Wire> Document for Typed<T> {
 
     fn merge(&mut self) -> bool {
         let delta = mem::take(&mut self.staged);
-        for passage in self.walks.iter_mut().filter(|passage| !passage.is_overflown) {
-            passage.is_overflown = passage.walk.before_merge(&self.doc, &delta).is_err();
+        for passage in self.transfers.iter_mut().filter(|passage| !passage.is_overflown) {
+            passage.is_overflown = passage.transfer.before_merge(&self.doc, &delta).is_err();
         }
         self.doc.merge(delta)
     }
@@ -317,40 +317,40 @@ impl<T: Wire> Document for Typed<T> {
         self.encode(&join_all(deltas.iter().map(decode).collect::<Option<_>>()?)).ok()
     }
 
-    fn begin_walk(&mut self, receiver: &CausalContext, keep_at_most: usize) -> WalkId {
-        self.last_walk += 1;
-        let (id, walk) = (WalkId(self.last_walk), self.doc.walk(receiver, keep_at_most));
-        self.walks.push(Passage { id, walk, is_overflown: false });
+    fn begin_transfer(&mut self, receiver: &CausalContext, keep_at_most: usize) -> TransferId {
+        self.last_transfer += 1;
+        let (id, transfer) = (TransferId(self.last_transfer), self.doc.walk(receiver, keep_at_most));
+        self.transfers.push(Passage { id, transfer, is_overflown: false });
         id
     }
 
-    fn end_walk(&mut self, walk: WalkId) {
-        self.walks.retain(|passage| passage.id != walk);
+    fn end_transfer(&mut self, transfer: TransferId) {
+        self.transfers.retain(|passage| passage.id != transfer);
     }
 
-    fn compare(&mut self, walk: WalkId, salt: u64, pieces: usize) -> Vec<Span> {
-        self.passing(walk).0.compare(salt, pieces)
+    fn compare(&mut self, transfer: TransferId, salt: u64, pieces: usize) -> Vec<Span> {
+        self.passing(transfer).0.compare(salt, pieces)
     }
 
-    fn narrow(&mut self, walk: WalkId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
-        self.passing(walk).0.narrow(answers, pieces, most)
+    fn narrow(&mut self, transfer: TransferId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
+        self.passing(transfer).0.narrow(answers, pieces, most)
     }
 
-    fn is_comparing(&self, walk: WalkId) -> bool {
-        self.passage(walk).walk.is_comparing()
+    fn is_comparing(&self, transfer: TransferId) -> bool {
+        self.passage(transfer).transfer.is_comparing()
     }
 
-    fn is_overflown(&self, walk: WalkId) -> bool {
-        self.passage(walk).is_overflown
+    fn is_overflown(&self, transfer: TransferId) -> bool {
+        self.passage(transfer).is_overflown
     }
 
     fn next_chunk(
         &mut self,
-        walk: WalkId,
+        transfer: TransferId,
         max_entries: usize,
         max_bytes: usize,
     ) -> Option<Result<Chunk, EncodeError>> {
-        let (walk, doc) = self.passing(walk);
+        let (transfer, doc) = self.passing(transfer);
         let mut bytes = Writer::default();
         let weigh = |entry: &T::Entry| {
             let before = bytes.len();
@@ -358,7 +358,7 @@ impl<T: Wire> Document for Typed<T> {
             let _ = T::encode_entry(entry, &mut bytes);
             bytes.len() - before
         };
-        let delta = walk.next_chunk(doc, max_entries, max_bytes, weigh)?;
+        let delta = transfer.next_chunk(doc, max_entries, max_bytes, weigh)?;
         Some(self.encode(&delta).map(|bytes| Chunk { bytes, entries: delta.entries().len() }))
     }
 

@@ -87,6 +87,6 @@ impl<T: Wire> Engine<T> {
     ///
     /// If the list is damaged.
     pub fn recall(&mut self, members: &[u8]) -> Result<(), RecoverError> {
-        self.machine.any_mut().recall_roll(members)
+        self.machine.any_mut().recall_roster(members)
     }
 }

@@ -1,7 +1,7 @@
 //! The first frame in both directions.
 //!
 //! Fields: oldest supported version, kind 1, newest supported version, features, name of the cluster, nonce
-//! of the start (16 bytes), name of the node, the limits in the order of [`Takes`], flags (1 volatile, 2
+//! of the start (16 bytes), name of the node, the limits in the order of [`PeerLimits`], flags (1 volatile, 2
 //! incomplete), fingerprint (16 bytes), version vector. The first three bytes stay the same in all future
 //! versions.
 //!
@@ -9,23 +9,23 @@
 //!
 //! - 1: moves rights, with the frames *writer* and *want*
 //! - 2: accepts groups
-//! - 8: keeps a table of members
+//! - 8: keeps a member list
 //! - 16: accepts the frames *buckets* and *rest*
 //! - 32: keeps to the limits of its peer, and accepts the frames *part*, *news*, *all* and *limits*
 //! - 64: the hello has a part of the version vector; the whole one follows in *rest*, or else in *applied*
-//! - 128: keeps a roll of members
+//! - 128: keeps a roster of members
 //! - 1024: the receiver may only read; this node refuses its updates
 //! - 2048: has links to its neighbours only, and ends those that neither side needs
 //! - 4096: sends the frame *save* before it waits for the store of a peer, and accepts this frame
 //! - 8192: keeps the document without its type, and cannot change it
-//! - 16384: has no document, only the table of members
+//! - 16384: has no document, only the member list
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
 use crdt_core::clock::CausalContext;
 
 use super::{FrameError, Kind, VERSIONS};
-use crate::proto::config::{Config, Takes};
+use crate::proto::config::{Config, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::wire::vector;
 use crate::proto::wire::{Reader, Writer};
@@ -34,7 +34,7 @@ use crate::proto::wire::{Reader, Writer};
 pub(crate) const MOVES_RIGHTS: u64 = 1;
 /// The node accepts groups of merged updates.
 pub(crate) const TAKES_GROUPS: u64 = 2;
-/// The node keeps a table of members.
+/// The node keeps a member list.
 pub(crate) const KEEPS_MEMBERS: u64 = 8;
 /// The node exchanges long version vectors by their differences.
 pub(crate) const TAKES_BUCKETS: u64 = 16;
@@ -42,8 +42,8 @@ pub(crate) const TAKES_BUCKETS: u64 = 16;
 pub(crate) const LIMITS_EACH_LINK: u64 = 32;
 /// The version vector in the hello is incomplete, and the full one follows.
 pub(crate) const VECTOR_FOLLOWS: u64 = 64;
-/// The node keeps a roll of members.
-pub(crate) const KEEPS_ROLL: u64 = 128;
+/// The node keeps a roster of members.
+pub(crate) const KEEPS_ROSTER: u64 = 128;
 /// The receiver of the hello may only read.
 pub(crate) const READ_ONLY: u64 = 1024;
 /// The node has few links.
@@ -51,8 +51,8 @@ pub(crate) const FEW_LINKS: u64 = 2048;
 /// The node sends the frame *save* before it waits for the store of a peer, and accepts this frame.
 pub(crate) const ASKS_TO_SAVE: u64 = 4096;
 /// The node keeps the document without its type.
-pub(crate) const IS_BLIND: u64 = 8192;
-/// The node only keeps the table of members.
+pub(crate) const IS_UNTYPED: u64 = 8192;
+/// The node only keeps the member list.
 pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
 
 /// All features that this version knows.
@@ -62,11 +62,11 @@ const KNOWN: u64 = MOVES_RIGHTS
     | TAKES_BUCKETS
     | LIMITS_EACH_LINK
     | VECTOR_FOLLOWS
-    | KEEPS_ROLL
+    | KEEPS_ROSTER
     | READ_ONLY
     | FEW_LINKS
     | ASKS_TO_SAVE
-    | IS_BLIND
+    | IS_UNTYPED
     | HAS_NO_DOCUMENT;
 
 /// The content of a compatible peer's hello.
@@ -77,7 +77,7 @@ pub(crate) struct Hello {
     /// Random for each start.
     pub(crate) nonce: [u8; 16],
     /// The limits that the peer announces.
-    pub(crate) takes: Takes,
+    pub(crate) accepts: PeerLimits,
     /// Whether the peer has no durable store. It then loses its data at a restart.
     pub(crate) volatile: bool,
     /// Whether the peer's state may include parts of updates that are not in its version vector.
@@ -98,7 +98,7 @@ impl Hello {
         to.bytes(config.cluster.as_bytes());
         to.raw(&self.nonce);
         to.bytes(config.name.as_bytes());
-        for (_, limit) in self.takes.fields() {
+        for (_, limit) in self.accepts.fields() {
             to.number(limit);
         }
         to.u8(u8::from(self.volatile) | u8::from(self.partial) << 1);
@@ -109,10 +109,15 @@ impl Hello {
 
     /// Decodes the hello of a peer. The link has authenticated it as `name`, and this node has announced the
     /// limits `told` to it. Stops at the first incompatible field and does not read the rest.
-    pub(crate) fn decode(bytes: &[u8], name: &str, told: &Takes, config: &Config) -> Result<Self, PeerError> {
-        let (mut from, features, nonce, takes) = head(bytes, name, config)?;
+    pub(crate) fn decode(
+        bytes: &[u8],
+        name: &str,
+        told: &PeerLimits,
+        config: &Config,
+    ) -> Result<Self, PeerError> {
+        let (mut from, features, nonce, accepts) = head(bytes, name, config)?;
         if features & LIMITS_EACH_LINK == 0 {
-            told.agree(&takes)?;
+            told.agree(&accepts)?;
         }
         let flags = from.u8()?;
         if flags > 3 {
@@ -122,13 +127,13 @@ impl Hello {
         let updates = vector::read(&mut from)?;
         from.finish()?;
         let (volatile, partial) = (flags & 1 != 0, flags & 2 != 0);
-        Ok(Self { features, nonce, takes, volatile, partial, fingerprint, updates })
+        Ok(Self { features, nonce, accepts, volatile, partial, fingerprint, updates })
     }
 
     /// Returns the limits of a peer that accepts only limits equal to its own.
-    pub(crate) fn strict_limits(bytes: &[u8], name: &str, config: &Config) -> Option<Takes> {
-        let (_, features, _, takes) = head(bytes, name, config).ok()?;
-        (features & LIMITS_EACH_LINK == 0).then_some(takes)
+    pub(crate) fn strict_limits(bytes: &[u8], name: &str, config: &Config) -> Option<PeerLimits> {
+        let (_, features, _, accepts) = head(bytes, name, config).ok()?;
+        (features & LIMITS_EACH_LINK == 0).then_some(accepts)
     }
 }
 
@@ -137,7 +142,7 @@ fn head<'a>(
     bytes: &'a [u8],
     name: &str,
     config: &Config,
-) -> Result<(Reader<'a>, u64, [u8; 16], Takes), PeerError> {
+) -> Result<(Reader<'a>, u64, [u8; 16], PeerLimits), PeerError> {
     let mut from = Reader::new(bytes);
     agree_on_version(&mut from)?;
     let features = from.number()? & KNOWN;
@@ -145,7 +150,7 @@ fn head<'a>(
     let nonce = from.array()?;
     agree_on_name(&mut from, name)?;
     let limits = [from.number()?, from.number()?, from.number()?, from.number()?];
-    Ok((from, features, nonce, Takes::new(limits)))
+    Ok((from, features, nonce, PeerLimits::new(limits)))
 }
 
 fn agree_on_version(from: &mut Reader<'_>) -> Result<(), PeerError> {

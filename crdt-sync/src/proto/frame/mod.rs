@@ -31,13 +31,13 @@
 //! | 22 | all | id; like *ask*, but the answer is always *vector* |
 //! | 23 | limits | the limits of the sender, in the order of the hello |
 //! | 24 | members | see [`members`](super::membership::list), to the end of the frame |
-//! | 25 | roll | see [`roll`](super::membership::roster), to the end of the frame |
+//! | 25 | roster | see [`roster`](super::membership::roster), to the end of the frame |
 //! | 26 | save | version vector of updates that the receiver should store at once |
 //! | 27 | buckets | hashes of the sender's version vector, see [`Buckets`] |
 //! | 28 | rest | the sender's version vector as the answer to *buckets*, see [`Rest`] |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
-//! send *group* only to peers that accept groups, and *members* and *roll* only to peers that keep these. *Save*
+//! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
 //! goes only to peers that send it, too. A node without such a peer stores updates of others at once.
 //! Frames 20 to 23 go only to nodes with separate limits for each link. These nodes answer *ask* with *news*.
 //! *Buckets* and *rest* go once to a peer that has announced them, if a version vector is too long for a hello.
@@ -59,14 +59,14 @@ use crdt_core::{ReplicaId, Span};
 pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
-    ASKS_TO_SAVE, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_BLIND, KEEPS_MEMBERS, KEEPS_ROLL, LIMITS_EACH_LINK,
-    MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    ASKS_TO_SAVE, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER,
+    LIMITS_EACH_LINK, MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
 pub(super) use self::spans::max_spans;
 pub(super) use self::updates::{Updates, UpdatesWriter};
-use super::config::{Config, Takes};
+use super::config::{Config, PeerLimits};
 use super::error::{FrameError, PeerError};
 use super::rights::{Levels, MAX_WANTS};
 use super::wire::vector::{self, Buckets, Rest};
@@ -105,7 +105,7 @@ pub(super) enum Kind {
     All = 22,
     Limits = 23,
     Members = 24,
-    Roll = 25,
+    Roster = 25,
     Save = 26,
     Buckets = 27,
     Rest = 28,
@@ -138,7 +138,7 @@ impl Kind {
             Self::All => "all",
             Self::Limits => "limits",
             Self::Members => "members",
-            Self::Roll => "roll",
+            Self::Roster => "roll",
             Self::Save => "save",
             Self::Buckets => "buckets",
             Self::Rest => "rest",
@@ -170,7 +170,7 @@ impl Kind {
             22 => Self::All,
             23 => Self::Limits,
             24 => Self::Members,
-            25 => Self::Roll,
+            25 => Self::Roster,
             26 => Self::Save,
             27 => Self::Buckets,
             28 => Self::Rest,
@@ -225,11 +225,11 @@ pub(super) enum Frame<'a> {
     /// Like `Ask`, after an answer with an unexpected hash. The answer is `Vector`.
     All { id: u64 },
     /// The sender accepts more than it announced in its hello.
-    Limits(Takes),
-    /// Rows of the sender's table of members.
+    Limits(PeerLimits),
+    /// Rows of the sender's member list.
     Members(&'a [u8]),
-    /// Lines of the sender's roll.
-    Roll(&'a [u8]),
+    /// Lines of the sender's roster.
+    Roster(&'a [u8]),
     /// A caller waits until the receiver has these updates in its store.
     Save(CausalContext),
     /// A request for the version vector that did not fit into the receiver's hello.
@@ -301,7 +301,7 @@ impl<'a> Frame<'a> {
                 to.raw(&hash.to_le_bytes());
                 vector::encode(updates, &mut to);
             }
-            Self::Limits(takes) => takes.fields().iter().for_each(|(_, limit)| to.number(*limit)),
+            Self::Limits(accepts) => accepts.fields().iter().for_each(|(_, limit)| to.number(*limit)),
             Self::Vector { id, updates } => {
                 to.number(*id);
                 vector::encode(updates, &mut to);
@@ -337,7 +337,7 @@ impl<'a> Frame<'a> {
                 to.id(*id);
                 to.flag(*leaving);
             }
-            Self::Members(body) | Self::Roll(body) => to.raw(body),
+            Self::Members(body) | Self::Roster(body) => to.raw(body),
             Self::Buckets(buckets) => buckets.encode(&mut to),
             Self::Rest(rest) => rest.encode(&mut to),
             Self::Want(wants) => {
@@ -394,10 +394,10 @@ impl<'a> Frame<'a> {
             Kind::All => Self::All { id: from.number()? },
             Kind::Limits => {
                 let limits = [from.number()?, from.number()?, from.number()?, from.number()?];
-                Self::Limits(Takes::new(limits))
+                Self::Limits(PeerLimits::new(limits))
             }
             Kind::Members => Self::Members(from.rest()),
-            Kind::Roll => Self::Roll(from.rest()),
+            Kind::Roster => Self::Roster(from.rest()),
             Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
             Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
             Kind::Hello | Kind::Updates | Kind::Group | Kind::Digest => {
@@ -430,7 +430,7 @@ impl<'a> Frame<'a> {
             Self::All { .. } => Kind::All,
             Self::Limits(_) => Kind::Limits,
             Self::Members(_) => Kind::Members,
-            Self::Roll(_) => Kind::Roll,
+            Self::Roster(_) => Kind::Roster,
             Self::Save(_) => Kind::Save,
             Self::Buckets(_) => Kind::Buckets,
             Self::Rest(_) => Kind::Rest,

@@ -78,7 +78,7 @@ fn golden() -> Vec<(Frame<'static>, String)> {
             format!("011507020100000000000001{ID_1}010000"),
         ),
         (Frame::All { id: 300 }, "0116ac02".into()),
-        (Frame::Limits(config().takes()), format!("0117{LIMITS}")),
+        (Frame::Limits(config().accepts()), format!("0117{LIMITS}")),
         (Frame::Writer { id: ReplicaId::from_u128(2), leaving: false }, format!("0111{ID_2}00")),
         (Frame::Want(vec![(levels(1, 300), b"ab"), (levels(0, 9), b"")]), "01120201ac02026162000900".into()),
     ]
@@ -95,7 +95,7 @@ fn hello() -> Hello {
     Hello {
         features: 0,
         nonce,
-        takes: config().takes(),
+        accepts: config().accepts(),
         volatile: true,
         partial: false,
         fingerprint,
@@ -118,7 +118,10 @@ fn the_bytes_of_a_hello_stay_as_they_are() {
     let expected =
         format!("01010100{}{nonce}{}{LIMITS}01{fingerprint}01{ID_1}010001", "0473686f70", "05746f6b796f");
     assert_eq!(hex(&hello().encode(&config())), expected);
-    assert_eq!(Hello::decode(&hello().encode(&config()), "tokyo", &config().takes(), &config()), Ok(hello()));
+    assert_eq!(
+        Hello::decode(&hello().encode(&config()), "tokyo", &config().accepts(), &config()),
+        Ok(hello())
+    );
 }
 
 /// A future version may have more features. Both nodes can still communicate.
@@ -127,11 +130,11 @@ fn features_that_are_not_known_here_are_no_obstacle() {
     let mut bytes = hello().encode(&config());
     assert_eq!(bytes[3], 0, "the features");
     bytes[3] = 0x04;
-    assert_eq!(Hello::decode(&bytes, "tokyo", &config().takes(), &config()), Ok(hello()));
+    assert_eq!(Hello::decode(&bytes, "tokyo", &config().accepts(), &config()), Ok(hello()));
     bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
     let both = Hello { features: 0x7cfb, ..hello() };
     assert_eq!(
-        Hello::decode(&bytes, "tokyo", &config().takes(), &config()),
+        Hello::decode(&bytes, "tokyo", &config().accepts(), &config()),
         Ok(both.clone()),
         "all bits at once"
     );
@@ -161,10 +164,10 @@ fn every_cut_and_every_addition_is_refused() {
     }
     let (bytes, config) = (hello().encode(&config()), config());
     for cut in 0..bytes.len() {
-        assert!(Hello::decode(&bytes[..cut], "tokyo", &config.takes(), &config).is_err());
+        assert!(Hello::decode(&bytes[..cut], "tokyo", &config.accepts(), &config).is_err());
     }
     let longer = [&bytes[..], &[0]].concat();
-    assert_eq!(Hello::decode(&longer, "tokyo", &config.takes(), &config), Err(FrameError::Trailing.into()));
+    assert_eq!(Hello::decode(&longer, "tokyo", &config.accepts(), &config), Err(FrameError::Trailing.into()));
 }
 
 #[test]
@@ -214,7 +217,7 @@ fn a_frame_over_the_limit_is_refused_unread() {
 fn greeted(change: impl FnOnce(&mut Config)) -> Result<Hello, PeerError> {
     let mut theirs = config();
     change(&mut theirs);
-    Hello::decode(&hello().encode(&config()), "tokyo", &theirs.takes(), &theirs)
+    Hello::decode(&hello().encode(&config()), "tokyo", &theirs.accepts(), &theirs)
 }
 
 #[test]
@@ -234,15 +237,15 @@ fn a_hello_of_another_cluster_or_with_other_limits_is_refused() {
 #[test]
 fn a_hello_under_another_name_than_the_link_authenticated_is_refused() {
     let (authenticated, announced) = ("london".to_owned(), "tokyo".to_owned());
-    let refused = Hello::decode(&hello().encode(&config()), "london", &config().takes(), &config());
+    let refused = Hello::decode(&hello().encode(&config()), "london", &config().accepts(), &config());
     assert_eq!(refused, Err(PeerError::Name { authenticated, announced }));
     let unnamed = hello().encode(&Config::new("shop"));
-    assert!(Hello::decode(&unnamed, "london", &config().takes(), &config()).is_ok());
+    assert!(Hello::decode(&unnamed, "london", &config().accepts(), &config()).is_ok());
 }
 
 #[test]
 fn a_hello_of_another_version_is_refused_before_the_rest_is_read() {
-    let refused = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config().takes(), &config());
+    let refused = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config().accepts(), &config());
     assert_eq!(refused(&[2, 1, 3]), Err(PeerError::Version { ours: (1, 1), theirs: (2, 3) }));
     assert_eq!(refused(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 1), theirs: (0, 0) }));
     assert_eq!(refused(&[3, 1, 2]), Err(FrameError::Value.into()));

@@ -1,7 +1,7 @@
 //! Two starts that continue from copies of one store.
 //!
 //! A store notices a copied file, but not a clone of its whole disk. Both starts then take over the same rights. The
-//! [roll](crate::proto::membership::roster) shows this as soon as both are in one cluster: the line of this node has replica ids of
+//! [roster](crate::proto::membership::roster) shows this as soon as both are in one cluster: the line of this node has replica ids of
 //! another start, together with ids that both know. The rights of all these ids together are those that are left.
 //! The start with the lower replica id keeps them, and the others give theirs back. If an operator has said that no
 //! other copy runs, this start takes them all.
@@ -26,19 +26,19 @@ const PAUSE: Duration = Duration::from_secs(1);
 impl Machine {
     /// Returns whether another start has continued from a copy of this node's store, and may still run.
     pub(super) fn is_cloned(&self) -> bool {
-        self.has_clones() && !self.roll.clones.running.is_empty()
+        self.has_clones() && !self.roster.clones.running.is_empty()
     }
 
     /// Returns whether another start has ever done so.
     pub(super) fn has_clones(&self) -> bool {
-        !self.roll.clones.is_empty()
-            && self.rights.heritage.as_ref().is_some_and(|heritage| heritage.has_earlier())
+        !self.roster.clones.is_empty()
+            && self.rights.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
     }
 
     /// Forgets clones of the store if this start took over nothing. It then has no rights that they have, too.
     pub(super) fn notice_clones(&mut self) {
         if !self.has_clones() {
-            self.roll.clones = Clones::default();
+            self.roster.clones = Clones::default();
         }
     }
 
@@ -49,24 +49,24 @@ impl Machine {
 
     /// Gives back the rights that another start has, too. If no other copy of the store runs, takes over the rest.
     pub(super) fn share_with_clones(&mut self, now: Now) {
-        let (Some(own), Some(heritage)) = (self.state.replica(), &mut self.rights.heritage) else { return };
-        if heritage.is_sole {
-            self.roll.end_clones();
+        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.rights.inherited) else { return };
+        if inherited.is_sole {
+            self.roster.end_clones();
         }
-        heritage.add(self.roll.clones.ended.iter().copied());
-        let bridge = heritage.bridge.id();
-        let mut family: Vec<ReplicaId> = heritage.of.iter().copied().chain(self.roll.own_ids()).collect();
+        inherited.add(self.roster.clones.ended.iter().copied());
+        let transfer_id = inherited.transfer_id.id();
+        let mut family: Vec<ReplicaId> = inherited.of.iter().copied().chain(self.roster.own_ids()).collect();
         family.push(own);
         family.sort_unstable();
         family.dedup();
-        let first: Vec<ReplicaId> = self.roll.clones.running.range(..own).copied().collect();
+        let first: Vec<ReplicaId> = self.roster.clones.running.range(..own).copied().collect();
         self.give_each(own, now, &mut |rights| {
             let (left, holders) = (rights.together(&family), rights.holders());
             let theirs = first.iter().fold(0u128, |sum, id| sum.saturating_add(held(&holders, *id)));
             let excess = held(&holders, own).saturating_sub(left.saturating_sub(theirs));
-            rights.give(bridge, excess);
+            rights.give(transfer_id, excess);
         });
-        if self.roll.clones.running.is_empty() {
+        if self.roster.clones.running.is_empty() {
             self.inherit_all(now);
         }
     }
@@ -76,21 +76,21 @@ impl Machine {
     pub(crate) fn refused_as_double(&mut self, by: &str, now: Now) {
         self.now = now.mono;
         let is_linked = self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != by);
-        let (Some(own), Some(heritage)) = (self.state.replica(), &self.rights.heritage) else { return };
-        if is_linked || self.rights.is_double || !heritage.has_earlier() {
+        let (Some(own), Some(inherited)) = (self.state.replica(), &self.rights.inherited) else { return };
+        if is_linked || self.rights.is_double || !inherited.has_earlier() {
             return;
         }
         self.rights.is_double = true;
-        let bridge = heritage.bridge.id();
-        self.give_each(own, now, &mut |rights| _ = rights.give(bridge, u128::MAX));
+        let transfer_id = inherited.transfer_id.id();
+        self.give_each(own, now, &mut |rights| _ = rights.give(transfer_id, u128::MAX));
     }
 
     /// Handles that a member accepts this node again. It takes its rights back when it knows of all other starts.
     pub(super) fn accepted_by(&mut self, peer: PeerId, now: Now) {
-        if self.rights.is_double && (!self.roll.speaks(peer) || self.roll.agrees(peer)) {
+        if self.rights.is_double && (!self.roster.is_supported(peer) || self.roster.agrees(peer)) {
             self.rights.is_double = false;
             self.rights.grown = true;
-            self.rights.heritage.iter_mut().for_each(|heritage| heritage.expect_late(now.mono));
+            self.rights.inherited.iter_mut().for_each(|inherited| inherited.expect_late(now.mono));
         }
     }
 

@@ -23,12 +23,12 @@ impl Machine {
         }
         let mut left = self.config.batch_bytes;
         while left > 0
-            && let Some(held) = self.state.stage_held(&self.config)
+            && let Some(held) = self.state.stage_deferred(&self.config)
         {
             let (number, from) = (held.number, held.from);
             left = left.saturating_sub(held.cost);
             let news = self.will_apply(number, held.group.as_ref(), now);
-            self.state.apply_held(&held);
+            self.state.apply_deferred(&held);
             self.has_applied(number, news.as_ref(), from);
         }
         self.grown(now);
@@ -41,14 +41,14 @@ impl Machine {
             peer.waiting.digest.get_or_insert(false);
         }
         self.hand_on_rights(now);
-        self.seek_walk(now);
+        self.seek_transfer(now);
         false
     }
 
     /// Defers an update if there is room for it.
-    pub(super) fn hold(&mut self, update: Update<'_>, from: PeerId) {
+    pub(super) fn defer(&mut self, update: Update<'_>, from: PeerId) {
         let news = update.group.map_or(1, |numbers| numbers.difference(self.state.held()).len());
-        if self.state.hold(update, from, &self.config) {
+        if self.state.defer(update, from, &self.config) {
             self.counters.held += news;
         } else {
             self.counters.not_held += news;

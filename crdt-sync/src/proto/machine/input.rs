@@ -37,7 +37,7 @@ impl Machine {
             self.fail(peer, now);
         }
         self.hand_on_rights(now);
-        self.seek_walk(now);
+        self.seek_transfer(now);
         taken
     }
 
@@ -135,7 +135,7 @@ impl Machine {
         let (numbers, bytes) = group::decode(body, &self.config)?;
         let news = numbers.difference(self.state.held()).len();
         if news > 0 {
-            self.apply_or_hold(Update::group(&numbers, bytes, now.mono, false), id, now)?;
+            self.apply_or_defer(Update::group(&numbers, bytes, now.mono, false), id, now)?;
         }
         self.counters.in_groups += news;
         self.counters.duplicates += numbers.len() - news;
@@ -193,11 +193,11 @@ impl Machine {
             return Ok(());
         }
         packed.unpack(bytes);
-        self.apply_or_hold(Update { number, group: None, bytes, at: now.mono, own: false }, from, now)
+        self.apply_or_defer(Update { number, group: None, bytes, at: now.mono, own: false }, from, now)
     }
 
     /// Applies or defers a new update.
-    fn apply_or_hold(&mut self, update: Update<'_>, from: PeerId, now: Now) -> Result<(), PeerError> {
+    fn apply_or_defer(&mut self, update: Update<'_>, from: PeerId, now: Now) -> Result<(), PeerError> {
         if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Reader) {
             return Err(PeerError::ReadOnly);
         }
@@ -207,7 +207,7 @@ impl Machine {
         let delimited = self.state.doc().delimited(update.bytes);
         let update = Update { bytes: delimited.as_deref().unwrap_or(update.bytes), ..update };
         if self.state.is_frozen() {
-            self.hold(update, from);
+            self.defer(update, from);
             return Ok(());
         }
         let news = self.will_apply(update.number, update.group, now);
@@ -311,11 +311,11 @@ impl Machine {
     fn handle_other(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
-            Frame::Members(_) | Frame::Roll(_) if !CAN_BE_MEMBER || !peer.is_member() => {
+            Frame::Members(_) | Frame::Roster(_) if !CAN_BE_MEMBER || !peer.is_member() => {
                 return Err(PeerError::Unexpected { frame: "members" });
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
-            Frame::Roll(body) => return self.handle_roll(id, body, now),
+            Frame::Roster(body) => return self.handle_roster(id, body, now),
             _ => {}
         }
         match frame {
@@ -347,28 +347,30 @@ impl Machine {
                 let answer = peer.holdings.answered_news(question, &updates, hash, self.state.held());
                 self.handle_answer(id, answer);
             }
-            Frame::Limits(takes) => peer.set_limits(takes, self.config.max_update_bytes),
+            Frame::Limits(accepts) => peer.set_limits(accepts, self.config.max_update_bytes),
             Frame::Offer(updates) => {
                 // A few ids are enough to know that a state transfer is needed.
                 let lacking = updates.difference(self.state.applied());
-                peer.walks.offered =
+                peer.transfers.offered =
                     Some(lacking.iter().take(OFFERED_IDS).map(|(id, seqs)| (id, seqs.clone())).collect());
             }
-            Frame::Request { id: walk, context } => self.handle_request(id, walk, &context, now),
-            Frame::Begin { id: walk, updates, parts, unseen } => {
-                self.handle_begin((id, walk), (updates, &unseen), &parts, now)?;
+            Frame::Request { id: transfer, context } => self.handle_request(id, transfer, &context, now),
+            Frame::Begin { id: transfer, updates, parts, unseen } => {
+                self.handle_begin((id, transfer), (updates, &unseen), &parts, now)?;
             }
-            Frame::Compare { id: walk, index, spans } => self.handle_question((id, walk), index, &spans, now),
-            Frame::Compared { id: walk, index, spans } => {
-                self.state.answered((id, walk), (index, &spans), now, &self.config);
+            Frame::Compare { id: transfer, index, spans } => {
+                self.handle_question((id, transfer), index, &spans, now)
             }
-            Frame::Chunk { id: walk, index, last, bytes } => {
-                return self.handle_chunk((id, walk), (index, last, bytes), now);
+            Frame::Compared { id: transfer, index, spans } => {
+                self.state.answered((id, transfer), (index, &spans), now, &self.config);
             }
-            Frame::End { id: walk, chunks } => self.handle_end((id, walk), chunks, now),
+            Frame::Chunk { id: transfer, index, last, bytes } => {
+                return self.handle_chunk((id, transfer), (index, last, bytes), now);
+            }
+            Frame::End { id: transfer, chunks } => self.handle_end((id, transfer), chunks, now),
             // `handle_other` and `process_frame` handle these kinds.
-            Frame::Members(_) | Frame::Roll(_) | Frame::Part { .. } => {}
-            Frame::Abort { id: walk, reason } => self.handle_abort((id, walk), reason, now),
+            Frame::Members(_) | Frame::Roster(_) | Frame::Part { .. } => {}
+            Frame::Abort { id: transfer, reason } => self.handle_abort((id, transfer), reason, now),
         }
         Ok(false)
     }
@@ -400,7 +402,7 @@ impl Machine {
         if taken.is_err() {
             self.fail(peer, now);
         }
-        self.seek_walk(now);
+        self.seek_transfer(now);
         taken
     }
 
@@ -433,7 +435,7 @@ impl Machine {
             self.compare_states(id, digest.fingerprint, digest.partial);
         } else {
             peer.waiting.ask = true;
-            peer.walks.diverged_reported = false;
+            peer.transfers.diverged_reported = false;
             self.counters.differences += 1;
             self.exchange.changed(&self.config, now.mono, &mut self.rng);
         }
@@ -444,12 +446,12 @@ impl Machine {
         let (ours, partial) = (self.state.doc().fingerprint(), self.state.is_partial() || their_parts);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if ours == theirs {
-            (peer.walks.diverged, peer.walks.diverged_reported) = (false, false);
+            (peer.transfers.diverged, peer.transfers.diverged_reported) = (false, false);
             self.exchange.found_equal(&self.config);
             return;
         }
-        peer.walks.diverged = true;
-        if !partial && !std::mem::replace(&mut peer.walks.diverged_reported, true) {
+        peer.transfers.diverged = true;
+        if !partial && !std::mem::replace(&mut peer.transfers.diverged_reported, true) {
             self.counters.diverged += 1;
             self.tell(Event::Diverged { peer: id, ours, theirs });
         }

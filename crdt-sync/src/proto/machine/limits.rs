@@ -20,7 +20,7 @@ impl Machine {
             ("max_guests", guests, config.max_guests),
             ("pinned_bytes", pinned, config.pinned_bytes),
             ("held_bytes", self.state.waiting().1, config.held_bytes),
-            ("max_members", self.roll.names(), config.max_members),
+            ("max_members", self.roster.names(), config.max_members),
         ];
         uses.map(|(limit, used, allowed)| LimitUse { limit, used, allowed }).into()
     }
@@ -50,8 +50,8 @@ impl Machine {
     /// Reports data that is larger than this peer accepts, once.
     pub(super) fn tell_too_large(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let (name, takes) = (peer.name.clone(), peer.takes);
-        let both = [(&mut peer.too_large, takes.update_bytes), (&mut peer.stuck, takes.chunk_bytes)];
+        let (name, accepts) = (peer.name.clone(), peer.accepts);
+        let both = [(&mut peer.too_large, accepts.update_bytes), (&mut peer.stuck, accepts.chunk_bytes)];
         let news = both.into_iter().filter_map(|(large, allowed)| {
             let large = large.as_mut().filter(|large| !large.is_told)?;
             large.is_told = true;

@@ -1,12 +1,12 @@
 //! Connections: start, hello and end.
 
 use super::Machine;
-use crate::proto::config::{CAN_BE_MEMBER, Takes};
+use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, HAS_NO_DOCUMENT, Hello, IS_BLIND, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS,
-    VECTOR_FOLLOWS,
+    ASKS_TO_SAVE, HAS_NO_DOCUMENT, Hello, IS_UNTYPED, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS,
+    TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -21,7 +21,7 @@ impl Machine {
     pub(super) fn connected_as(&mut self, peer: PeerId, (name, role): (&str, Role), now: Now) {
         self.now = now.mono;
         let is_member = role == Role::Member;
-        if is_member && self.roll.is_retired(name) {
+        if is_member && self.roster.is_retired(name) {
             self.refused.push_back((peer, PeerError::Retired { name: name.to_owned() }));
             return;
         }
@@ -32,17 +32,17 @@ impl Machine {
         }
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
         let relay = Relay::new(now.mono, &self.config);
-        let limits = self.strict.get(name).copied().unwrap_or(self.config.takes());
+        let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
         self.peers.insert(peer, Peer::new((name, role), limits, deadline, self.state.log().start(), relay));
     }
 
     pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
-        self.cut_walks(peer, now);
+        self.cut_transfers(peer, now);
         if CAN_BE_MEMBER {
             self.rights.forget(peer);
             self.members.disconnected(peer, now.mono, &self.config);
-            self.roll.disconnected(peer);
+            self.roster.disconnected(peer);
         }
         if let Some(gone) = self.peers.remove(&peer)
             && gone.greeted
@@ -54,7 +54,7 @@ impl Machine {
         }
         self.tell_members();
         self.trim();
-        self.seek_walk(now);
+        self.seek_transfer(now);
     }
 
     pub(crate) fn poll_refused(&mut self) -> Option<(PeerId, PeerError)> {
@@ -63,7 +63,7 @@ impl Machine {
 
     /// Marks a connection as failed. The engine neither reads from the peer nor sends to it any more.
     pub(super) fn fail(&mut self, peer: PeerId, now: Now) {
-        self.cut_walks(peer, now);
+        self.cut_transfers(peer, now);
         if CAN_BE_MEMBER {
             self.rights.forget(peer);
         }
@@ -94,9 +94,9 @@ impl Machine {
         peer.vector_follows = hello.features & VECTOR_FOLLOWS != 0;
         peer.takes_buckets = hello.features & TAKES_BUCKETS != 0;
         peer.waiting.buckets = peer.takes_buckets && peer.vector_follows;
-        peer.set_limits(hello.takes, self.config.max_update_bytes);
+        peer.set_limits(hello.accepts, self.config.max_update_bytes);
         if peer.limits_each_link {
-            peer.waiting.limits = peer.told_limits != self.config.takes();
+            peer.waiting.limits = peer.told_limits != self.config.accepts();
             if CAN_BE_MEMBER {
                 self.strict.remove(&peer.name);
             }
@@ -107,7 +107,7 @@ impl Machine {
         peer.partial = hello.partial;
         peer.takes_groups = hello.features & TAKES_GROUPS != 0;
         peer.asks_to_save = hello.features & ASKS_TO_SAVE != 0;
-        peer.is_blind = hello.features & IS_BLIND != 0;
+        peer.is_untyped = hello.features & IS_UNTYPED != 0;
         peer.has_no_document = hello.features & HAS_NO_DOCUMENT != 0;
         peer.holdings.set_volatile(hello.volatile);
         peer.holdings.reported(&hello.updates);
@@ -120,11 +120,11 @@ impl Machine {
         self.tell(Event::PeerUp { peer: id, name: name.clone() });
         if CAN_BE_MEMBER && is_member {
             self.greet_member(id, &name, hello.features, now);
-            self.greet_on_roll(id, &name, hello.features, now);
+            self.greet_on_roster(id, &name, hello.features, now);
             self.accepted_by(id, now);
             self.agree_on_rights(id, hello.features, now);
         } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Guest) {
-            self.roll.admit_guests();
+            self.roster.admit_guests();
         }
         if hello.features & VECTOR_FOLLOWS == 0 && hello.updates == **self.state.applied() {
             self.compare_states(id, hello.fingerprint, hello.partial);
@@ -136,8 +136,8 @@ impl Machine {
     /// Stores the limits of a peer of the first release, which accepts only limits equal to its own. If this
     /// node's limits are at least as high, it announces the peer's values at the next connection. You can
     /// therefore raise a limit before all nodes are upgraded.
-    fn remember_limits(&mut self, name: String, limits: Option<Takes>) {
-        let Some(limits) = limits.filter(|limits| self.config.takes().includes(limits)) else { return };
+    fn remember_limits(&mut self, name: String, limits: Option<PeerLimits>) {
+        let Some(limits) = limits.filter(|limits| self.config.accepts().includes(limits)) else { return };
         if self.strict.len() >= self.config.max_peers {
             self.strict.pop_first();
         }

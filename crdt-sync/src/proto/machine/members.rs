@@ -1,4 +1,4 @@
-//! The table of members and its exchange with peers.
+//! The member list and its exchange with peers.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Machine {
     /// Returns the links that neither side needs. No state transfer uses them.
     pub(crate) fn spare_links(&self, least: usize) -> Vec<PeerId> {
         let mut spare = self.members.spare(least, &self.config);
-        spare.retain(|peer| self.receiver.running() != Some(*peer) && self.state.donation(*peer).is_none());
+        spare.retain(|peer| self.receiver.running() != Some(*peer) && self.state.outgoing(*peer).is_none());
         spare
     }
 
@@ -47,7 +47,7 @@ impl Machine {
         names.iter().for_each(|name| self.members.seek(name, now.mono));
     }
 
-    /// Returns the hello's feature flags for the table of members.
+    /// Returns the hello's feature flags for the member list.
     pub(super) fn member_features(&self, id: PeerId) -> u64 {
         // A member that this node visits cannot know that the link is needed. Without the flag, it does not end it.
         let is_visit = self.peers.get(&id).is_some_and(|peer| self.members.is_sought(&peer.name));
@@ -56,8 +56,8 @@ impl Machine {
     }
 
     pub(super) fn greet_member(&mut self, peer: PeerId, name: &str, features: u64, now: Now) {
-        let speaks = features & KEEPS_MEMBERS != 0;
-        self.members.greeted(peer, name, speaks, now.mono, &self.config);
+        let is_supported = features & KEEPS_MEMBERS != 0;
+        self.members.greeted(peer, name, is_supported, now.mono, &self.config);
         if features & FEW_LINKS != 0 {
             self.members.has_few(peer);
         }
@@ -79,14 +79,14 @@ impl Machine {
         Some(Frame::Members(&body).encode())
     }
 
-    /// Returns whether changes of the table and of the roll wait for further ones.
+    /// Returns whether changes of the table and of the roster wait for further ones.
     pub(super) fn gathers_for(&self, peer: PeerId) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.gathers_until.is_some())
     }
 
     /// Lets the next changes wait, if the cluster is large and the peer has got all earlier ones.
     pub(super) fn gather_for(&mut self, id: PeerId) {
-        let gathers = self.members.len() > MANY_MEMBERS && !self.members.waits(id) && !self.roll.waits(id);
+        let gathers = self.members.len() > MANY_MEMBERS && !self.members.waits(id) && !self.roster.waits(id);
         if gathers && let Some(peer) = self.peers.get_mut(&id) {
             peer.gathers_until = Some(self.now.saturating_add(GATHER));
         }

@@ -32,15 +32,15 @@ use rand::{Rng, SeedableRng};
 
 use self::unreadable::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use self::write::Rested;
-use super::config::{Config, Takes};
+pub(crate) use self::write::ParkedWriter;
+use super::config::{Config, PeerLimits};
 use super::document::{Document, Form, Nothing, Typed};
 use super::error::{ConfigError, PeerError};
 use super::event::{Event, Events};
-use super::frame::{HAS_NO_DOCUMENT, IS_BLIND};
+use super::frame::{HAS_NO_DOCUMENT, IS_UNTYPED};
 use super::membership::list::Members;
-use super::membership::roster::Roll;
-use super::membership::stability::{Agreement, PAUSE};
+use super::membership::roster::Roster;
+use super::membership::stability::{PAUSE, Stability};
 use super::peer::Peer;
 use super::peer::anti_entropy::Exchange;
 use super::peer::disconnected::Absent;
@@ -63,7 +63,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     peers: ByPeer<Peer>,
     absent: Absent,
     /// The limits of peers that refused those of this node, by peer name.
-    strict: BTreeMap<String, Takes>,
+    strict: BTreeMap<String, PeerLimits>,
     /// Limits with an active warning.
     near_limits: BTreeSet<&'static str>,
     /// Size in bytes of the largest update written here.
@@ -80,9 +80,9 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     exchange: Exchange,
     rights: Rights,
     members: Members,
-    roll: Roll,
+    roster: Roster,
     content: Content,
-    agreement: Agreement,
+    stability: Stability,
     unreported: Unreported,
     /// The time for the next report of applied updates.
     report_at: Option<Duration>,
@@ -106,7 +106,7 @@ enum Content {
     /// It knows the type.
     Readable,
     /// It keeps the entries and cannot read them.
-    Blind,
+    UntypedStruct,
     /// It has no document.
     Nothing,
 }
@@ -116,7 +116,7 @@ impl Content {
     fn feature(self) -> u64 {
         match self {
             Self::Readable => 0,
-            Self::Blind => IS_BLIND,
+            Self::UntypedStruct => IS_UNTYPED,
             Self::Nothing => HAS_NO_DOCUMENT,
         }
     }
@@ -167,7 +167,7 @@ impl<T: Wire> Machine<Typed<T>> {
 }
 
 impl Machine<Nothing> {
-    /// Returns a machine that only keeps the table of members. It defers every update and has no room for any,
+    /// Returns a machine that only keeps the member list. It defers every update and has no room for any,
     /// so peers continue to count them as missing here.
     pub(crate) fn without_document(config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
         let mut machine = Self::of(Nothing, Config { held_bytes: 0, ..config }, seed, now)?;
@@ -185,8 +185,8 @@ impl<D> Machine<D> {
         let mut nonce = [0; 16];
         rng.fill_bytes(&mut nonce);
         let [a, b, c, d, ..] = nonce;
-        let (members, roll) = (Members::new(&config, [a, b, c, d]), Roll::new(&config));
-        let due = roll.is_kept().then(|| now.mono.saturating_add(PAUSE));
+        let (members, roster) = (Members::new(&config, [a, b, c, d]), Roster::new(&config));
+        let due = roster.is_kept().then(|| now.mono.saturating_add(PAUSE));
         Ok(Self {
             exchange: Exchange::new(&config, now.mono, &mut rng),
             config,
@@ -204,9 +204,9 @@ impl<D> Machine<D> {
             has_edited: false,
             rights: Rights::default(),
             members,
-            roll,
+            roster,
             content: Content::Readable,
-            agreement: Agreement { due, ..Agreement::default() },
+            stability: Stability { due, ..Stability::default() },
             unreported: Unreported::default(),
             report_at: None,
             events: Events::default(),

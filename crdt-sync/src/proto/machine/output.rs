@@ -30,13 +30,13 @@ impl Machine {
 
     pub(crate) fn ready(&mut self, now: Now) -> Vec<PeerId> {
         self.now = now.mono;
-        let sealed_from = self.sealed_from();
+        let undurable_from = self.undurable_from();
         let (log, claims, state) = (self.state.log(), self.state.claims(), &self.state);
-        let (members, roll) = (&self.members, &self.roll);
+        let (members, roster) = (&self.members, &self.roster);
         let ready = |(id, peer): (&PeerId, &mut Peer)| {
-            peer.seal(sealed_from);
-            let has_lines = peer.gathers_until.is_none() && (members.waits(*id) || roll.waits(*id));
-            let waits = state.donation(*id).is_some() || peer.is_live() && has_lines;
+            peer.await_durable(undurable_from);
+            let has_lines = peer.gathers_until.is_none() && (members.waits(*id) || roster.waits(*id));
+            let waits = state.outgoing(*id).is_some() || peer.is_live() && has_lines;
             (peer.is_ready(log, claims, now.mono) || waits).then_some(*id)
         };
         self.peers.iter_mut().filter_map(ready).collect()
@@ -51,7 +51,7 @@ impl Machine {
             Phase::Live if self.awaits_listing => return None,
             Phase::Live => {}
         }
-        let (room, in_parts) = (peer.takes.frame_bytes().min(self.config.max_frame), peer.limits_each_link);
+        let (room, in_parts) = (peer.accepts.frame_bytes().min(self.config.max_frame), peer.limits_each_link);
         if let Some(part) = peer.parts.next(budget, room) {
             return Some(part);
         }
@@ -65,16 +65,16 @@ impl Machine {
     }
 
     fn whole_frame(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
-        // The roll lists the replica ids of a start before any peer can transfer rights to them.
-        let first = self.roll_frame(id).or_else(|| self.vector_frame(id));
+        // The roster lists the replica ids of a start before any peer can transfer rights to them.
+        let first = self.roster_frame(id).or_else(|| self.vector_frame(id));
         let small = first.or_else(|| self.control(id)).or_else(|| self.members_frame(id));
         small.or_else(|| self.updates(id, budget)).or_else(|| self.next_piece(id, budget, now))
     }
 
     fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        let (applied, takes) = (self.state.applied(), peer.told_limits);
-        let sample = sample(applied, takes);
+        let (applied, accepts) = (self.state.applied(), peer.told_limits);
+        let sample = sample(applied, accepts);
         let follows = sample.is_some();
         let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
         peer.owes_vector = follows;
@@ -86,7 +86,7 @@ impl Machine {
         let hello = Hello {
             features: self.features()
                 | self.member_features(id)
-                | self.roll_features()
+                | self.roster_features()
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
                 | self.content.feature()
                 | LIMITS_EACH_LINK
@@ -94,7 +94,7 @@ impl Machine {
                 | follows
                 | access,
             nonce: self.nonce,
-            takes,
+            accepts,
             volatile: self.durable().is_none(),
             partial: self.state.is_partial(),
             fingerprint: self.state.doc().fingerprint(),
@@ -122,7 +122,7 @@ impl Machine {
             waiting.applied = false;
             Frame::News { id, hash: self.state.held_hash(), updates }
         } else if std::mem::take(&mut waiting.limits) {
-            Frame::Limits(self.config.takes())
+            Frame::Limits(self.config.accepts())
         } else if let Some((id, reason)) = waiting.abort.take() {
             Frame::Abort { id, reason }
         } else if std::mem::take(&mut waiting.writer)
@@ -136,7 +136,7 @@ impl Machine {
         } else if let Some(id) = waiting.request.take() {
             let mut context = self.state.doc().context();
             if !peer.limits_each_link {
-                context = vector::shortened(context, peer.takes.replicas, peer.takes.runs);
+                context = vector::shortened(context, peer.accepts.replicas, peer.accepts.runs);
             }
             self.receiver.requested(id, &context);
             Frame::Request { id, context }
@@ -197,13 +197,13 @@ impl Machine {
     /// If the peer lacks an update that the log has dropped, no newer update is sent. A state transfer has to
     /// come first.
     fn updates(&mut self, id: PeerId, budget: usize) -> Option<Vec<u8>> {
-        let sealed_from = self.sealed_from();
+        let undurable_from = self.undurable_from();
         let peer = self.peers.get_mut(&id)?;
         if peer.vector_follows || !peer.takes_updates {
             return None;
         }
         let (log, ids) = (self.state.log(), self.state.held());
-        peer.seal(sealed_from);
+        peer.await_durable(undurable_from);
         peer.refresh_gap(log, self.state.lost(), self.state.claims());
         let budget = budget.min(self.config.batch_bytes).min(self.config.max_frame);
         let mut frame = UpdatesWriter::new();
@@ -225,7 +225,7 @@ impl Machine {
                 }
                 peer.pass((place, &update));
                 peer.sent_group(numbers);
-                peer.walks.caught_up(peer.cursor);
+                peer.transfers.caught_up(peer.cursor);
                 self.counters.sent += numbers.len();
                 return Some(group::encode(numbers, update.bytes));
             }
@@ -236,7 +236,7 @@ impl Machine {
             Run::extend(&mut run, update.number).into_iter().for_each(|run| peer.sent(run));
         }
         run.into_iter().for_each(|run| peer.sent(run));
-        peer.walks.caught_up(peer.cursor);
+        peer.transfers.caught_up(peer.cursor);
         self.counters.sent += frame.count();
         (frame.count() > 0).then(|| frame.finish())
     }

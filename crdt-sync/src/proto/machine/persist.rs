@@ -37,25 +37,25 @@ impl Machine {
         let sizes = self.state.recover(content, now, &self.config)?;
         self.disk = Some(Disk::new(self.state.applied().as_ref().clone(), self.state.log().end(), sizes));
         self.trim();
-        // Data without a roll is from a version that kept none. Members of that time may be missing.
+        // Data without a roster is from a version that kept none. Members of that time may be missing.
         if !self.state.applied().is_empty() {
-            self.roll.assume_old();
+            self.roster.assume_old();
         }
         Ok(())
     }
 
     /// Checks the type of a loaded document against that of its last edit on this node.
     pub(super) fn check_shape(&mut self) -> Result<(), RecoverError> {
-        let (doc, stored) = (self.state.doc(), self.roll.shape());
+        let (doc, stored) = (self.state.doc(), self.roster.shape());
         if stored.is_empty() || self.content == Content::Nothing {
             return Ok(());
         }
         // An empty document can get entries of any type from peers.
         if doc.live_len() == 0 || !self.config.check_type {
-            self.roll.keep_shape(&[]);
+            self.roster.keep_shape(&[]);
             return Ok(());
         }
-        if self.content == Content::Blind {
+        if self.content == Content::UntypedStruct {
             return Ok(());
         }
         doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })
@@ -65,8 +65,8 @@ impl Machine {
     /// a document with a wrong type, and only reads it, records nothing.
     #[cold]
     pub(super) fn keep_shape(&mut self) {
-        if self.disk.is_some() && self.roll.is_kept() {
-            self.roll.keep_shape(&self.state.doc().shape().to_bytes());
+        if self.disk.is_some() && self.roster.is_kept() {
+            self.roster.keep_shape(&self.state.doc().shape().to_bytes());
         }
     }
 
@@ -77,17 +77,17 @@ impl Machine {
     }
 
     /// Holds back all frames until the store has written a batch. Otherwise a peer could transfer rights to an id that
-    /// the next start does not know. The new ids have changed the roll, so there is a batch.
+    /// the next start does not know. The new ids have changed the roster, so there is a batch.
     pub(crate) fn await_listing(&mut self) {
-        self.awaits_listing = self.roll.is_unsaved();
+        self.awaits_listing = self.roster.is_unsaved();
     }
 
     /// Requests an early write, because a caller waits until everything in the token is durable.
-    pub(crate) fn hurry_store(&mut self, token: &Token, now: Now) {
+    pub(crate) fn flush_store(&mut self, token: &Token, now: Now) {
         self.now = now.mono;
         let end = self.state.log().end();
         if let Some(disk) = self.disk.as_mut().filter(|disk| !disk.holds(token.updates())) {
-            disk.hurry(end);
+            disk.flush(end);
         }
     }
 
@@ -109,7 +109,7 @@ impl Machine {
     /// Handles the request of a peer to store these updates at once, or when they arrive.
     pub(super) fn save_soon(&mut self, updates: &CausalContext) {
         if let Some(disk) = &mut self.disk {
-            disk.hurry_with(updates);
+            disk.flush_with(updates);
         }
     }
 
@@ -120,14 +120,14 @@ impl Machine {
     }
 
     /// Returns the log position from which own updates wait until the store has them.
-    pub(super) fn sealed_from(&self) -> Position {
-        self.disk.as_ref().map_or(Position::MAX, Disk::sealed_from)
+    pub(super) fn undurable_from(&self) -> Position {
+        self.disk.as_ref().map_or(Position::MAX, Disk::undurable_from)
     }
 
     /// Returns whether a caller waits for updates that are not durable yet.
-    pub(crate) fn hurries_store(&self) -> bool {
+    pub(crate) fn must_flush(&self) -> bool {
         let Some(disk) = &self.disk else { return false };
-        let is_awaited = self.roll.is_unsaved() || disk.is_awaited(self.state.held());
+        let is_awaited = self.roster.is_unsaved() || disk.is_awaited(self.state.held());
         is_awaited || self.may_peers_wait() && disk.lacks_others(self.state.log())
     }
 
@@ -136,7 +136,7 @@ impl Machine {
     pub(crate) fn may_gather(&self) -> bool {
         let (log, claims) = (self.state.log(), self.state.claims());
         self.disk.as_ref().is_some_and(|disk| {
-            let is_awaited = self.roll.is_unsaved() || disk.is_awaited(self.state.held());
+            let is_awaited = self.roster.is_unsaved() || disk.is_awaited(self.state.held());
             let may_gather = disk.may_gather(log, self.may_peers_wait(), &self.config);
             !is_awaited
                 && may_gather
@@ -152,7 +152,7 @@ impl Machine {
         let (log, claims) = (self.state.log(), self.state.claims());
         let lacks = disk.cursor() < log.end()
             || self.state.is_saving()
-            || self.roll.is_unsaved()
+            || self.roster.is_unsaved()
             || disk.wants_snapshot(log, claims, &self.config);
         let blocks_peers = self.awaits_listing && !self.peers.is_empty();
         let is_urgent = || {
@@ -182,7 +182,7 @@ impl Machine {
         }
         let records = disk.begin(state.log(), &self.config);
         let snapshot = state.is_saving().then(|| Snapshot { first, ..Snapshot::default() });
-        let members = self.roll.save();
+        let members = self.roster.save();
         if snapshot.is_none() && records.is_empty() && members.is_none() {
             disk.cancel();
             return None;
@@ -230,7 +230,7 @@ impl Machine {
     pub(crate) fn persisted(&mut self, now: Now) {
         self.now = now.mono;
         self.awaits_listing = false;
-        self.roll.saved(true);
+        self.roster.saved(true);
         if self.disk.as_mut().is_some_and(Disk::written) {
             self.peers.values_mut().for_each(|peer| peer.waiting.durable = true);
         }
@@ -239,7 +239,7 @@ impl Machine {
     pub(crate) fn persist_failed(&mut self, now: Now) {
         self.now = now.mono;
         self.state.stop_saving();
-        self.roll.saved(false);
+        self.roster.saved(false);
         if let Some(disk) = &mut self.disk {
             disk.failed();
         }

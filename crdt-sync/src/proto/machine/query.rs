@@ -44,10 +44,10 @@ impl Machine {
 
     /// Returns whether the machine can leave memory: the store has everything, and nothing depends on this machine.
     /// Rights of bounded counters do, if the store does not list the starts that have them.
-    pub(crate) fn can_rest(&self) -> bool {
-        let holds_rights = self.moves_rights() && self.rights.heritage.is_none();
-        let is_busy = self.state.is_frozen() || self.state.is_saving() || !self.rights.estates.is_empty();
-        let is_stored = self.disk.is_some() && self.is_stored() && self.roll.is_saved();
+    pub(crate) fn can_evict(&self) -> bool {
+        let holds_rights = self.moves_rights() && self.rights.inherited.is_none();
+        let is_busy = self.state.is_frozen() || self.state.is_saving() || !self.rights.retirements.is_empty();
+        let is_stored = self.disk.is_some() && self.is_stored() && self.roster.is_saved();
         !holds_rights && !is_busy && self.peers.is_empty() && is_stored
     }
 
@@ -69,13 +69,13 @@ impl Machine {
         let is_equal = |peer: &Peer| {
             let sent = !peer.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
             let received = peer.role == Role::Reader || peer.holdings.beyond(held) == 0;
-            peer.is_live() && !peer.vector_follows && sent && received && !peer.walks.diverged
+            peer.is_live() && !peer.vector_follows && sent && received && !peer.transfers.diverged
         };
         let is_busy = self.state.is_frozen()
             || self.state.is_partial()
             || self.receiver.running().is_some()
-            || self.agreement.is_running();
-        !is_busy && self.state.donations().is_empty() && self.peers.values().all(is_equal)
+            || self.stability.is_running();
+        !is_busy && self.state.outgoing_transfers().is_empty() && self.peers.values().all(is_equal)
     }
 
     pub(crate) fn is_partial(&self) -> bool {
@@ -143,7 +143,7 @@ impl Machine {
             held,
             held_bytes,
             receiving_walk: self.receiver.running(),
-            donor_walks: self.state.donations().len(),
+            donor_walks: self.state.outgoing_transfers().len(),
             limits: self.limits_in_use(),
             peers: self.peer_lines(|peer| peer.is_member(), now),
             guests: self.peer_lines(|peer| !peer.is_member(), now),

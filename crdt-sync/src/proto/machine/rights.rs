@@ -15,7 +15,7 @@ use crate::proto::frame::{MOVES_RIGHTS, TAKES_GROUPS};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{
-    Estate, Heritage, LATE_PAUSE, Levels, MAX_WANTS, Place, Want, gift, plan, transfer_bytes,
+    InheritedRights, LATE_PAUSE, Levels, MAX_WANTS, Place, RetiredRights, Want, gift, plan, transfer_bytes,
 };
 use crate::proto::time::Now;
 
@@ -23,7 +23,7 @@ impl Machine {
     pub(crate) fn leave(&mut self, now: Now) {
         self.now = now.mono;
         // With a store, the next start takes over the rights.
-        if self.moves_rights() && self.rights.heritage.is_none() {
+        if self.moves_rights() && self.rights.inherited.is_none() {
             self.rights.leaving = true;
             self.announce();
             self.hand_over_rights(now);
@@ -46,7 +46,7 @@ impl Machine {
     /// Gives all rights to a peer, because this host forgets the document. Returns `false` if no other host has it.
     pub(crate) fn give_up(&mut self, now: Now) -> bool {
         self.now = now.mono;
-        let is_shared = self.moves_rights() && self.roll.others().next().is_some();
+        let is_shared = self.moves_rights() && self.roster.others().next().is_some();
         if is_shared {
             self.inherit_all(now);
             self.rights.leaving = true;
@@ -98,8 +98,8 @@ impl Machine {
         let peer = peer.ok_or(PeerError::Unexpected { frame: "writer" })?;
         (peer.share.writer, peer.share.leaving) = (Some(writer), leaving);
         self.rights.grown = true;
-        if let Some(heritage) = &mut self.rights.heritage {
-            heritage.expect_late(self.now);
+        if let Some(inherited) = &mut self.rights.inherited {
+            inherited.expect_late(self.now);
         }
         self.rights.look_again();
         Ok(())
@@ -128,9 +128,9 @@ impl Machine {
             return None;
         }
         self.ready_writer(now);
-        let mut bridge = [0; 16];
-        self.rng.fill_bytes(&mut bridge);
-        Some([self.state.replica()?, ReplicaId::from_bytes(bridge)])
+        let mut transfer_id = [0; 16];
+        self.rng.fill_bytes(&mut transfer_id);
+        Some([self.state.replica()?, ReplicaId::from_bytes(transfer_id)])
     }
 
     /// Takes over the rights of earlier starts from the same store, by ordinary transfers.
@@ -140,18 +140,18 @@ impl Machine {
     pub(crate) fn inherit(
         &mut self,
         mut earlier: Vec<ReplicaId>,
-        bridge: ReplicaId,
+        transfer_id: ReplicaId,
         is_sole: bool,
         now: Now,
     ) {
         self.now = now.mono;
-        if self.roll.is_disowned() {
+        if self.roster.is_disowned() {
             // The rights of a retired member belong to its heir.
             earlier.clear();
         } else if !earlier.is_empty() {
-            self.roll.succeed(&self.config);
+            self.roster.succeed(&self.config);
         }
-        self.rights.heritage = Some(Box::new(Heritage::new(earlier, bridge, is_sole)));
+        self.rights.inherited = Some(Box::new(InheritedRights::new(earlier, transfer_id, is_sole)));
         self.list_ids();
         self.inherit_all(now);
         if self.has_clones() {
@@ -160,9 +160,9 @@ impl Machine {
     }
 
     pub(super) fn inherit_all(&mut self, now: Now) {
-        let Some(heritage) = &self.rights.heritage else { return };
+        let Some(inherited) = &self.rights.inherited else { return };
         let (doc, longest) = (self.state.doc(), self.longest_place());
-        let mut places: Vec<Place> = heritage.of.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        let mut places: Vec<Place> = inherited.of.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.retain(|place| place.len() <= longest);
         places.sort_unstable();
         places.dedup();
@@ -173,36 +173,36 @@ impl Machine {
 
     /// Takes over the rights of these counters. Writes nothing if the list is empty.
     fn inherit_at(&mut self, places: Vec<&[u8]>, now: Now) {
-        let has_none = places.is_empty() || self.rights.heritage.is_none() || self.rights.is_double;
+        let has_none = places.is_empty() || self.rights.inherited.is_none() || self.rights.is_double;
         if has_none || self.begin_write(now).is_err() {
             return;
         }
-        let (Some(own), Some(heritage)) = (self.state.replica(), &mut self.rights.heritage) else { return };
+        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.rights.inherited) else { return };
         let (doc, _) = self.state.writing();
-        let Heritage { of, bridge, .. } = &mut **heritage;
-        let drawn = doc.edit_rights(bridge, &places, &self.config.update_limits(), &mut |_, rights| {
+        let InheritedRights { of, transfer_id, .. } = &mut **inherited;
+        let drawn = doc.edit_rights(transfer_id, &places, &self.config.update_limits(), &mut |_, rights| {
             rights.inherit(of, own);
         });
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
-            self.seal();
+            self.await_durable();
         }
     }
 
-    /// Puts the ids that have rights of this node on the roll. When it is retired, its heir takes them over.
+    /// Puts the ids that have rights of this node on the roster. When it is retired, its heir takes them over.
     pub(super) fn list_ids(&mut self) {
-        if self.state.doc().has_rights() && self.roll.is_kept() {
-            let earlier = self.rights.heritage.iter().flat_map(|heritage| &heritage.of).copied();
+        if self.state.doc().has_rights() && self.roster.is_kept() {
+            let earlier = self.rights.inherited.iter().flat_map(|inherited| &inherited.of).copied();
             let ids: Vec<ReplicaId> = earlier.chain(self.state.replica()).collect();
-            self.roll.list(&ids, &self.config);
+            self.roster.list(&ids, &self.config);
         }
     }
 
     /// Holds back the last update, which moved rights, until the store has it.
-    fn seal(&mut self) {
+    fn await_durable(&mut self) {
         let end = self.state.log().end();
-        let may_return = self.rights.heritage.is_some() || !self.rights.estates.is_empty();
+        let may_return = self.rights.inherited.is_some() || !self.rights.retirements.is_empty();
         if let Some(disk) = self.disk.as_mut().filter(|_| may_return) {
-            disk.seal(end);
+            disk.await_durable(end);
         }
     }
 
@@ -228,30 +228,37 @@ impl Machine {
     /// Moves the rights of retired members to this node. Call it after an agreement, because then no member has
     /// unknown updates of a retired one.
     ///
-    /// The first agreement only puts the bridge on the roll. So every member that sees a transfer of the bridge
+    /// The first agreement only puts the bridge on the roster. So every member that sees a transfer of the bridge
     /// knows that it belongs to the retired member, and no later heir takes the rights again.
-    pub(super) fn inherit_estates(&mut self, now: Now) {
-        if self.disk.is_some() && !self.roll.is_saved() {
+    pub(super) fn take_over_all_retired(&mut self, now: Now) {
+        if self.disk.is_some() && !self.roster.is_saved() {
             return;
         }
-        for (name, ids) in self.roll.estates() {
-            if let Some(mut estate) = self.rights.estates.remove(&name) {
-                if estate.moved.is_none() {
-                    estate.moved = self.inherit_estate(&ids, &mut estate.bridge, now);
+        for (name, ids) in self.roster.retirements() {
+            if let Some(mut retired_rights) = self.rights.retirements.remove(&name) {
+                if retired_rights.moved.is_none() {
+                    retired_rights.moved = self.take_over_retired(&ids, &mut retired_rights.transfer_id, now);
                 }
-                self.rights.estates.insert(name, estate);
+                self.rights.retirements.insert(name, retired_rights);
             } else {
-                let mut bridge = [0; 16];
-                self.rng.fill_bytes(&mut bridge);
-                let bridge = ReplicaId::from_bytes(bridge);
-                self.roll.add_bridge(&name, bridge, &self.config);
-                self.rights.estates.insert(name, Estate { bridge: Replica::new(bridge), moved: None });
+                let mut transfer_id = [0; 16];
+                self.rng.fill_bytes(&mut transfer_id);
+                let transfer_id = ReplicaId::from_bytes(transfer_id);
+                self.roster.add_transfer_id(&name, transfer_id, &self.config);
+                self.rights
+                    .retirements
+                    .insert(name, RetiredRights { transfer_id: Replica::new(transfer_id), moved: None });
             }
         }
     }
 
     /// Moves the rights of these ids. Returns the updates that did it, or `None` if the node is frozen.
-    fn inherit_estate(&mut self, ids: &[ReplicaId], bridge: &mut Replica, now: Now) -> Option<CausalContext> {
+    fn take_over_retired(
+        &mut self,
+        ids: &[ReplicaId],
+        transfer_id: &mut Replica,
+        now: Now,
+    ) -> Option<CausalContext> {
         let doc = self.state.doc();
         let mut places: Vec<Place> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.sort_unstable();
@@ -262,26 +269,28 @@ impl Machine {
             let own = self.state.replica()?;
             let (doc, _) = self.state.writing();
             let fitting: Vec<&[u8]> = fitting.iter().map(|place| &place[..]).collect();
-            let drawn = doc.edit_rights(bridge, &fitting, &self.config.update_limits(), &mut |_, rights| {
-                rights.inherit(ids, own);
-            });
+            let drawn =
+                doc.edit_rights(transfer_id, &fitting, &self.config.update_limits(), &mut |_, rights| {
+                    rights.inherit(ids, own);
+                });
             if let Some(update) = self.finish_write(drawn, now).ok()? {
                 moved.insert(update);
-                self.seal();
+                self.await_durable();
             }
         }
         Some(moved)
     }
 
     /// Closes the estates whose rights have been moved for good.
-    pub(super) fn close_estates(&mut self) {
+    pub(super) fn close_retirements(&mut self) {
         let has_rights = self.state.doc().has_rights();
-        for (name, _) in self.roll.estates() {
-            let moved = self.rights.estates.get(&name).and_then(|estate| estate.moved.as_ref());
+        for (name, _) in self.roster.retirements() {
+            let moved =
+                self.rights.retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
             let is_stored = |moved| self.disk.as_ref().is_none_or(|disk| disk.holds(moved));
             if !has_rights || moved.is_some_and(is_stored) {
-                self.rights.estates.remove(&name);
-                self.roll.settle(&name, &self.config);
+                self.rights.retirements.remove(&name);
+                self.roster.settle(&name, &self.config);
             }
         }
     }
@@ -300,7 +309,7 @@ impl Machine {
     /// Processes the counters for which a write of this node used rights, or lacked this many.
     pub(super) fn drew(&mut self, mut drawn: Vec<Drawn>, now: Now) {
         if !drawn.is_empty() {
-            self.seal();
+            self.await_durable();
             drawn.retain(|(_, lacking)| *lacking != TRANSFER);
         }
         if drawn.is_empty() || !self.moves_rights() || self.rights.leaving {
@@ -369,7 +378,7 @@ impl Machine {
     /// Returns the running members that cannot be asked for rights yet, with their ids. The list begins with a random
     /// one, so that nodes visit different members. It is empty while enough visits are under way.
     fn unlinked_members(&mut self, holders: &BTreeMap<ReplicaId, PeerId>) -> Vec<(String, Vec<ReplicaId>)> {
-        let running = self.roll.ids_of_others().filter(|(name, _)| self.members.is_here(name));
+        let running = self.roster.ids_of_others().filter(|(name, _)| self.members.is_here(name));
         let unlinked = running.filter(|(_, ids)| !ids.iter().any(|id| holders.contains_key(id)));
         let (sought, mut others): (Vec<_>, Vec<_>) =
             unlinked.partition(|(name, _)| self.members.is_sought(name));
@@ -466,11 +475,11 @@ impl Machine {
         }
         let has_clones = self.has_clones();
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
-        let Some(heritage) = &mut self.rights.heritage else { return };
+        let Some(inherited) = &mut self.rights.inherited else { return };
         if has_clones {
-            heritage.expect_late(now.mono);
+            inherited.expect_late(now.mono);
         }
-        if heritage.looks_for_late(now.mono, pause) {
+        if inherited.looks_for_late(now.mono, pause) {
             self.rights.grown = false;
             if has_clones {
                 self.share_with_clones(now);
@@ -490,7 +499,7 @@ impl Machine {
     pub(super) fn transfer(&mut self, places: Vec<&[u8]>, now: Now, give: EachRights<'_>) {
         if let Ok(Some(_)) = self.edit_rights(places, now, give) {
             self.counters.rights_given += 1;
-            self.seal();
+            self.await_durable();
         }
     }
 

@@ -1,11 +1,11 @@
-//! The roll of members, and retirement.
+//! The roster of members, and retirement.
 
 use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
 use crate::proto::event::Event;
-use crate::proto::frame::{Frame, KEEPS_ROLL, READ_ONLY};
+use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
 use crate::proto::membership::list::{Member, MemberState};
-use crate::proto::membership::roster::Roll;
+use crate::proto::membership::roster::Roster;
 use crate::proto::membership::stability::PAUSE;
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
@@ -20,136 +20,136 @@ impl Machine {
     pub(crate) fn retire(&mut self, name: &str, now: Now) -> Result<(), RetireError> {
         self.now = now.mono;
         let name = name.to_owned();
-        if !self.roll.is_kept() {
+        if !self.roster.is_kept() {
             return Err(RetireError::Nameless);
         }
-        if name == self.roll.own() {
+        if name == self.roster.own() {
             return Err(RetireError::Own { name });
         }
-        if !self.roll.has(&name) {
+        if !self.roster.has(&name) {
             return Err(RetireError::Unknown { name });
         }
         if self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name == name) {
             return Err(RetireError::Linked { name });
         }
-        self.roll.retire(&name, &self.config);
+        self.roster.retire(&name, &self.config);
         self.refuse_retired(now);
         Ok(())
     }
 
-    /// Keeps a roll for a named document, under the name of the host. The members on it are the hosts that ever
-    /// exchanged the document. `stored` is the last stored roll.
-    pub(crate) fn keep_roll(
+    /// Keeps a roster for a named document, under the name of the host. The members on it are the hosts that ever
+    /// exchanged the document. `stored` is the last stored roster.
+    pub(crate) fn keep_roster(
         &mut self,
         host: &str,
         stored: &[u8],
-        is_blind: bool,
+        is_untyped: bool,
         now: Now,
     ) -> Result<(), RecoverError> {
-        self.roll = Roll::named(host, &self.config);
-        self.agreement.due = Some(now.mono.saturating_add(PAUSE));
-        if is_blind {
-            self.content = Content::Blind;
+        self.roster = Roster::named(host, &self.config);
+        self.stability.due = Some(now.mono.saturating_add(PAUSE));
+        if is_untyped {
+            self.content = Content::UntypedStruct;
         }
         if stored.is_empty() {
             return Ok(());
         }
-        self.roll.recall(stored, &self.config)?;
+        self.roster.recall(stored, &self.config)?;
         self.check_shape()
     }
 
-    /// Returns whether one of these members is retired, but not on the roll of this document.
+    /// Returns whether one of these members is retired, but not on the roster of this document.
     pub(crate) fn lacks_retired(&self, retired: &[String]) -> bool {
         // A host that cannot read the document cannot take over rights either, and leaves this to others.
-        let is_missing = |name: &String| self.roll.has(name) && !self.roll.is_retired(name);
+        let is_missing = |name: &String| self.roster.has(name) && !self.roster.is_retired(name);
         self.content == Content::Readable && retired.iter().any(is_missing)
     }
 
     /// Retires members of a named document that the host has retired.
     pub(crate) fn retire_all(&mut self, retired: &[String], now: Now) {
         self.now = now.mono;
-        let known: Vec<&String> = retired.iter().filter(|name| self.roll.has(name)).collect();
-        known.into_iter().for_each(|name| self.roll.retire(name, &self.config));
+        let known: Vec<&String> = retired.iter().filter(|name| self.roster.has(name)).collect();
+        known.into_iter().for_each(|name| self.roster.retire(name, &self.config));
         self.refuse_retired(now);
     }
 
-    /// Returns whether the store has the roll.
-    pub(crate) fn is_roll_stored(&self) -> bool {
-        self.roll.is_saved()
+    /// Returns whether the store has the roster.
+    pub(crate) fn is_roster_stored(&self) -> bool {
+        self.roster.is_saved()
     }
 
     /// Returns all retired members.
     pub(crate) fn retired(&self) -> Vec<String> {
-        self.roll.retired()
+        self.roster.retired()
     }
 
-    /// Returns the next batch for the store of a machine without a document. It has the roll only.
-    pub(crate) fn poll_roll(&mut self) -> Option<Batch> {
-        self.roll.save().map(|members| Batch { members: Some(members), ..Batch::default() })
+    /// Returns the next batch for the store of a machine without a document. It has the roster only.
+    pub(crate) fn poll_roster(&mut self) -> Option<Batch> {
+        self.roster.save().map(|members| Batch { members: Some(members), ..Batch::default() })
     }
 
     /// Returns the members without a connection, if an agreement waits only for them. Returns them once for each look.
     pub(crate) fn take_missing(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.agreement.missing)
+        std::mem::take(&mut self.stability.missing)
     }
 
     pub(crate) fn retire_unlisted(&mut self, now: Now) {
         self.now = now.mono;
-        self.roll.complete();
-        self.hurry_agreement(now);
+        self.roster.complete();
+        self.check_stability_soon(now);
     }
 
-    pub(crate) fn recall_roll(&mut self, bytes: &[u8]) -> Result<(), RecoverError> {
-        if bytes.is_empty() || !self.roll.is_kept() {
+    pub(crate) fn recall_roster(&mut self, bytes: &[u8]) -> Result<(), RecoverError> {
+        if bytes.is_empty() || !self.roster.is_kept() {
             return Ok(());
         }
-        self.roll.recall(bytes, &self.config)?;
-        let gone = self.roll.retired();
+        self.roster.recall(bytes, &self.config)?;
+        let gone = self.roster.retired();
         gone.iter().for_each(|name| self.members.retire(name));
         self.check_shape()
     }
 
-    /// Returns the hello's feature flags for the roll.
-    pub(super) fn roll_features(&self) -> u64 {
-        if self.roll.is_kept() { KEEPS_ROLL } else { 0 }
+    /// Returns the hello's feature flags for the roster.
+    pub(super) fn roster_features(&self) -> u64 {
+        if self.roster.is_kept() { KEEPS_ROSTER } else { 0 }
     }
 
-    pub(super) fn greet_on_roll(&mut self, peer: PeerId, name: &str, features: u64, now: Now) {
-        // A peer that lets this node only read accepts no roll from it.
-        let speaks = features & (KEEPS_ROLL | READ_ONLY) == KEEPS_ROLL;
-        self.roll.greeted(peer, name, speaks, &self.config);
-        self.hurry_agreement(now);
+    pub(super) fn greet_on_roster(&mut self, peer: PeerId, name: &str, features: u64, now: Now) {
+        // A peer that lets this node only read accepts no roster from it.
+        let is_supported = features & (KEEPS_ROSTER | READ_ONLY) == KEEPS_ROSTER;
+        self.roster.greeted(peer, name, is_supported, &self.config);
+        self.check_stability_soon(now);
     }
 
-    pub(super) fn handle_roll(&mut self, peer: PeerId, body: &[u8], now: Now) -> Result<bool, PeerError> {
-        let brought = self.roll.handle(peer, body, &self.config);
+    pub(super) fn handle_roster(&mut self, peer: PeerId, body: &[u8], now: Now) -> Result<bool, PeerError> {
+        let brought = self.roster.handle(peer, body, &self.config);
         self.notice_clones();
         self.accepted_by(peer, now);
         self.refuse_retired(now);
         brought
     }
 
-    pub(super) fn roll_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
-        if !self.roll.waits(peer) || self.gathers_for(peer) && !self.has_other_frames(peer) {
+    pub(super) fn roster_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
+        if !self.roster.waits(peer) || self.gathers_for(peer) && !self.has_other_frames(peer) {
             return None;
         }
-        let body = self.roll.next_body(peer, self.config.batch_bytes)?;
+        let body = self.roster.next_body(peer, self.config.batch_bytes)?;
         self.gather_for(peer);
-        Some(Frame::Roll(&body).encode())
+        Some(Frame::Roster(&body).encode())
     }
 
-    /// Returns whether anything except the tables may go to the peer. The roll goes first then: an heir must know each id
+    /// Returns whether anything except the tables may go to the peer. The roster goes first then: an heir must know each id
     /// of a retired member whose updates it has, or it takes over rights that are used.
     fn has_other_frames(&mut self, id: PeerId) -> bool {
-        let sealed_from = self.sealed_from();
+        let undurable_from = self.undurable_from();
         let Some(peer) = self.peers.get_mut(&id) else { return false };
-        peer.seal(sealed_from);
-        peer.is_ready(self.state.log(), self.state.claims(), self.now) || self.state.donation(id).is_some()
+        peer.await_durable(undurable_from);
+        peer.is_ready(self.state.log(), self.state.claims(), self.now) || self.state.outgoing(id).is_some()
     }
 
     /// Ends the links to newly retired members, and reports them.
     fn refuse_retired(&mut self, now: Now) {
-        for name in self.roll.take_retired() {
+        for name in self.roster.take_retired() {
             self.members.retire(&name);
             let of_member = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.name == name);
             let linked: Vec<PeerId> = of_member.map(|(id, _)| *id).collect();
@@ -159,22 +159,22 @@ impl Machine {
             }
             let member = Member { name, addresses: Vec::new(), state: MemberState::Retired };
             self.tell(Event::Member(member));
-            self.hurry_agreement(now);
+            self.check_stability_soon(now);
         }
     }
 
     /// Returns whether removed keys stay because a guest may bring older writes of them.
     pub(super) fn waits_for_guests(&self) -> bool {
-        self.roll.has_guests() && !self.config.free_beside_guests
+        self.roster.has_guests() && !self.config.free_beside_guests
     }
 
     /// Returns the obstacles to an agreement of all members.
     pub(super) fn blockers(&self) -> Vec<Blocker> {
         let mut blockers = Vec::new();
-        if !self.roll.is_kept() {
+        if !self.roster.is_kept() {
             return blockers;
         }
-        if self.roll.is_open(&self.config) {
+        if self.roster.is_open(&self.config) {
             blockers.push(Blocker::Unlisted);
         }
         if self.waits_for_guests() {
@@ -182,7 +182,7 @@ impl Machine {
         }
         // Both lists are sorted.
         let mut here = self.members.here().peekable();
-        for name in self.roll.others() {
+        for name in self.roster.others() {
             while here.next_if(|other| *other < name).is_some() {}
             let is_here = here.next_if_eq(&name).is_some();
             let is_linked = |peer: &Peer| peer.is_live() && peer.is_member() && peer.name == name;
@@ -191,7 +191,7 @@ impl Machine {
                 // A node with few links makes the others when it needs them.
                 None if self.config.few_links && is_here => {}
                 None => blockers.push(Blocker::Away { name: name.to_owned() }),
-                Some((id, _)) if !self.roll.speaks(*id) => {
+                Some((id, _)) if !self.roster.is_supported(*id) => {
                     blockers.push(Blocker::OldVersion { name: name.to_owned() })
                 }
                 Some(_) => {}

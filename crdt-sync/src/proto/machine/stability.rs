@@ -19,36 +19,36 @@ const PAUSE_EACH_VISIT: Duration = Duration::from_millis(250);
 
 impl Machine {
     /// Looks soon, because the last obstacle may be gone.
-    pub(super) fn hurry_agreement(&mut self, now: Now) {
+    pub(super) fn check_stability_soon(&mut self, now: Now) {
         let soon = now.mono.saturating_add(RETRY);
-        self.agreement.due = self.agreement.due.map(|due| due.min(soon));
+        self.stability.due = self.stability.due.map(|due| due.min(soon));
     }
 
-    pub(super) fn check_agreement(&mut self, now: Now) {
-        if self.agreement.due.is_some_and(|due| due <= now.mono) {
-            let pause = self.seek_agreement(now);
-            self.agreement.due = Some(now.mono.saturating_add(pause));
+    pub(super) fn check_stability(&mut self, now: Now) {
+        if self.stability.due.is_some_and(|due| due <= now.mono) {
+            let pause = self.seek_stability(now);
+            self.stability.due = Some(now.mono.saturating_add(pause));
         }
     }
 
     /// Advances the agreement if there is a reason for one. Returns when to look again.
-    fn seek_agreement(&mut self, now: Now) -> Duration {
+    fn seek_stability(&mut self, now: Now) -> Duration {
         if self.state.is_frozen() || self.state.is_partial() {
             return PAUSE;
         }
         if self.content == Content::Readable {
-            self.close_estates();
+            self.close_retirements();
         }
-        if let Some(stable) = self.agreement.stable.take() {
+        if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
                 // The rights of a retired member need two agreements.
-                return if self.roll.estates().is_empty() { self.agreement_pause() } else { RETRY };
+                return if self.roster.retirements().is_empty() { self.stability_pause() } else { RETRY };
             }
-            self.agreement.stable = Some(stable);
+            self.stability.stable = Some(stable);
             return NEXT;
         }
-        if self.agreement.round.is_none() && !self.needs_agreement() {
-            return self.agreement_pause();
+        if self.stability.round.is_none() && !self.needs_stability() {
+            return self.stability_pause();
         }
         let blockers = self.blockers().into_iter().filter(|blocker| *blocker != Blocker::Guests);
         let missing: Vec<Option<String>> = blockers
@@ -58,17 +58,17 @@ impl Machine {
             })
             .collect();
         if !missing.is_empty() {
-            self.agreement.round = None;
-            self.agreement.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();
+            self.stability.round = None;
+            self.stability.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();
             return PAUSE;
         }
-        let roll = self.roll.hash();
-        self.agreement.round.take_if(|round| round.roll != roll);
-        self.agreement.round.get_or_insert_with(|| {
+        let roster = self.roster.hash();
+        self.stability.round.take_if(|round| round.roster != roster);
+        self.stability.round.get_or_insert_with(|| {
             Box::new(Round {
                 updates: self.state.applied().clone(),
                 context: self.state.doc().context(),
-                roll,
+                roster,
                 asked: Default::default(),
                 agreed: Default::default(),
             })
@@ -78,31 +78,31 @@ impl Machine {
         if !have_all_agreed {
             return RETRY;
         }
-        let round = self.agreement.round.take();
-        self.inherit_estates(now);
-        self.agreement.stable = round.map(|round| Box::new(round.context)).filter(|_| self.is_collector());
+        let round = self.stability.round.take();
+        self.take_over_all_retired(now);
+        self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| self.is_collector());
         NEXT
     }
 
-    fn agreement_pause(&self) -> Duration {
+    fn stability_pause(&self) -> Duration {
         let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
-        let visited = if self.config.few_links { self.roll.others().count() } else { 0 };
+        let visited = if self.config.few_links { self.roster.others().count() } else { 0 };
         let visits = PAUSE_EACH_VISIT.saturating_mul(u32::try_from(visited).unwrap_or(u32::MAX));
         PAUSE.max(visits).saturating_add(PAUSE_EACH.saturating_mul(entries))
     }
 
-    fn needs_agreement(&self) -> bool {
-        let is_heir = self.content == Content::Readable && !self.roll.estates().is_empty();
+    fn needs_stability(&self) -> bool {
+        let is_heir = self.content == Content::Readable && !self.roster.retirements().is_empty();
         is_heir || self.is_collector() && self.state.doc().has_tombstones()
     }
 
     /// Makes a node with few links visit the members that have not agreed yet, some at a time.
     fn seek_links(&mut self, now: Now) {
-        let Some(round) = &self.agreement.round else { return };
+        let Some(round) = &self.stability.round else { return };
         if !self.config.few_links {
             return;
         }
-        let open = self.roll.others().filter(|name| !round.agreed.contains(*name));
+        let open = self.roster.others().filter(|name| !round.agreed.contains(*name));
         for name in open.take(self.config.most_dialled().div_ceil(2)) {
             self.members.seek(name, now.mono);
         }
@@ -115,17 +115,18 @@ impl Machine {
             return false;
         }
         if self.config.few_links {
-            return self.roll.others().all(|name| name > self.config.name.as_str());
+            return self.roster.others().all(|name| name > self.config.name.as_str());
         }
-        let reads =
-            |(id, peer): &(&PeerId, &Peer)| peer.is_live() && !peer.is_blind && self.roll.speaks(**id);
+        let reads = |(id, peer): &(&PeerId, &Peer)| {
+            peer.is_live() && !peer.is_untyped && self.roster.is_supported(**id)
+        };
         let mut others = self.peers.iter().filter(reads);
-        self.content == Content::Readable && others.all(|(_, peer)| *peer.name > *self.roll.own())
+        self.content == Content::Readable && others.all(|(_, peer)| *peer.name > *self.roster.own())
     }
 
     /// Asks the members that have not agreed yet. Returns whether all have.
     fn have_all_agreed(&mut self) -> bool {
-        let Some(mut round) = self.agreement.round.take() else { return false };
+        let Some(mut round) = self.stability.round.take() else { return false };
         let is_stored = self.disk.as_ref().is_none_or(|disk| disk.holds(&round.updates));
         let is_asked = |peer: &Peer| peer.is_live() && peer.is_member() && !round.agreed.contains(&peer.name);
         let peers = self.peers.iter().filter(|(_, peer)| is_asked(peer));
@@ -136,13 +137,13 @@ impl Machine {
                 round.agreed.insert(name);
             }
         }
-        let all = self.roll.others().all(|name| round.agreed.contains(name));
-        self.agreement.round = Some(round);
+        let all = self.roster.others().all(|name| round.agreed.contains(name));
+        self.stability.round = Some(round);
         all && is_stored
     }
 
     fn has_agreed(&mut self, id: PeerId, round: &mut Round) -> bool {
-        if !self.roll.agrees(id) {
+        if !self.roster.agrees(id) {
             return false;
         }
         let Some(peer) = self.peers.get_mut(&id) else { return false };

@@ -19,23 +19,25 @@ impl Machine {
         let live = self.peers.values().any(Peer::is_live);
         let rights = self.rights.due().filter(|_| live);
         let report = self.report_at.filter(|_| live);
-        let (members, agreement) = (self.members.due(), self.agreement.due);
-        let own = [live.then(|| self.exchange.due()), report, rights, self.walk_due(), members, agreement];
-        let donations = self.state.donations().iter().map(|(_, donation)| donation.deadline);
-        peers.chain(own.into_iter().flatten()).chain(donations).min()
+        let (members, stability) = (self.members.due(), self.stability.due);
+        let own =
+            [live.then(|| self.exchange.due()), report, rights, self.transfer_due(), members, stability];
+        let outgoing_transfers =
+            self.state.outgoing_transfers().iter().map(|(_, outgoing)| outgoing.deadline);
+        peers.chain(own.into_iter().flatten()).chain(outgoing_transfers).min()
     }
 
-    fn walk_due(&self) -> Option<Duration> {
+    fn transfer_due(&self) -> Option<Duration> {
         let applied = self.state.applied();
         let frozen = self.state.is_frozen();
-        self.receiver.due(|| !frozen && self.peers.values().any(|peer| peer.wants_walk(applied)))
+        self.receiver.due(|| !frozen && self.peers.values().any(|peer| peer.wants_transfer(applied)))
     }
 
     fn peer_due(&self, id: PeerId, peer: &Peer) -> Option<Duration> {
         match peer.phase {
             Phase::Greeting { deadline } => Some(deadline),
             Phase::Live => {
-                let offer = self.may_offer(id, peer).then_some(peer.walks.offer_at);
+                let offer = self.may_offer(id, peer).then_some(peer.transfers.offer_at);
                 offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min()
             }
             Phase::Failed => None,
@@ -44,7 +46,7 @@ impl Machine {
 
     /// Returns whether the peer needs a state transfer and has not started one.
     fn may_offer(&self, id: PeerId, peer: &Peer) -> bool {
-        peer.gap && peer.takes_updates && !peer.waiting.offer && self.state.donation(id).is_none()
+        peer.gap && peer.takes_updates && !peer.waiting.offer && self.state.outgoing(id).is_none()
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Now) {
@@ -52,7 +54,7 @@ impl Machine {
         self.state.read_clock(now, &self.config);
         self.tell_step();
         self.refuse_silent_peers(now);
-        self.drop_standing_walks(now);
+        self.drop_standing_transfers(now);
         if CAN_BE_MEMBER {
             self.check_members(now);
         }
@@ -76,9 +78,9 @@ impl Machine {
             self.hand_on_rights(now);
             self.ask_for_rights(now);
             self.give_rights(now);
-            self.check_agreement(now);
+            self.check_stability(now);
         }
-        self.seek_walk(now);
+        self.seek_transfer(now);
     }
 
     fn refuse_silent_peers(&mut self, now: Now) {
@@ -92,11 +94,12 @@ impl Machine {
     }
 
     /// Stops state transfers in both directions that make no progress.
-    fn drop_standing_walks(&mut self, now: Now) {
+    fn drop_standing_transfers(&mut self, now: Now) {
         if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
             self.stop_receiving(WalkOutcome::Cut, now);
         }
-        let standing = self.state.donations().iter().filter(|(_, donation)| donation.deadline <= now.mono);
+        let standing =
+            self.state.outgoing_transfers().iter().filter(|(_, outgoing)| outgoing.deadline <= now.mono);
         let standing: Vec<PeerId> = standing.map(|(id, _)| *id).collect();
         for id in standing {
             self.abort(id, AbortReason::Standstill);
@@ -121,12 +124,12 @@ impl Machine {
     /// longer needs it.
     pub(super) fn offer(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.is_live()) else { return };
-        if !self.may_offer(id, peer) || peer.walks.offer_at > self.now {
+        if !self.may_offer(id, peer) || peer.transfers.offer_at > self.now {
             return;
         }
         let again = self.now.saturating_add(self.config.walk_retry);
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.walks.offer_at = again;
+            peer.transfers.offer_at = again;
             peer.waiting.offer = true;
         }
     }

@@ -25,12 +25,12 @@ const STUCK_PAUSE: Duration = Duration::from_secs(30);
 /// The receiver's side.
 impl Machine {
     /// Requests a state transfer from a random suitable peer, if none is in progress.
-    pub(super) fn seek_walk(&mut self, now: Now) {
+    pub(super) fn seek_transfer(&mut self, now: Now) {
         if self.state.is_frozen() || !self.receiver.is_free(now.mono) {
             return;
         }
         let applied = self.state.applied();
-        let wanted = self.peers.iter().filter(|(_, peer)| peer.wants_walk(applied));
+        let wanted = self.peers.iter().filter(|(_, peer)| peer.wants_transfer(applied));
         let donors: Vec<PeerId> = wanted.map(|(id, _)| *id).collect();
         if donors.is_empty() {
             return;
@@ -44,16 +44,16 @@ impl Machine {
 
     pub(super) fn handle_begin(
         &mut self,
-        walk: (PeerId, u64),
+        transfer: (PeerId, u64),
         (updates, unseen): (CausalContext, &CausalContext),
         parts: &CausalContext,
         now: Now,
     ) -> Result<(), PeerError> {
         let mut expected = updates.clone();
         expected.union_with(parts);
-        if self.receiver.begin(walk, (updates, unseen), now.mono, &self.config) {
+        if self.receiver.begin(transfer, (updates, unseen), now.mono, &self.config) {
             self.counters.walks_in += 1;
-            self.tell(Event::WalkStarted { peer: walk.0, role: WalkRole::Receiver });
+            self.tell(Event::WalkStarted { peer: transfer.0, role: WalkRole::Receiver });
             self.state.expect_parts(&expected);
         }
         Ok(())
@@ -62,12 +62,12 @@ impl Machine {
     /// Returns whether the piece brought new data.
     pub(super) fn handle_chunk(
         &mut self,
-        walk: (PeerId, u64),
+        transfer: (PeerId, u64),
         piece: (u64, bool, &[u8]),
         now: Now,
     ) -> Result<bool, PeerError> {
-        match self.receiver.chunk(walk, piece, now.mono, &self.config)? {
-            Step::Chunk(bytes) => return self.merge_chunk(walk.0, &bytes, now),
+        match self.receiver.chunk(transfer, piece, now.mono, &self.config)? {
+            Step::Chunk(bytes) => return self.merge_chunk(transfer.0, &bytes, now),
             Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
             Step::Part => return Ok(true),
             Step::Nothing | Step::Complete(_) => {}
@@ -87,14 +87,14 @@ impl Machine {
     }
 
     /// Answers the donor's question about differences between the two documents.
-    pub(super) fn handle_question(&mut self, walk: (PeerId, u64), index: u64, spans: &[Span], now: Now) {
-        let (pieces, most) = (self.config.walk_pieces(), max_spans(&self.config));
-        match self.receiver.question(walk, index, now.mono, &self.config) {
+    pub(super) fn handle_question(&mut self, transfer: (PeerId, u64), index: u64, spans: &[Span], now: Now) {
+        let (pieces, most) = (self.config.transfer_pieces(), max_spans(&self.config));
+        match self.receiver.question(transfer, index, now.mono, &self.config) {
             Ok(past) => {
                 let answers = self.state.doc().answer(past, spans, pieces, most);
                 self.counters.walk_questions_in += 1;
-                if let Some(peer) = self.peers.get_mut(&walk.0) {
-                    peer.waiting.compared = Some((walk.1, index, answers));
+                if let Some(peer) = self.peers.get_mut(&transfer.0) {
+                    peer.waiting.compared = Some((transfer.1, index, answers));
                 }
             }
             Err(Step::Cut) => self.stop_receiving(WalkOutcome::Cut, now),
@@ -102,9 +102,9 @@ impl Machine {
         }
     }
 
-    pub(super) fn handle_end(&mut self, walk: (PeerId, u64), chunks: u64, now: Now) {
-        match self.receiver.end(walk, chunks) {
-            Step::Complete(updates) => self.complete(walk.0, &updates, now),
+    pub(super) fn handle_end(&mut self, transfer: (PeerId, u64), chunks: u64, now: Now) {
+        match self.receiver.end(transfer, chunks) {
+            Step::Complete(updates) => self.complete(transfer.0, &updates, now),
             Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
             Step::Nothing | Step::Part | Step::Chunk(_) => {}
         }
@@ -117,15 +117,15 @@ impl Machine {
         if let Some(peer) = self.peers.get_mut(&donor) {
             peer.holdings.reported(updates);
             peer.advance_reported(self.state.log());
-            peer.walks.diverged = false;
+            peer.transfers.diverged = false;
         }
         self.receiver.stop(now.mono, Duration::ZERO);
-        self.finish_walk(donor, WalkRole::Receiver, WalkOutcome::Complete);
+        self.finish_transfer(donor, WalkRole::Receiver, WalkOutcome::Complete);
         self.grown(now);
     }
 
-    pub(super) fn handle_abort(&mut self, walk: (PeerId, u64), reason: AbortReason, now: Now) {
-        if self.receiver.is_current(walk) {
+    pub(super) fn handle_abort(&mut self, transfer: (PeerId, u64), reason: AbortReason, now: Now) {
+        if self.receiver.is_current(transfer) {
             self.stop_receiving(reason.into(), now);
         }
     }
@@ -141,11 +141,11 @@ impl Machine {
         let pause = if goes_on { Duration::ZERO } else { pause };
         self.receiver.stop(now.mono, pause);
         if let Some(donor) = donor.filter(|_| begun || outcome == WalkOutcome::Busy) {
-            self.finish_walk(donor, WalkRole::Receiver, outcome);
+            self.finish_transfer(donor, WalkRole::Receiver, outcome);
         }
     }
 
-    fn finish_walk(&mut self, peer: PeerId, role: WalkRole, outcome: WalkOutcome) {
+    fn finish_transfer(&mut self, peer: PeerId, role: WalkRole, outcome: WalkOutcome) {
         self.tell(Event::WalkFinished { peer, role, outcome });
     }
 }
@@ -154,30 +154,30 @@ impl Machine {
 impl Machine {
     /// Starts a state transfer on a peer's request. The start scans the whole document, so the time between
     /// two starts for one peer is limited. A new request ends the previous transfer.
-    pub(super) fn handle_request(&mut self, id: PeerId, walk: u64, context: &CausalContext, now: Now) {
+    pub(super) fn handle_request(&mut self, id: PeerId, transfer: u64, context: &CausalContext, now: Now) {
         // A duplicate of an old request must not end the transfer of a newer one.
-        if self.peers.get(&id).is_none_or(|peer| walk <= peer.walks.last_request) {
+        if self.peers.get(&id).is_none_or(|peer| transfer <= peer.transfers.last_request) {
             return;
         }
         if self.state.stop_giving(id).is_some() {
-            self.finish_walk(id, WalkRole::Donor, WalkOutcome::Cut);
+            self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
         }
-        let full = self.state.donations().len() >= self.config.max_donor_walks;
-        let sealed_until = self.disk.as_ref().map_or(0, Disk::sealed_until);
+        let full = self.state.outgoing_transfers().len() >= self.config.max_donor_walks;
+        let undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.walks.last_request = walk;
-        peer.walks.catching_up = None;
+        peer.transfers.last_request = transfer;
+        peer.transfers.catching_up = None;
         peer.waiting.abort = None;
-        if full || now.mono < peer.walks.next_start {
-            peer.waiting.abort = Some((walk, AbortReason::Busy));
+        if full || now.mono < peer.transfers.next_start {
+            peer.waiting.abort = Some((transfer, AbortReason::Busy));
             return;
         }
-        peer.walks.next_start = now.mono.saturating_add(self.config.walk_retry / 2);
-        peer.walks.sealed_until = sealed_until;
+        peer.transfers.next_start = now.mono.saturating_add(self.config.walk_retry / 2);
+        peer.transfers.undurable_until = undurable_until;
         let of = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
-        let entries = if peer.limits_each_link { usize::MAX } else { of(peer.takes.update_bytes) };
-        let most = MaxChunk { bytes: of(peer.takes.chunk_bytes), entries };
-        self.state.give(id, walk, (context, most), now, &self.config);
+        let entries = if peer.limits_each_link { usize::MAX } else { of(peer.accepts.update_bytes) };
+        let most = MaxChunk { bytes: of(peer.accepts.chunk_bytes), entries };
+        self.state.give(id, transfer, (context, most), now, &self.config);
         self.counters.walks_out += 1;
         self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });
     }
@@ -186,14 +186,14 @@ impl Machine {
     /// transfer waits for the store.
     pub(super) fn next_piece(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
-        if self.peers.get(&id)?.walks.sealed_until > stored {
+        if self.peers.get(&id)?.transfers.undurable_until > stored {
             return None;
         }
         let piece = self.state.next_piece(id, budget, now, &self.config);
-        let donation = self.state.donation(id)?;
-        if donation.is_overflown(self.state.doc()) {
+        let outgoing = self.state.outgoing(id)?;
+        if outgoing.is_overflown(self.state.doc()) {
             self.abort(id, AbortReason::Overflow);
-        } else if donation.is_ended() {
+        } else if outgoing.is_ended() {
             self.hand_over(id);
         }
         piece
@@ -202,49 +202,49 @@ impl Machine {
     /// Ends a completely sent transfer. Updates that were applied since its start follow from the log. The
     /// log keeps them until the peer has them.
     fn hand_over(&mut self, id: PeerId) {
-        let Some(donation) = self.state.stop_giving(id) else { return };
+        let Some(outgoing) = self.state.stop_giving(id) else { return };
         let (log, lost, claims) = (self.state.log(), self.state.lost(), self.state.claims());
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.holdings.sent_all(&donation.updates);
-            peer.cursor = peer.cursor.max(donation.pin);
+            peer.holdings.sent_all(&outgoing.updates);
+            peer.cursor = peer.cursor.max(outgoing.pin);
             peer.refresh_gap(log, lost, claims);
-            peer.walks.catching_up = Some(log.end());
+            peer.transfers.catching_up = Some(log.end());
             (peer.too_large, peer.stuck) = (None, None);
         }
-        self.finish_walk(id, WalkRole::Donor, WalkOutcome::Complete);
+        self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Complete);
         self.trim();
     }
 
     /// Stops the state transfer to this peer and tells the peer.
     pub(super) fn abort(&mut self, id: PeerId, reason: AbortReason) {
-        let Some(donation) = self.state.stop_giving(id) else { return };
+        let Some(outgoing) = self.state.stop_giving(id) else { return };
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.waiting.abort = Some((donation.id, reason));
-            if let Some(size) = donation.too_large() {
+            peer.waiting.abort = Some((outgoing.id, reason));
+            if let Some(size) = outgoing.too_large() {
                 // A retry soon would give the same result, and each transfer scans the whole document.
-                peer.walks.next_start = self.now.saturating_add(STUCK_PAUSE);
+                peer.transfers.next_start = self.now.saturating_add(STUCK_PAUSE);
                 peer.stuck.get_or_insert(TooLarge { update: None, size, is_told: false });
-            } else if reason == AbortReason::Overflow && donation.made_progress() {
-                peer.walks.next_start = self.now;
+            } else if reason == AbortReason::Overflow && outgoing.made_progress() {
+                peer.transfers.next_start = self.now;
             }
         }
         self.tell_too_large(id);
         if reason == AbortReason::Overflow {
             self.counters.walk_overflows += 1;
         }
-        self.finish_walk(id, WalkRole::Donor, reason.into());
+        self.finish_transfer(id, WalkRole::Donor, reason.into());
     }
 
     /// Ends the state transfers of this connection in both directions.
-    pub(super) fn cut_walks(&mut self, id: PeerId, now: Now) {
+    pub(super) fn cut_transfers(&mut self, id: PeerId, now: Now) {
         if self.state.stop_giving(id).is_some() {
-            self.finish_walk(id, WalkRole::Donor, WalkOutcome::Cut);
+            self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
         }
         if self.receiver.donor() == Some(id) {
             self.stop_receiving(WalkOutcome::Cut, now);
         }
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.walks.catching_up = None;
+            peer.transfers.catching_up = None;
         }
     }
 
@@ -282,19 +282,23 @@ impl Machine {
 
     fn pins_at_start(&self) -> bool {
         let start = self.state.log().start();
-        let walk = self.state.donations().iter().any(|(_, donation)| donation.pin <= start);
-        walk || self.peers.values().any(|peer| peer.walks.is_catching_up(peer.cursor) && peer.cursor <= start)
+        let transfer = self.state.outgoing_transfers().iter().any(|(_, outgoing)| outgoing.pin <= start);
+        transfer
+            || self
+                .peers
+                .values()
+                .any(|peer| peer.transfers.is_catching_up(peer.cursor) && peer.cursor <= start)
     }
 
     fn release_pins(&mut self) {
         let start = self.state.log().start();
-        let pinned = self.state.donations().iter().filter(|(_, donation)| donation.pin <= start);
+        let pinned = self.state.outgoing_transfers().iter().filter(|(_, outgoing)| outgoing.pin <= start);
         let pinned: Vec<PeerId> = pinned.map(|(id, _)| *id).collect();
         for id in pinned {
             self.abort(id, AbortReason::Overflow);
         }
         for peer in self.peers.values_mut().filter(|peer| peer.cursor <= start) {
-            peer.walks.catching_up = None;
+            peer.transfers.catching_up = None;
         }
     }
 }

@@ -3,7 +3,7 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::config::Takes;
+use crate::proto::config::PeerLimits;
 use crate::proto::frame::Frame;
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector::{self, Buckets, Rest};
@@ -15,12 +15,12 @@ const HELLO_IDS: u64 = 256;
 const SAMPLE_IDS: usize = 8;
 
 /// Returns a part of the vector for the hello, or `None` if the whole vector fits.
-pub(super) fn sample(applied: &CausalContext, takes: Takes) -> Option<CausalContext> {
-    if vector::fits(applied, takes.replicas.min(HELLO_IDS), takes.runs) {
+pub(super) fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
+    if vector::fits(applied, accepts.replicas.min(HELLO_IDS), accepts.runs) {
         return None;
     }
     let first = applied.iter().take(SAMPLE_IDS).map(|(id, seen)| (id, seen.clone()));
-    Some(vector::shortened(first.collect(), takes.replicas, takes.runs))
+    Some(vector::shortened(first.collect(), accepts.replicas, accepts.runs))
 }
 
 impl Machine {

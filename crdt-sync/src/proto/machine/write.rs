@@ -10,7 +10,7 @@ use super::Machine;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::event::Event;
-use crate::proto::rights::Heritage;
+use crate::proto::rights::InheritedRights;
 use crate::proto::state::Writer;
 use crate::proto::time::Now;
 use crate::proto::token::Written;
@@ -61,24 +61,24 @@ impl<T: Wire> Machine<Typed<T>> {
 
 /// The right to write, and the rights of earlier starts, while a document rests. Both are moved, and never copied or
 /// stored (I7).
-pub(crate) struct Rested {
+pub(crate) struct ParkedWriter {
     writer: Writer,
-    heritage: Option<Box<Heritage>>,
+    inherited: Option<Box<InheritedRights>>,
 }
 
 impl Machine {
     /// Takes the right to write out of a machine that leaves memory.
-    pub(crate) fn rest(&mut self) -> Option<Rested> {
-        let heritage = self.rights.heritage.take();
-        Some(Rested { writer: self.state.take_writer()?, heritage })
+    pub(crate) fn park_writer(&mut self) -> Option<ParkedWriter> {
+        let inherited = self.rights.inherited.take();
+        Some(ParkedWriter { writer: self.state.take_writer()?, inherited })
     }
 
     /// Continues to write under the replica id of an earlier machine, if the document is not older. Returns whether
     /// it is not.
-    pub(crate) fn resume(&mut self, rested: Rested) -> bool {
-        let resumes = self.state.resume(rested.writer);
+    pub(crate) fn resume(&mut self, parked: ParkedWriter) -> bool {
+        let resumes = self.state.resume(parked.writer);
         if resumes {
-            self.rights.heritage = rested.heritage;
+            self.rights.inherited = parked.inherited;
         }
         resumes
     }

@@ -2,7 +2,7 @@
 //!
 //! There are four rings. Each has all members in an order of its own, by a keyed hash of their names. A node links
 //! to the member before it and to the one after it in each ring, so it has up to eight neighbours. Each ring
-//! connects all members. Nodes with equal tables of members therefore compute one graph without islands. A member
+//! connects all members. Nodes with equal member lists therefore compute one graph without islands. A member
 //! that comes or goes changes only the links next to it.
 
 use std::collections::BTreeSet;

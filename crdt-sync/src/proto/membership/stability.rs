@@ -2,10 +2,10 @@
 //!
 //! Some data can go only when every member has it. A removed key of an `LwwMap` leaves a tombstone, which
 //! hides older writes that may still arrive. The rights of a retired member can move only if no member has an
-//! update that uses them. One node therefore asks all members on the [roll](super::roster). A member has agreed
+//! update that uses them. One node therefore asks all members on the [roster](super::roster). A member has agreed
 //! if all of this holds:
 //!
-//! 1. It has the same roll. So it refuses the same retired members, and knows no other members.
+//! 1. It has the same roster. So it refuses the same retired members, and knows no other members.
 //! 2. It durably has all updates that this node had when the agreement began.
 //! 3. Afterwards it has named all its updates, and this node has them.
 //!
@@ -15,16 +15,16 @@
 //!
 //! | history | prevented by |
 //! |---|---|
-//! | a member is away with an older write of the key | it is on the roll and has no link |
-//! | it is away since all others restarted | the store keeps the roll |
-//! | a node of the first release is linked to one member only | a member without a roll cannot agree |
-//! | such a node was away during the upgrade | data without a roll counts as old until an operator decides |
+//! | a member is away with an older write of the key | it is on the roster and has no link |
+//! | it is away since all others restarted | the store keeps the roster |
+//! | a node of the first release is linked to one member only | a member without a roster cannot agree |
+//! | such a node was away during the upgrade | data without a roster counts as old until an operator decides |
 //! | a member reports the removal before its own older write arrives | rule 3 |
 //! | a member crashes and forgets the removal | rule 2 |
 //! | a browser was offline with an older write | [`Config::free_beside_guests`](crate::proto::Config::free_beside_guests) |
 //! | an old backup is restored | the member had named all older writes in it. New ones are later |
 //!
-//! A node that worked alone before its first link was on no roll. Its older writes can return, and none is lost.
+//! A node that worked alone before its first link was on no roster. Its older writes can return, and none is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(in crate::proto) const NEXT: Duration = Duration::from_millis(20);
 
 /// Most engines have none at most times, so the large parts are boxed.
 #[derive(Debug, Default)]
-pub(in crate::proto) struct Agreement {
+pub(in crate::proto) struct Stability {
     pub(in crate::proto) round: Option<Box<Round>>,
     /// The dots that all members have seen, while their tombstones are removed.
     pub(in crate::proto) stable: Option<Box<CausalContext>>,
@@ -53,7 +53,7 @@ pub(in crate::proto) struct Agreement {
     pub(in crate::proto) missing: Vec<String>,
 }
 
-impl Agreement {
+impl Stability {
     /// Returns whether other members are asked, or their agreement is used.
     pub(in crate::proto) fn is_running(&self) -> bool {
         self.round.is_some() || self.stable.is_some()
@@ -66,8 +66,8 @@ pub(in crate::proto) struct Round {
     /// The updates and the dots that this node had at the start.
     pub(in crate::proto) updates: Arc<CausalContext>,
     pub(in crate::proto) context: CausalContext,
-    /// The hash of the roll at the start.
-    pub(in crate::proto) roll: u64,
+    /// The hash of the roster at the start.
+    pub(in crate::proto) roster: u64,
     /// The question to each member after it had these updates.
     pub(in crate::proto) asked: BTreeMap<PeerId, u64>,
     /// The members that have agreed.

@@ -15,7 +15,7 @@ use siphasher::sip128::{Hasher128, SipHasher24 as KeyHasher};
 pub(crate) type Key = [u8; 16];
 
 /// A key and a state hash. A host that does not know the state hash uses 0.
-pub(crate) type Line = (Key, u64);
+pub(crate) type Digest = (Key, u64);
 
 /// The largest number of documents in a range whose lines are sent.
 const FEW: usize = 16;
@@ -38,7 +38,7 @@ pub(crate) enum Answer {
     /// These parts of a range may differ. They have these hashes here.
     Ranges(Vec<(Range, u64)>),
     /// All lines of a range.
-    Lines(Range, Vec<Line>),
+    Digests(Range, Vec<Digest>),
 }
 
 /// The result of a comparison of lines.
@@ -89,16 +89,16 @@ impl Range {
     }
 
     /// Returns the lines in this range. All lines must be sorted.
-    pub(crate) fn of(self, lines: &[Line]) -> &[Line] {
-        let begin = lines.partition_point(|(key, _)| self.prefix_of(key) < self.prefix);
-        let len = lines[begin..].partition_point(|(key, _)| self.contains(key));
-        &lines[begin..begin + len]
+    pub(crate) fn of(self, digests: &[Digest]) -> &[Digest] {
+        let begin = digests.partition_point(|(key, _)| self.prefix_of(key) < self.prefix);
+        let len = digests[begin..].partition_point(|(key, _)| self.contains(key));
+        &digests[begin..begin + len]
     }
 
     /// Returns the hash of this range.
-    pub(crate) fn hash(self, lines: &[Line]) -> u64 {
+    pub(crate) fn hash(self, digests: &[Digest]) -> u64 {
         let mut hasher = SipHasher24::new();
-        for (key, state) in self.of(lines) {
+        for (key, state) in self.of(digests) {
             hasher.write(key);
             hasher.write_u64(*state);
         }
@@ -116,19 +116,19 @@ impl Range {
 /// Compares the ranges of a peer with the lines of this host, which must be sorted.
 ///
 /// A frame has ranges of one depth in ascending order. Others are ignored, so that each line is hashed once.
-pub(crate) fn compare(lines: &[Line], theirs: &[(Range, u64)]) -> Vec<Answer> {
+pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer> {
     let (mut answers, mut parts, mut last) = (Vec::new(), Vec::new(), None);
     for (range, hash) in theirs {
         if last.is_some_and(|last: Range| last.depth != range.depth || last.prefix >= range.prefix) {
             continue;
         }
         last = Some(*range);
-        let own = range.of(lines);
+        let own = range.of(digests);
         if range.hash(own) == *hash {
             continue;
         }
         if own.len() <= FEW || range.depth == DEEPEST {
-            answers.push(Answer::Lines(*range, own.to_vec()));
+            answers.push(Answer::Digests(*range, own.to_vec()));
         } else {
             parts.extend(range.parts().map(|part| (part, part.hash(own))));
         }
@@ -139,12 +139,12 @@ pub(crate) fn compare(lines: &[Line], theirs: &[(Range, u64)]) -> Vec<Answer> {
 
 /// Compares the lines of a peer with those of this host, which must be sorted. With a range, the peer keeps all
 /// documents and has only these in that range. Otherwise it is interested in these only.
-pub(crate) fn plan(lines: &[Line], range: Option<Range>, theirs: &[Line]) -> Plan {
+pub(crate) fn plan(digests: &[Digest], range: Option<Range>, theirs: &[Digest]) -> Plan {
     let mut plan = Plan::default();
     for (key, state) in theirs {
-        let own = lines.binary_search_by(|(own, _)| own.cmp(key));
+        let own = digests.binary_search_by(|(own, _)| own.cmp(key));
         let found = match own {
-            Ok(at) if lines[at].1 == *state => &mut plan.same,
+            Ok(at) if digests[at].1 == *state => &mut plan.same,
             Ok(_) => &mut plan.open,
             Err(_) => &mut plan.missing,
         };
@@ -152,7 +152,7 @@ pub(crate) fn plan(lines: &[Line], range: Option<Range>, theirs: &[Line]) -> Pla
     }
     if let Some(range) = range {
         let theirs: BTreeSet<&Key> = theirs.iter().map(|(key, _)| key).collect();
-        plan.open.extend(range.of(lines).iter().map(|(key, _)| *key).filter(|key| !theirs.contains(key)));
+        plan.open.extend(range.of(digests).iter().map(|(key, _)| *key).filter(|key| !theirs.contains(key)));
     }
     plan
 }
@@ -163,7 +163,7 @@ mod tests {
 
     /// Two hosts compare their lines until nothing is left to say. Returns the keys that differ, the bytes and the
     /// number of steps.
-    fn differing(hosts: [&[Line]; 2]) -> (BTreeSet<Key>, usize, usize) {
+    fn differing(hosts: [&[Digest]; 2]) -> (BTreeSet<Key>, usize, usize) {
         let (mut found, mut bytes, mut steps) = (BTreeSet::new(), 0, 0);
         let mut asked = vec![(Range::ALL, Range::ALL.hash(hosts[0]))];
         while !asked.is_empty() {
@@ -176,9 +176,9 @@ mod tests {
             for answer in answers {
                 match answer {
                     Answer::Ranges(ranges) => asked.extend(ranges),
-                    Answer::Lines(range, lines) => {
-                        bytes += 24 * lines.len();
-                        let plan = plan(other, Some(range), &lines);
+                    Answer::Digests(range, digests) => {
+                        bytes += 24 * digests.len();
+                        let plan = plan(other, Some(range), &digests);
                         found.extend(plan.open.into_iter().chain(plan.missing));
                     }
                 }
@@ -187,16 +187,16 @@ mod tests {
         (found, bytes, steps)
     }
 
-    fn lines(count: u64) -> Vec<Line> {
-        let mut lines: Vec<Line> =
+    fn digests(count: u64) -> Vec<Digest> {
+        let mut digests: Vec<Digest> =
             (0..count).map(|at| (key_of("test", &format!("boards/{at}")), at + 1)).collect();
-        lines.sort_unstable();
-        lines
+        digests.sort_unstable();
+        digests
     }
 
     #[test]
     fn equal_hosts_need_one_hash_and_others_find_exactly_the_differences() {
-        let all = lines(100_000);
+        let all = digests(100_000);
         assert_eq!(differing([&all, &all]), (BTreeSet::new(), 10, 1));
         let mut other = all.clone();
         let mut changed: BTreeSet<Key> = BTreeSet::new();
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn repeated_ranges_cost_no_more_than_one() {
-        let all = lines(1_000);
+        let all = digests(1_000);
         let once = compare(&all, &[(Range::ALL, 0)]);
         assert!(!once.is_empty());
         assert_eq!(compare(&all, &[(Range::ALL, 0); 1_000]), once);
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_range_has_exactly_its_keys() {
-        let all = lines(5_000);
+        let all = digests(5_000);
         let parts: Vec<Range> = Range::ALL.parts().flat_map(Range::parts).collect();
         assert_eq!(parts.len(), 4_096);
         assert_eq!(parts.iter().map(|part| part.of(&all).len()).sum::<usize>(), all.len());

@@ -14,7 +14,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId, Span};
 
-use super::config::Takes;
+use super::config::PeerLimits;
 use super::frame::{AbortReason, Parts};
 use super::log::{Log, Position, Update};
 use super::peer::known_updates::Holdings;
@@ -39,16 +39,16 @@ pub(super) struct Peer {
     /// Whether it accepts updates merged into one.
     pub(super) takes_groups: bool,
     /// Whether it keeps the document without its type.
-    pub(super) is_blind: bool,
-    /// Whether it only keeps the table of members, and has no document.
+    pub(super) is_untyped: bool,
+    /// Whether it only keeps the member list, and has no document.
     pub(super) has_no_document: bool,
     /// Whether it supports separate limits for each link. Nodes of the first release refuse a peer with
     /// different limits.
     pub(super) limits_each_link: bool,
     /// The limits that this node has announced to the peer.
-    pub(super) told_limits: Takes,
+    pub(super) told_limits: PeerLimits,
     /// The limits that the peer has announced.
-    pub(super) takes: Takes,
+    pub(super) accepts: PeerLimits,
     /// The size of the largest update that it accepts, in bytes, if it accepts less than this node.
     max_update: Option<usize>,
     /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
@@ -75,7 +75,7 @@ pub(super) struct Peer {
     /// Decides which of the later updates wait, because the peer may get them from another node.
     pub(super) relay: Relay,
     /// Own updates from this position on wait until they are durable.
-    sealed_from: Position,
+    undurable_from: Position,
     /// The value of the state's `claims` at the last computation of `gap`.
     pub(super) claims_seen: Option<u64>,
     /// Whether the peer lacks an update that the log does not have, or has only in a form that the peer does
@@ -85,11 +85,11 @@ pub(super) struct Peer {
     pub(super) reported: Position,
     /// Whether the last digest of the peer said that it has parts of incomplete updates.
     pub(super) partial: bool,
-    /// Changes of large tables of members gather until this time.
+    /// Changes of large member lists gather until this time.
     pub(super) gathers_until: Option<Duration>,
     pub(super) meter: Meter,
     pub(super) waiting: Waiting,
-    pub(super) walks: Walks,
+    pub(super) transfers: Transfers,
     pub(super) share: Share,
 }
 
@@ -189,7 +189,7 @@ pub(super) struct Share {
 
 /// The state transfers between this node and the peer.
 #[derive(Debug, Default)]
-pub(super) struct Walks {
+pub(super) struct Transfers {
     /// When to offer a state transfer again, if the gap is still there.
     pub(super) offer_at: Duration,
     /// The updates that the peer's log has dropped and this node lacks, according to the last offer of the
@@ -206,7 +206,7 @@ pub(super) struct Walks {
     pub(super) next_start: Duration,
     /// The state transfer to the peer waits until everything in the log before this position is durable,
     /// because it contains an update that moved rights.
-    pub(super) sealed_until: Position,
+    pub(super) undurable_until: Position,
     /// The end of the updates that the peer still needs after a state transfer. The log keeps them until the
     /// peer's cursor gets there.
     pub(super) catching_up: Option<Position>,
@@ -215,7 +215,7 @@ pub(super) struct Walks {
 impl Peer {
     pub(super) fn new(
         (name, role): (&str, Role),
-        limits: Takes,
+        limits: PeerLimits,
         deadline: Duration,
         cursor: Position,
         relay: Relay,
@@ -228,11 +228,11 @@ impl Peer {
             greeted: false,
             asks_to_save: false,
             takes_groups: false,
-            is_blind: false,
+            is_untyped: false,
             has_no_document: false,
             limits_each_link: false,
             told_limits: limits,
-            takes: limits,
+            accepts: limits,
             max_update: None,
             too_large: None,
             stuck: None,
@@ -246,7 +246,7 @@ impl Peer {
             told_durable: CausalContext::default(),
             cursor,
             relay,
-            sealed_from: Position::MAX,
+            undurable_from: Position::MAX,
             claims_seen: None,
             gap: false,
             reported: cursor,
@@ -254,7 +254,7 @@ impl Peer {
             gathers_until: None,
             meter: Meter::default(),
             waiting: Waiting { hello: true, ..Waiting::default() },
-            walks: Walks::default(),
+            transfers: Transfers::default(),
             share: Share::default(),
         }
     }
@@ -268,9 +268,9 @@ impl Peer {
     }
 
     /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
-    pub(super) fn set_limits(&mut self, takes: Takes, own: usize) {
-        self.takes = takes;
-        let theirs = usize::try_from(takes.update_bytes).unwrap_or(usize::MAX);
+    pub(super) fn set_limits(&mut self, accepts: PeerLimits, own: usize) {
+        self.accepts = accepts;
+        let theirs = usize::try_from(accepts.update_bytes).unwrap_or(usize::MAX);
         self.max_update = (theirs < own).then_some(theirs);
     }
 
@@ -295,10 +295,10 @@ impl Peer {
 
     /// Returns whether this node needs a state transfer from the peer. `applied` is the set of updates that
     /// this node has applied.
-    pub(super) fn wants_walk(&self, applied: &CausalContext) -> bool {
+    pub(super) fn wants_transfer(&self, applied: &CausalContext) -> bool {
         let lacks = |offered: &CausalContext| !applied.is_superset(offered);
         let is_donor = self.is_live() && self.role != Role::Reader;
-        is_donor && (self.walks.diverged || self.walks.offered.as_ref().is_some_and(lacks))
+        is_donor && (self.transfers.diverged || self.transfers.offered.as_ref().is_some_and(lacks))
     }
 
     /// Compares the whole log with the peer's vector again, after a loss.
@@ -346,8 +346,8 @@ impl Peer {
     }
 
     /// Makes own updates from this position on wait until they are durable, because one of them moved rights.
-    pub(super) fn seal(&mut self, from: Position) {
-        if std::mem::replace(&mut self.sealed_from, from) != from {
+    pub(super) fn await_durable(&mut self, from: Position) {
+        if std::mem::replace(&mut self.undurable_from, from) != from {
             // The search in the log may already have passed updates that waited for the store.
             self.relay.rewind();
         }
@@ -355,8 +355,8 @@ impl Peer {
 
     /// Returns whether to send an update now that the peer lacks.
     fn is_due(&self, place: Position, update: &Update<'_>, now: Duration) -> bool {
-        let is_sealed = update.own && place >= self.sealed_from;
-        !is_sealed && self.relay.is_due(update, now)
+        let awaits_durable = update.own && place >= self.undurable_from;
+        !awaits_durable && self.relay.is_due(update, now)
     }
 
     /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
@@ -464,7 +464,7 @@ impl Waiting {
     }
 }
 
-impl Walks {
+impl Transfers {
     /// Returns whether the log keeps updates for the peer, whose cursor is at `cursor`.
     pub(super) fn is_catching_up(&self, cursor: Position) -> bool {
         self.catching_up.is_some_and(|until| cursor < until)

@@ -159,7 +159,7 @@ pub(super) struct Disk {
     wanted: CausalContext,
     /// The position of the first update that moved rights and is not durable, and the end of the last such
     /// update.
-    sealed: (Position, Position),
+    awaiting_durable: (Position, Position),
     /// The value of the state's `claims` at the last snapshot. `None` if the store has no snapshot.
     claims: Option<u64>,
     /// The size of the records since the last snapshot, and the size of that snapshot, in bytes.
@@ -205,7 +205,7 @@ impl Disk {
             cursor: end,
             awaited: 0,
             wanted: CausalContext::default(),
-            sealed: (0, 0),
+            awaiting_durable: (0, 0),
             claims: stored.map(|_| 0),
             logged,
             snapshot_bytes,
@@ -245,12 +245,12 @@ impl Disk {
     }
 
     /// Notes that a caller waits until everything in the log before `end` is durable.
-    pub(super) fn hurry(&mut self, end: Position) {
+    pub(super) fn flush(&mut self, end: Position) {
         self.awaited = self.awaited.max(end);
     }
 
     /// Notes that callers on another node wait until these updates are durable.
-    pub(super) fn hurry_with(&mut self, updates: &CausalContext) {
+    pub(super) fn flush_with(&mut self, updates: &CausalContext) {
         self.wanted.union_with(&updates.difference(&self.durable));
         if self.wanted.runs() > MAX_WANTED {
             let most = MAX_WANTED as u64;
@@ -260,22 +260,26 @@ impl Disk {
 
     /// Notes that the update before `end` moved rights. It must be durable before a peer gets it. Otherwise a
     /// crash would restore rights that a peer already has or has seen used.
-    pub(super) fn seal(&mut self, end: Position) {
+    pub(super) fn await_durable(&mut self, end: Position) {
         if end > self.cursor {
-            let first = if self.sealed.1 > self.cursor { self.sealed.0 } else { end - 1 };
-            self.sealed = (first, end);
-            self.hurry(end);
+            let first = if self.awaiting_durable.1 > self.cursor { self.awaiting_durable.0 } else { end - 1 };
+            self.awaiting_durable = (first, end);
+            self.flush(end);
         }
     }
 
     /// Returns the position from which own updates wait for the store.
-    pub(super) fn sealed_from(&self) -> Position {
-        if self.sealed.1 > self.cursor { self.sealed.0.max(self.cursor) } else { Position::MAX }
+    pub(super) fn undurable_from(&self) -> Position {
+        if self.awaiting_durable.1 > self.cursor {
+            self.awaiting_durable.0.max(self.cursor)
+        } else {
+            Position::MAX
+        }
     }
 
     /// Returns the end of the last update that moved rights if the store lacks it, and 0 otherwise.
-    pub(super) fn sealed_until(&self) -> Position {
-        if self.sealed.1 > self.cursor { self.sealed.1 } else { 0 }
+    pub(super) fn undurable_until(&self) -> Position {
+        if self.awaiting_durable.1 > self.cursor { self.awaiting_durable.1 } else { 0 }
     }
 
     /// Returns whether a caller waits for updates that are not durable yet. `held` are the updates of this node.

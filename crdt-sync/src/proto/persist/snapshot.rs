@@ -4,14 +4,14 @@ use crdt_core::clock::CausalContext;
 
 use super::{Head, Whole};
 use crate::proto::config::Config;
-use crate::proto::document::{Document, WalkId};
+use crate::proto::document::{Document, TransferId};
 
 /// The state at the start of the saving, in pieces, while writes continue. It works like a state transfer to
 /// the node's own store.
 ///
 /// The new state becomes valid with the last piece, as for the receiver of a state transfer.
 pub(in crate::proto) struct Saving {
-    walk: WalkId,
+    transfer: TransferId,
     whole: Whole,
     /// The dots of the document at the start.
     seen: CausalContext,
@@ -31,8 +31,8 @@ pub(in crate::proto) enum Saved {
 
 impl Saving {
     pub(in crate::proto) fn begin(doc: &mut dyn Document, head: Head, claims: u64, config: &Config) -> Self {
-        let walk = doc.begin_walk(&CausalContext::default(), config.walk_stash);
-        Self { walk, whole: Whole { head, claims, bytes: 0 }, seen: doc.context(), is_unwritable: false }
+        let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash);
+        Self { transfer, whole: Whole { head, claims, bytes: 0 }, seen: doc.context(), is_unwritable: false }
     }
 
     /// Returns the next piece, starting with the head. Returns `None` after the last piece, or if the saving
@@ -44,7 +44,7 @@ impl Saving {
         let piece = if self.whole.bytes == 0 {
             self.whole.head.encode(&std::mem::take(&mut self.seen), config)
         } else {
-            match doc.next_chunk(self.walk, config.walk_entries, config.batch_bytes)? {
+            match doc.next_chunk(self.transfer, config.walk_entries, config.batch_bytes)? {
                 Ok(chunk) => chunk.bytes,
                 Err(_) => {
                     self.is_unwritable = true;
@@ -57,13 +57,13 @@ impl Saving {
     }
 
     fn is_of_no_use(&self, doc: &dyn Document) -> bool {
-        self.is_unwritable || doc.is_overflown(self.walk)
+        self.is_unwritable || doc.is_overflown(self.transfer)
     }
 
     /// Ends the saving. Returns the metadata of the state if all its pieces were produced.
     pub(in crate::proto) fn end(self, doc: &mut dyn Document) -> Saved {
         let missed = self.is_of_no_use(doc);
-        doc.end_walk(self.walk);
+        doc.end_transfer(self.transfer);
         if missed { Saved::Missed } else { Saved::Whole(self.whole) }
     }
 }

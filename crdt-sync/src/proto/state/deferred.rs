@@ -26,7 +26,7 @@ pub(super) struct Frozen {
 }
 
 /// The oldest deferred update.
-pub(in crate::proto) struct Held {
+pub(in crate::proto) struct DeferredUpdate {
     pub(in crate::proto) number: Dot,
     /// The ids of all its members, if it consists of merged updates.
     pub(in crate::proto) group: Option<CausalContext>,
@@ -51,7 +51,7 @@ impl State {
 
     /// Defers a new update, and adds it to the end of the log. Returns whether there was room for it. If not,
     /// the node ignores the update.
-    pub(in crate::proto) fn hold(&mut self, update: Update<'_>, from: PeerId, config: &Config) -> bool {
+    pub(in crate::proto) fn defer(&mut self, update: Update<'_>, from: PeerId, config: &Config) -> bool {
         let Some(frozen) = &mut self.frozen else { return false };
         frozen.full |= frozen.bytes.saturating_add(update.cost()) > config.held_bytes;
         if frozen.full {
@@ -65,17 +65,17 @@ impl State {
     }
 
     /// Stages the oldest deferred update, if there is one.
-    pub(in crate::proto) fn stage_held(&mut self, config: &Config) -> Option<Held> {
+    pub(in crate::proto) fn stage_deferred(&mut self, config: &Config) -> Option<DeferredUpdate> {
         let frozen = self.frozen.as_ref()?;
         let (from, (update, _)) = (*frozen.senders.front()?, self.log.get(frozen.from)?);
         let staged = self.doc.stage(update.bytes, &config.update_limits());
         staged.expect("a deferred update was decoded when it arrived");
         let (number, group, cost) = (update.number, update.group.cloned(), update.cost());
-        Some(Held { number, group, from, cost })
+        Some(DeferredUpdate { number, group, from, cost })
     }
 
     /// Applies the oldest deferred update, which must be staged.
-    pub(in crate::proto) fn apply_held(&mut self, held: &Held) {
+    pub(in crate::proto) fn apply_deferred(&mut self, held: &DeferredUpdate) {
         self.doc.merge();
         let applied = Arc::make_mut(&mut self.applied);
         match &held.group {

@@ -24,7 +24,7 @@ use super::persist::Head;
 use super::persist::snapshot::{Saved, Saving};
 use super::state::compaction::Compaction;
 use super::time::{Now, Steps};
-use super::transfer::sender::{Donation, MaxChunk, Start};
+use super::transfer::sender::{MaxChunk, OutgoingTransfer, Start};
 use super::wire::vector::{self, Packing};
 
 /// The state of one node.
@@ -50,7 +50,7 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     /// Updates of which the document may have only parts.
     parts: CausalContext,
     /// The state transfers to peers. There are only a few, in the order of their start.
-    donations: Vec<(PeerId, Donation)>,
+    outgoing_transfers: Vec<(PeerId, OutgoingTransfer)>,
     /// The size of the largest chunk in a state transfer to a peer, in bytes.
     largest_chunk: usize,
     saving: Option<Saving>,
@@ -99,7 +99,7 @@ impl<D> State<D> {
             lost: CausalContext::default(),
             claims: 0,
             parts: CausalContext::default(),
-            donations: Vec::new(),
+            outgoing_transfers: Vec::new(),
             largest_chunk: 0,
             saving: None,
             frozen: None,
@@ -317,27 +317,27 @@ impl State {
         };
         let deadline = now.mono + config.walk_timeout;
         let pin = self.applied_end();
-        let donation = Donation::begin(&mut self.doc, receiver, id, start, pin, deadline, config);
-        self.donations.push((peer, donation));
+        let outgoing = OutgoingTransfer::begin(&mut self.doc, receiver, id, start, pin, deadline, config);
+        self.outgoing_transfers.push((peer, outgoing));
     }
 
-    pub(super) fn stop_giving(&mut self, peer: PeerId) -> Option<Donation> {
-        let at = self.donations.iter().position(|(to, _)| *to == peer)?;
-        let (_, donation) = self.donations.remove(at);
-        donation.end(&mut self.doc);
-        Some(donation)
+    pub(super) fn stop_giving(&mut self, peer: PeerId) -> Option<OutgoingTransfer> {
+        let at = self.outgoing_transfers.iter().position(|(to, _)| *to == peer)?;
+        let (_, outgoing) = self.outgoing_transfers.remove(at);
+        outgoing.end(&mut self.doc);
+        Some(outgoing)
     }
 
-    pub(super) fn donations(&self) -> &[(PeerId, Donation)] {
-        &self.donations
+    pub(super) fn outgoing_transfers(&self) -> &[(PeerId, OutgoingTransfer)] {
+        &self.outgoing_transfers
     }
 
     pub(super) fn largest_chunk(&self) -> usize {
         self.largest_chunk
     }
 
-    pub(super) fn donation(&self, peer: PeerId) -> Option<&Donation> {
-        self.donations.iter().find(|(to, _)| *to == peer).map(|(_, donation)| donation)
+    pub(super) fn outgoing(&self, peer: PeerId) -> Option<&OutgoingTransfer> {
+        self.outgoing_transfers.iter().find(|(to, _)| *to == peer).map(|(_, outgoing)| outgoing)
     }
 
     /// Returns the next frame of the state transfer to this peer.
@@ -348,10 +348,10 @@ impl State {
         now: Now,
         config: &Config,
     ) -> Option<Vec<u8>> {
-        let (_, donation) = self.donations.iter_mut().find(|(to, _)| *to == peer)?;
-        let frame = donation.next_frame(&mut self.doc, budget, config)?;
-        self.largest_chunk = self.largest_chunk.max(donation.largest);
-        donation.deadline = now.mono + config.walk_timeout;
+        let (_, outgoing) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer)?;
+        let frame = outgoing.next_frame(&mut self.doc, budget, config)?;
+        self.largest_chunk = self.largest_chunk.max(outgoing.largest);
+        outgoing.deadline = now.mono + config.walk_timeout;
         Some(frame)
     }
 
@@ -363,10 +363,10 @@ impl State {
         now: Now,
         config: &Config,
     ) {
-        let mut given = self.donations.iter_mut();
-        if let Some((_, donation)) = given.find(|(to, donation)| *to == peer && donation.id == id) {
-            donation.deadline = now.mono + config.walk_timeout;
-            donation.answered(&mut self.doc, answer, config);
+        let mut given = self.outgoing_transfers.iter_mut();
+        if let Some((_, outgoing)) = given.find(|(to, outgoing)| *to == peer && outgoing.id == id) {
+            outgoing.deadline = now.mono + config.walk_timeout;
+            outgoing.answered(&mut self.doc, answer, config);
         }
     }
 
@@ -483,7 +483,7 @@ mod tests {
     use crate::proto::document::Typed;
 
     #[test]
-    fn a_walk_ends_with_its_peer_or_its_snapshot() {
+    fn a_transfer_ends_with_its_peer_or_its_snapshot() {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
         let mut typed = State::new(Typed::<OrSet<u64>>::with_key([0; 16]));
         let state: &mut State = &mut typed;
@@ -492,10 +492,10 @@ mod tests {
             state.give(peer, id, (&nothing, most), Now::default(), &config);
             state.save(&config);
         }
-        assert_eq!(typed.doc().walks(), 2, "one to the peer and one to the store");
+        assert_eq!(typed.doc().transfers(), 2, "one to the peer and one to the store");
         let state: &mut State = &mut typed;
         assert!(state.stop_giving(peer).is_some());
         while let Saved::Piece(_) = state.next_saved(&config) {}
-        assert_eq!(typed.doc().walks(), 0);
+        assert_eq!(typed.doc().transfers(), 0);
     }
 }

@@ -20,7 +20,7 @@ pub(in crate::proto) struct Receiver {
     last_id: u64,
     not_before: Duration,
     /// Boxed, because most engines receive nothing at most times.
-    walk: Option<Box<Incoming>>,
+    transfer: Option<Box<Incoming>>,
 }
 
 /// A state transfer that was requested or is running.
@@ -73,29 +73,29 @@ pub(in crate::proto) enum Step {
 impl Receiver {
     /// Returns the donor of the requested or running transfer.
     pub(in crate::proto) fn donor(&self) -> Option<PeerId> {
-        self.walk.as_ref().map(|walk| walk.peer)
+        self.transfer.as_ref().map(|transfer| transfer.peer)
     }
 
     /// Returns the donor of the running transfer.
     pub(in crate::proto) fn running(&self) -> Option<PeerId> {
-        self.walk.as_ref().filter(|walk| walk.begun).map(|walk| walk.peer)
+        self.transfer.as_ref().filter(|transfer| transfer.begun).map(|transfer| transfer.peer)
     }
 
     /// Returns whether the running transfer has made enough progress. The next one then continues from there
     /// and has less to do.
     pub(in crate::proto) fn made_progress(&self) -> bool {
-        let progress = self.walk.as_ref().and_then(|walk| walk.progress.as_ref());
+        let progress = self.transfer.as_ref().and_then(|transfer| transfer.progress.as_ref());
         progress.is_some_and(|progress| progress.next_index >= PROGRESS)
     }
 
     /// Returns whether a transfer may be requested now.
     pub(in crate::proto) fn is_free(&self, now: Duration) -> bool {
-        self.walk.is_none() && now >= self.not_before
+        self.transfer.is_none() && now >= self.not_before
     }
 
     /// Returns when the transfer counts as stalled.
     pub(in crate::proto) fn deadline(&self) -> Option<Duration> {
-        self.walk.as_ref().map(|walk| walk.deadline)
+        self.transfer.as_ref().map(|transfer| transfer.deadline)
     }
 
     /// Returns the time of the next action that needs no input.
@@ -107,7 +107,7 @@ impl Receiver {
     pub(in crate::proto) fn ask(&mut self, peer: PeerId, now: Duration, config: &Config) -> u64 {
         self.last_id += 1;
         let deadline = now + config.walk_timeout;
-        self.walk = Some(Box::new(Incoming {
+        self.transfer = Some(Box::new(Incoming {
             peer,
             id: self.last_id,
             deadline,
@@ -120,8 +120,8 @@ impl Receiver {
 
     /// Notes that the request was sent with this causal context.
     pub(in crate::proto) fn requested(&mut self, id: u64, context: &CausalContext) {
-        if let Some(walk) = self.walk.as_mut().filter(|walk| walk.id == id) {
-            walk.context = context.clone();
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.id == id) {
+            transfer.context = context.clone();
         }
     }
 
@@ -134,11 +134,11 @@ impl Receiver {
         now: Duration,
         config: &Config,
     ) -> bool {
-        let Some(walk) = self.current(from).filter(|walk| !walk.begun) else { return false };
-        let past = Past::new(walk.context.difference(unseen), walk.id);
-        walk.progress = Some(Progress { updates, past, next_index: 0, questions: 0, bytes: Vec::new() });
-        walk.begun = true;
-        walk.deadline = now + config.walk_timeout;
+        let Some(transfer) = self.current(from).filter(|transfer| !transfer.begun) else { return false };
+        let past = Past::new(transfer.context.difference(unseen), transfer.id);
+        transfer.progress = Some(Progress { updates, past, next_index: 0, questions: 0, bytes: Vec::new() });
+        transfer.begun = true;
+        transfer.deadline = now + config.walk_timeout;
         true
     }
 
@@ -185,12 +185,12 @@ impl Receiver {
         now: Duration,
         config: &Config,
     ) -> Result<&mut Progress, Step> {
-        let walk = self.current(from).ok_or(Step::Nothing)?;
-        match &mut walk.progress {
+        let transfer = self.current(from).ok_or(Step::Nothing)?;
+        match &mut transfer.progress {
             Some(progress) if index < progress.next_index => Err(Step::Nothing),
             Some(progress) if index == progress.next_index => {
                 progress.next_index += 1;
-                walk.deadline = now + config.walk_timeout;
+                transfer.deadline = now + config.walk_timeout;
                 Ok(progress)
             }
             Some(_) | None => Err(Step::Cut),
@@ -199,8 +199,8 @@ impl Receiver {
 
     /// Handles the end of the transfer, as announced by the donor.
     pub(in crate::proto) fn end(&mut self, from: (PeerId, u64), chunks: u64) -> Step {
-        let Some(walk) = self.current(from) else { return Step::Nothing };
-        match walk.progress.take() {
+        let Some(transfer) = self.current(from) else { return Step::Nothing };
+        match transfer.progress.take() {
             Some(progress) if progress.next_index == chunks && progress.bytes.is_empty() => {
                 Step::Complete(progress.updates)
             }
@@ -215,12 +215,12 @@ impl Receiver {
 
     /// Forgets the transfer. No other one is requested before `pause` has passed.
     pub(in crate::proto) fn stop(&mut self, now: Duration, pause: Duration) {
-        self.walk = None;
+        self.transfer = None;
         self.not_before = now + pause;
     }
 
     fn current(&mut self, (peer, id): (PeerId, u64)) -> Option<&mut Incoming> {
-        self.walk.as_deref_mut().filter(|walk| walk.peer == peer && walk.id == id)
+        self.transfer.as_deref_mut().filter(|transfer| transfer.peer == peer && transfer.id == id)
     }
 }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_claims_only_when_every_chunk_came() {
+    fn a_transfer_claims_only_when_every_chunk_came() {
         let (mut receiver, _, id) = begun();
         assert_eq!(chunk(&mut receiver, id, 0, false), Step::Nothing);
         assert_eq!(chunk(&mut receiver, id, 1, true), Step::Chunk(vec![7, 7]));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_or_an_early_end_cuts_a_walk() {
+    fn a_gap_or_an_early_end_cuts_a_transfer() {
         let (mut receiver, _, id) = begun();
         assert_eq!(chunk(&mut receiver, id, 1, true), Step::Cut, "index 0 is missing");
         let (mut receiver, _, id) = begun();
@@ -282,14 +282,14 @@ mod tests {
     }
 
     #[test]
-    fn chunks_before_the_beginning_cut_a_walk() {
+    fn chunks_before_the_beginning_cut_a_transfer() {
         let (mut receiver, config) = (Receiver::default(), Config::new("c"));
         let id = receiver.ask(DONOR, Duration::ZERO, &config);
         assert_eq!(chunk(&mut receiver, id, 0, true), Step::Cut);
     }
 
     #[test]
-    fn pieces_of_other_walks_are_ignored() {
+    fn pieces_of_other_transfers_are_ignored() {
         let (mut receiver, config, id) = begun();
         assert_eq!(chunk(&mut receiver, id + 1, 0, true), Step::Nothing);
         let stranger = (PeerId(2), id);

@@ -7,13 +7,13 @@ use crdt_core::clock::CausalContext;
 
 use super::receiver::PROGRESS;
 use crate::proto::config::Config;
-use crate::proto::document::{Chunk, Document, WalkId};
+use crate::proto::document::{Chunk, Document, TransferId};
 use crate::proto::frame::{Frame, max_spans};
 use crate::proto::log::Position;
 
 /// One state transfer to one peer.
-pub(in crate::proto) struct Donation {
-    walk: WalkId,
+pub(in crate::proto) struct OutgoingTransfer {
+    transfer: TransferId,
     pub(in crate::proto) id: u64,
     /// The updates applied at the start. The receiver adds them to its version vector at the end.
     pub(in crate::proto) updates: CausalContext,
@@ -72,7 +72,7 @@ const BARE: usize = 64;
 /// Bytes of a chunk frame, except the content.
 const HEAD: usize = 2 + 10 + 10 + 1;
 
-impl Donation {
+impl OutgoingTransfer {
     pub(in crate::proto) fn begin(
         doc: &mut dyn Document,
         receiver: &CausalContext,
@@ -82,14 +82,14 @@ impl Donation {
         deadline: Duration,
         config: &Config,
     ) -> Self {
-        let walk = doc.begin_walk(receiver, config.walk_stash);
+        let transfer = doc.begin_transfer(receiver, config.walk_stash);
         Self {
-            walk,
+            transfer,
             id,
             updates: start.updates,
             parts: start.parts,
             unseen: start.unseen,
-            questions: doc.compare(walk, id, config.walk_ranges.min(max_spans(config))),
+            questions: doc.compare(transfer, id, config.walk_ranges.min(max_spans(config))),
             pin,
             deadline,
             most: start.most,
@@ -106,13 +106,13 @@ impl Donation {
 
     /// Ends the transfer in the document, which then frees its data.
     pub(in crate::proto) fn end(&self, doc: &mut dyn Document) {
-        doc.end_walk(self.walk);
+        doc.end_transfer(self.transfer);
     }
 
     /// Returns whether the transfer has failed: too many entries were removed, or a chunk is larger than the
     /// receiver accepts.
     pub(in crate::proto) fn is_overflown(&self, doc: &dyn Document) -> bool {
-        self.too_large.is_some() || doc.is_overflown(self.walk)
+        self.too_large.is_some() || doc.is_overflown(self.transfer)
     }
 
     /// Returns the size in bytes of a chunk that is larger than the receiver accepts.
@@ -149,7 +149,7 @@ impl Donation {
             return Some(self.ask());
         }
         if self.out == self.chunk.len() && !self.next_chunk(doc, config) {
-            if doc.is_comparing(self.walk) {
+            if doc.is_comparing(self.transfer) {
                 return None;
             }
             self.stage = Stage::Ended;
@@ -184,7 +184,7 @@ impl Donation {
         config: &Config,
     ) {
         if self.asked.take_if(|asked| *asked == index).is_some() {
-            self.questions = doc.narrow(self.walk, spans, config.walk_pieces(), max_spans(config));
+            self.questions = doc.narrow(self.transfer, spans, config.transfer_pieces(), max_spans(config));
         }
     }
 
@@ -192,7 +192,7 @@ impl Donation {
     fn next_chunk(&mut self, doc: &mut dyn Document, config: &Config) -> bool {
         // The dot of a removed entry takes one or two bytes. Frames with only a few of them would be slow.
         let most = if self.is_bare { config.walk_entries.saturating_mul(BARE) } else { config.walk_entries };
-        let next = doc.next_chunk(self.walk, most, config.batch_bytes);
+        let next = doc.next_chunk(self.transfer, most, config.batch_bytes);
         let Some(chunk) = next else { return false };
         self.is_bare = chunk.as_ref().is_ok_and(|chunk| chunk.entries == 0);
         let fits = |chunk: &Chunk| chunk.bytes.len() <= self.most.bytes && chunk.entries <= self.most.entries;

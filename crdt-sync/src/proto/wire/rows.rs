@@ -14,18 +14,18 @@ const MAX_SHARED: usize = 63;
 
 /// Collects lines for a frame.
 #[derive(Default)]
-pub(in crate::proto) struct Lines {
+pub(in crate::proto) struct Rows {
     count: usize,
     bytes: Writer,
     last: Vec<u8>,
 }
 
-impl Lines {
-    pub(in crate::proto) fn push(&mut self, line: Vec<u8>) {
-        let shared = line.iter().zip(&self.last).take(MAX_SHARED).take_while(|(new, old)| new == old).count();
+impl Rows {
+    pub(in crate::proto) fn push(&mut self, row: Vec<u8>) {
+        let shared = row.iter().zip(&self.last).take(MAX_SHARED).take_while(|(new, old)| new == old).count();
         self.bytes.count(shared);
-        self.bytes.bytes(&line[shared..]);
-        (self.count, self.last) = (self.count + 1, line);
+        self.bytes.bytes(&row[shared..]);
+        (self.count, self.last) = (self.count + 1, row);
     }
 
     /// Returns the size of the lines in bytes.
@@ -44,15 +44,15 @@ pub(in crate::proto) fn read(
     from: &mut Reader<'_>,
     mut each: impl FnMut(&[u8]) -> Result<(), FrameError>,
 ) -> Result<(), FrameError> {
-    let mut line = Vec::new();
+    let mut row = Vec::new();
     for _ in 0..from.number()? {
         let shared = usize::from(from.u8()?);
-        if shared > line.len().min(MAX_SHARED) {
+        if shared > row.len().min(MAX_SHARED) {
             return Err(FrameError::Value);
         }
-        line.truncate(shared);
-        line.extend_from_slice(from.bytes()?);
-        each(&line)?;
+        row.truncate(shared);
+        row.extend_from_slice(from.bytes()?);
+        each(&row)?;
     }
     Ok(())
 }
@@ -62,20 +62,20 @@ mod tests {
     use super::*;
 
     fn all(bytes: &[u8]) -> Result<Vec<Vec<u8>>, FrameError> {
-        let mut lines = Vec::new();
-        read(&mut Reader::new(bytes), |line| {
-            lines.push(line.to_vec());
+        let mut rows = Vec::new();
+        read(&mut Reader::new(bytes), |row| {
+            rows.push(row.to_vec());
             Ok(())
         })?;
-        Ok(lines)
+        Ok(rows)
     }
 
     #[test]
     fn lines_come_back_and_omit_their_common_beginning() {
         let written = [b"node-10".to_vec(), b"node-11".to_vec(), b"no".to_vec(), vec![7; 100], vec![7; 100]];
-        let (mut lines, mut frame) = (Lines::default(), Writer::default());
-        written.iter().for_each(|line| lines.push(line.clone()));
-        lines.write(&mut frame);
+        let (mut rows, mut frame) = (Rows::default(), Writer::default());
+        written.iter().for_each(|row| rows.push(row.clone()));
+        rows.write(&mut frame);
         let frame = frame.finish();
         assert_eq!(frame[..15], *b"\x05\x00\x07node-10\x06\x011\x02\x00");
         assert_eq!((frame.len(), all(&frame)), (15 + 102 + 39, Ok(written.to_vec())));

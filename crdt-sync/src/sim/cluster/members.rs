@@ -1,4 +1,4 @@
-//! Nodes that choose their links themselves, from their tables of members.
+//! Nodes that choose their links themselves, from their member lists.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::sim::chance::Chance;
 use crate::sim::links::Links;
 use crate::sim::network::between;
 
-/// The interval at which a node reads its table of members.
+/// The interval at which a node reads its member list.
 const LOOK: Duration = Duration::from_secs(1);
 /// The same, and the time after which spare links end, if the node has many links.
 const CROWDED: Duration = Duration::from_millis(250);

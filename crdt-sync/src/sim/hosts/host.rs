@@ -9,8 +9,8 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use crate::proto::{
-    Config, Event, Line, Machine, Next, Now, PeerId, Range, RecoverError, Rested, Shut, Switch, Terms, Turn,
-    Typed, UpdateError, Written, compare, in_frame, key_of, plan,
+    CloseReason, Config, Digest, Event, Machine, Mux, MuxEvent, Next, Now, ParkedWriter, PeerId, Range,
+    RecoverError, Terms, Typed, UpdateError, Written, compare, in_frame, key_of, plan,
 };
 use crate::store::{DocumentInfo, FaultyStore, NamedBatch, Store, inherit};
 
@@ -19,7 +19,7 @@ const FRAME: usize = 1_200;
 /// How long a document that a program uses may be silent before its conversations end.
 const QUIET: Duration = Duration::from_secs(5);
 /// The same for a document that was only compared.
-const MOMENT: Duration = Duration::from_secs(1);
+const COMPARED_IDLE: Duration = Duration::from_secs(1);
 
 pub(super) struct Host<T: Wire> {
     name: String,
@@ -27,19 +27,19 @@ pub(super) struct Host<T: Wire> {
     pub(super) is_up: bool,
     config: Config,
     rng: ChaCha12Rng,
-    awake: BTreeMap<String, Awake<T>>,
-    resting: BTreeMap<String, Resting>,
+    awake: BTreeMap<String, Loaded<T>>,
+    resting: BTreeMap<String, Evicted>,
     disk: FaultyStore,
     /// The names of retired hosts.
     pub(super) retired: Vec<String>,
     /// The conversations with each linked host.
-    switches: BTreeMap<usize, Switch<PeerId>>,
+    muxes: BTreeMap<usize, Mux<PeerId>>,
     /// The link and the document of each engine's peer.
-    talks: BTreeMap<PeerId, (usize, String)>,
+    substreams: BTreeMap<PeerId, (usize, String)>,
     next_peer: u64,
 }
 
-struct Awake<T: Wire> {
+struct Loaded<T: Wire> {
     machine: Machine<Typed<T>>,
     is_open: bool,
     /// Whether the next change opens conversations.
@@ -50,9 +50,9 @@ struct Awake<T: Wire> {
     active: ((u64, usize), Duration),
 }
 
-struct Resting {
+struct Evicted {
     state: u64,
-    rested: Option<Rested>,
+    parked: Option<ParkedWriter>,
 }
 
 impl<T: Wire> Host<T> {
@@ -67,8 +67,8 @@ impl<T: Wire> Host<T> {
             resting: BTreeMap::new(),
             disk: FaultyStore::default(),
             retired: Vec::new(),
-            switches: BTreeMap::new(),
-            talks: BTreeMap::new(),
+            muxes: BTreeMap::new(),
+            substreams: BTreeMap::new(),
             next_peer: 0,
         }
     }
@@ -83,22 +83,22 @@ impl<T: Wire> Host<T> {
         // The state hashes are not known, so they differ from those of all peers.
         let names = disk.documents().ok().flatten().unwrap_or_default().into_keys();
         fresh.resting =
-            names.map(|name| (name, Resting { state: fresh.rng.random(), rested: None })).collect();
+            names.map(|name| (name, Evicted { state: fresh.rng.random(), parked: None })).collect();
         fresh.disk = disk;
         *self = fresh;
     }
 
     pub(super) fn linked(&mut self, to: usize, dialled: bool) {
-        self.switches.insert(to, Switch::new(dialled, self.keeps_all, self.config.max_frame));
+        self.muxes.insert(to, Mux::new(dialled, self.keeps_all, self.config.max_frame));
     }
 
     pub(super) fn unlinked(&mut self, to: usize, now: Now) {
-        let Some(mut switch) = self.switches.remove(&to) else { return };
-        switch.unlinked().into_iter().for_each(|peer| self.disconnect(peer, now));
+        let Some(mut mux) = self.muxes.remove(&to) else { return };
+        mux.unlinked().into_iter().for_each(|peer| self.disconnect(peer, now));
     }
 
     fn disconnect(&mut self, peer: PeerId, now: Now) {
-        if let Some((_, name)) = self.talks.remove(&peer) {
+        if let Some((_, name)) = self.substreams.remove(&peer) {
             self.input(&name, |machine| machine.disconnected(peer, now), now);
         }
     }
@@ -107,7 +107,7 @@ impl<T: Wire> Host<T> {
         self.load(name, now)?;
         let Some(awake) = self.awake.get_mut(name) else { return Ok(()) };
         if !std::mem::replace(&mut awake.is_open, true) {
-            self.each_link(|host, to| host.talk(to, name));
+            self.each_link(|host, to| host.substream(to, name));
         }
         Ok(())
     }
@@ -154,12 +154,12 @@ impl<T: Wire> Host<T> {
         let engine = machine.any_mut();
         let (stored, members) = (self.disk.load_document(name), self.disk.document_members(name));
         engine.recover_from(now, stored.unwrap_or_default())?;
-        engine.keep_roll(&self.name, &members.unwrap_or_default(), false, now)?;
-        let rested = self.resting.remove(name).and_then(|resting| resting.rested);
-        if !rested.is_some_and(|rested| engine.resume(rested)) {
+        engine.keep_roster(&self.name, &members.unwrap_or_default(), false, now)?;
+        let parked = self.resting.remove(name).and_then(|resting| resting.parked);
+        if !parked.is_some_and(|parked| engine.resume(parked)) {
             inherit(engine, &mut self.disk, (name, true), now).expect("a disk without faults");
         }
-        let awake = Awake { machine, is_open: false, is_quiet: true, due: None, active: ((0, 0), now.mono) };
+        let awake = Loaded { machine, is_open: false, is_quiet: true, due: None, active: ((0, 0), now.mono) };
         self.awake.insert(name.to_owned(), awake);
         Ok(())
     }
@@ -179,10 +179,10 @@ impl<T: Wire> Host<T> {
         let refused: Vec<_> = std::iter::from_fn(|| machine.poll_refused()).collect();
         assert!(refused.is_empty(), "{} refuses {refused:?}", self.name);
         for peer in machine.ready(now) {
-            let Some((to, name)) = self.talks.get(&peer) else { continue };
-            self.switches.get_mut(to).into_iter().for_each(|switch| switch.wake(name));
+            let Some((to, name)) = self.substreams.get(&peer) else { continue };
+            self.muxes.get_mut(to).into_iter().for_each(|mux| mux.wake(name));
         }
-        let is_linked = |missing: &String| self.switches.keys().any(|to| format!("host-{to}") == *missing);
+        let is_linked = |missing: &String| self.muxes.keys().any(|to| format!("host-{to}") == *missing);
         let seeks_members = !missing.is_empty() && missing.iter().all(is_linked);
         if is_changed && std::mem::take(&mut awake.is_quiet) || seeks_members {
             self.each_link(|host, to| host.tell_change(to, name));
@@ -191,7 +191,7 @@ impl<T: Wire> Host<T> {
     }
 
     fn each_link(&mut self, mut each: impl FnMut(&mut Self, usize)) {
-        let links: Vec<usize> = self.switches.keys().copied().collect();
+        let links: Vec<usize> = self.muxes.keys().copied().collect();
         links.into_iter().for_each(|to| each(self, to));
     }
 
@@ -201,25 +201,25 @@ impl<T: Wire> Host<T> {
         is_held.then_some(Terms { is_used, is_struct: true, is_read_only: false })
     }
 
-    fn talk(&mut self, to: usize, name: &str) {
-        if let (Some(terms), Some(switch)) = (self.terms(name), self.switches.get_mut(&to)) {
-            switch.open(name, terms);
+    fn substream(&mut self, to: usize, name: &str) {
+        if let (Some(terms), Some(mux)) = (self.terms(name), self.muxes.get_mut(&to)) {
+            mux.open(name, terms);
         }
     }
 
     fn tell_change(&mut self, to: usize, name: &str) {
-        if let (Some(terms), Some(switch)) = (self.terms(name), self.switches.get_mut(&to)) {
-            switch.changed(name, terms);
+        if let (Some(terms), Some(mux)) = (self.terms(name), self.muxes.get_mut(&to)) {
+            mux.changed(name, terms);
         }
     }
 
-    fn lines(&self) -> Vec<Line> {
+    fn digests(&self) -> Vec<Digest> {
         let key = |name: &str| key_of(&self.config.cluster, name);
         let awake = self.awake.iter().map(|(name, awake)| (key(name), awake.machine.any().state_hash()));
-        let mut lines: Vec<Line> =
+        let mut digests: Vec<Digest> =
             awake.chain(self.resting.iter().map(|(name, resting)| (key(name), resting.state))).collect();
-        lines.sort_unstable();
-        lines
+        digests.sort_unstable();
+        digests
     }
 
     fn state_of(&self, name: &str) -> Option<u64> {
@@ -229,34 +229,34 @@ impl<T: Wire> Host<T> {
 
     /// Processes a frame of another host.
     pub(super) fn handle(&mut self, from: usize, frame: &[u8], now: Now) {
-        let Some(switch) = self.switches.get_mut(&from) else { return };
-        match switch.handle(frame).expect("hosts keep the rules of a link") {
-            Turn::Nothing => {}
-            Turn::Greeted => self.greet(from),
-            Turn::Ranges(ranges) => {
-                let answers = compare(&self.lines(), &ranges);
-                self.switches.get_mut(&from).into_iter().for_each(|switch| switch.answer(answers.clone()));
+        let Some(mux) = self.muxes.get_mut(&from) else { return };
+        match mux.handle(frame).expect("hosts keep the rules of a link") {
+            MuxEvent::Nothing => {}
+            MuxEvent::Greeted => self.greet(from),
+            MuxEvent::Ranges(ranges) => {
+                let answers = compare(&self.digests(), &ranges);
+                self.muxes.get_mut(&from).into_iter().for_each(|mux| mux.answer(answers.clone()));
             }
-            Turn::Lines(range, lines) => self.handle_lines(from, range, &lines),
-            Turn::Want(keys) => {
+            MuxEvent::Digests(range, digests) => self.handle_digests(from, range, &digests),
+            MuxEvent::Want(keys) => {
                 let names: Vec<String> = self.names().into_iter().map(str::to_owned).collect();
                 for name in &names {
                     if keys.contains(&key_of(&self.config.cluster, name)) {
-                        self.talk(from, name);
+                        self.substream(from, name);
                     }
                 }
             }
-            Turn::Asked(name, _) => self.begin(from, &name, now),
-            Turn::Frame(peer, bytes) => {
+            MuxEvent::Asked(name, _) => self.begin(from, &name, now),
+            MuxEvent::Frame(peer, bytes) => {
                 self.pass(peer, |machine| machine.handle_frame(peer, bytes, now), now)
             }
-            Turn::Long(peer, bytes) => {
+            MuxEvent::Long(peer, bytes) => {
                 self.pass(peer, |machine| machine.handle_frame(peer, &bytes, now), now)
             }
-            Turn::Digest(peer, bytes) => {
+            MuxEvent::Datagram(peer, bytes) => {
                 self.pass(peer, |machine| machine.handle_datagram(peer, bytes, now), now);
             }
-            Turn::Ended(name, peer, reason) => {
+            MuxEvent::Ended(name, peer, reason) => {
                 peer.into_iter().for_each(|peer| self.disconnect(peer, now));
                 self.answer(from, &name, reason);
             }
@@ -269,7 +269,7 @@ impl<T: Wire> Host<T> {
         input: impl FnOnce(&mut Machine) -> Result<(), E>,
         now: Now,
     ) {
-        let Some((_, name)) = self.talks.get(&peer).cloned() else { return };
+        let Some((_, name)) = self.substreams.get(&peer).cloned() else { return };
         let taken = self.input(&name, input, now);
         assert!(
             matches!(taken, None | Some(Ok(()))),
@@ -279,58 +279,58 @@ impl<T: Wire> Host<T> {
     }
 
     fn greet(&mut self, to: usize) {
-        let lines = self.lines();
-        let Some(switch) = self.switches.get_mut(&to) else { return };
+        let digests = self.digests();
+        let Some(mux) = self.muxes.get_mut(&to) else { return };
         if !self.keeps_all {
-            switch.tell(&lines);
-        } else if switch.has_dialled() && switch.peer_keeps_all() == Some(true) {
-            switch.compare(Range::ALL.hash(&lines));
+            mux.tell(&digests);
+        } else if mux.has_dialled() && mux.peer_keeps_all() == Some(true) {
+            mux.compare(Range::ALL.hash(&digests));
         }
         let open = self.awake.iter().filter(|(_, awake)| awake.is_open).map(|(name, _)| name.clone());
-        open.collect::<Vec<_>>().iter().for_each(|name| self.talk(to, name));
+        open.collect::<Vec<_>>().iter().for_each(|name| self.substream(to, name));
     }
 
-    fn handle_lines(&mut self, from: usize, range: Option<Range>, theirs: &[Line]) {
-        let plan = plan(&self.lines(), range, theirs);
+    fn handle_digests(&mut self, from: usize, range: Option<Range>, theirs: &[Digest]) {
+        let plan = plan(&self.digests(), range, theirs);
         let names: Vec<String> = self.names().into_iter().map(str::to_owned).collect();
         for name in &names {
             let key = key_of(&self.config.cluster, name);
             let is_open = plan.open.contains(&key);
             if is_open || plan.same.contains(&key) {
-                self.switches.get_mut(&from).into_iter().for_each(|switch| switch.shares(name));
+                self.muxes.get_mut(&from).into_iter().for_each(|mux| mux.shares(name));
             }
             if is_open {
-                self.talk(from, name);
+                self.substream(from, name);
             }
         }
         if self.keeps_all && !plan.missing.is_empty() {
-            self.switches.get_mut(&from).into_iter().for_each(|switch| switch.want(&plan.missing));
+            self.muxes.get_mut(&from).into_iter().for_each(|mux| mux.want(&plan.missing));
         }
     }
 
     fn begin(&mut self, from: usize, name: &str, now: Now) {
         let is_held = self.terms(name).is_some() || self.keeps_all;
         let is_loaded = is_held && self.load(name, now).is_ok();
-        let (Some(terms), Some(switch)) = (self.terms(name), self.switches.get_mut(&from)) else {
-            self.switches.get_mut(&from).into_iter().for_each(|switch| _ = switch.shut(name, Shut::Absent));
+        let (Some(terms), Some(mux)) = (self.terms(name), self.muxes.get_mut(&from)) else {
+            self.muxes.get_mut(&from).into_iter().for_each(|mux| _ = mux.close(name, CloseReason::Absent));
             return;
         };
         assert!(is_loaded, "{} cannot load {name}", self.name);
         let peer = PeerId(self.next_peer);
         self.next_peer += 1;
-        if switch.begin(name, terms, peer) {
-            self.talks.insert(peer, (from, name.to_owned()));
+        if mux.begin(name, terms, peer) {
+            self.substreams.insert(peer, (from, name.to_owned()));
             let other = format!("host-{from}");
             self.input(name, |machine| machine.connected(peer, &other, now), now);
         }
     }
 
-    fn answer(&mut self, from: usize, name: &str, reason: Shut<'_>) {
+    fn answer(&mut self, from: usize, name: &str, reason: CloseReason<'_>) {
         let state = self.state_of(name);
-        let Some(switch) = self.switches.get_mut(&from) else { return };
-        switch.ended(name, state.map_or(Shut::Absent, Shut::Rest));
+        let Some(mux) = self.muxes.get_mut(&from) else { return };
+        mux.ended(name, state.map_or(CloseReason::Absent, CloseReason::Idle));
         match (state, reason) {
-            (Some(state), Shut::Rest(theirs)) if theirs != state => self.talk(from, name),
+            (Some(state), CloseReason::Idle(theirs)) if theirs != state => self.substream(from, name),
             _ => self.awake.get_mut(name).into_iter().for_each(|awake| awake.is_quiet = true),
         }
     }
@@ -338,11 +338,11 @@ impl<T: Wire> Host<T> {
     /// Returns the frames that this host sends to another one now.
     pub(super) fn frames(&mut self, to: usize, now: Now) -> Vec<Vec<u8>> {
         let mut frames = Vec::new();
-        while let Some(next) = self.switches.get_mut(&to).and_then(Switch::next) {
+        while let Some(next) = self.muxes.get_mut(&to).and_then(Mux::next) {
             match next {
                 Next::Frame(frame) => frames.push(frame),
                 Next::Engine(number, peer) => {
-                    let Some((_, name)) = self.talks.get(&peer) else { continue };
+                    let Some((_, name)) = self.substreams.get(&peer) else { continue };
                     let Some(awake) = self.awake.get_mut(name) else { continue };
                     let machine = awake.machine.any_mut();
                     while let Some(frame) = machine.poll_transmit(peer, FRAME, now) {
@@ -363,7 +363,7 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn timeout(&mut self, now: Now) {
-        let is_due = |awake: &Awake<T>| awake.due.is_some_and(|due| due <= now.mono);
+        let is_due = |awake: &Loaded<T>| awake.due.is_some_and(|due| due <= now.mono);
         let due: Vec<String> =
             self.awake.iter().filter(|(_, awake)| is_due(awake)).map(|(name, _)| name.clone()).collect();
         for name in due {
@@ -376,7 +376,7 @@ impl<T: Wire> Host<T> {
         let names: Vec<String> = self.awake.keys().cloned().collect();
         for name in names {
             self.save(&name, now);
-            self.settle_down(&name, now);
+            self.evict_if_idle(&name, now);
         }
     }
 
@@ -389,28 +389,28 @@ impl<T: Wire> Host<T> {
         }
     }
 
-    fn settle_down(&mut self, name: &str, now: Now) {
+    fn evict_if_idle(&mut self, name: &str, now: Now) {
         let retired = self.retired.clone();
         if self.awake.get(name).is_some_and(|awake| awake.machine.any().lacks_retired(&retired)) {
             self.input(name, |machine| machine.retire_all(&retired, now), now);
         }
         let Some(awake) = self.awake.get_mut(name) else { return };
-        let peers = self.talks.values().filter(|(_, of)| of == name).count();
+        let peers = self.substreams.values().filter(|(_, of)| of == name).count();
         let activity = (awake.machine.any().vector().len(), peers);
         if awake.active.0 != activity {
             awake.active = (activity, now.mono);
         }
         let idle = now.mono - awake.active.1;
         let (state, is_settled) = (awake.machine.any().state_hash(), awake.machine.any().is_settled());
-        for switch in self.switches.values_mut().filter(|_| peers > 0 && is_settled) {
-            let patience = if switch.is_used(name) { QUIET } else { MOMENT };
-            if idle >= patience && switch.shut(name, Shut::Rest(state)) {
+        for mux in self.muxes.values_mut().filter(|_| peers > 0 && is_settled) {
+            let patience = if mux.is_used(name) { QUIET } else { COMPARED_IDLE };
+            if idle >= patience && mux.close(name, CloseReason::Idle(state)) {
                 awake.is_quiet = true;
             }
         }
-        if peers == 0 && !awake.is_open && awake.machine.any().can_rest() {
-            let rested = awake.machine.any_mut().rest();
-            self.resting.insert(name.to_owned(), Resting { state, rested });
+        if peers == 0 && !awake.is_open && awake.machine.any().can_evict() {
+            let parked = awake.machine.any_mut().park_writer();
+            self.resting.insert(name.to_owned(), Evicted { state, parked });
             self.awake.remove(name);
         }
     }

@@ -11,7 +11,7 @@ use crate::net::env::{self, spread_below};
 use crate::net::hub::{Hub, Links, spawn};
 use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::tasks::accept::{in_time, serve};
-use crate::net::tasks::handshake::{Greeted, Unmet, Whom, greet};
+use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, greet};
 use crate::net::transport::link_error::{Close, LinkError};
 
 /// The server name that clients send. Nodes are identified by the name in their certificate instead.
@@ -35,7 +35,7 @@ pub(in crate::net) fn dial_too(hub: &Arc<Hub>, target: DialTarget) -> bool {
 
 /// Keeps a link to this target until it is removed. Either side may have dialled the link.
 pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
-    let (mut changes, mut hurries) = (hub.link_changes(), hub.hurries());
+    let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
     let mut backoff = hub.net.dial_backoff_min;
     if hub.few_links && hub.links().peers.is_further(target) {
         // Usually the first address of a host name is enough.
@@ -43,7 +43,7 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
     }
     while !hub.is_stopping() {
         changes.mark_unchanged();
-        hurries.mark_unchanged();
+        retries.mark_unchanged();
         let Some((known, address)) = hub.target(target) else { return };
         if !hub.wants(target, &known) {
             // The peer was reachable, so the next attempt after a lost link is fast.
@@ -68,15 +68,15 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
         }
         hub.set_phase(target, if own { Phase::Own } else { Phase::Pausing });
         // Also ends the pause for changes that came during the attempt.
-        let hurry = async {
+        let retry_now = async {
             tokio::select! {
-                _ = hurries.changed() => {}
+                _ = retries.changed() => {}
                 () = known.moved.notified() => {}
             }
         };
-        let hurried = timeout(spread_below(backoff), hurry).await.is_ok();
+        let is_retry = timeout(spread_below(backoff), retry_now).await.is_ok();
         let longer = (backoff * 2).min(hub.net.dial_backoff_max);
-        backoff = if hurried { hub.net.dial_backoff_min } else { longer };
+        backoff = if is_retry { hub.net.dial_backoff_min } else { longer };
     }
 }
 
@@ -87,12 +87,12 @@ pub(in crate::net) async fn call(hub: Arc<Hub>, name: String, address: SocketAdd
         return;
     }
     let under_way = UnderWay::begin(&hub);
-    let greeted = in_time(&hub, reach(&hub, address, Whom::Member(&name))).await;
+    let greeted = in_time(&hub, reach(&hub, address, ExpectedPeer::Member(&name))).await;
     drop(under_way);
     match greeted {
         Ok(greeted) => drop(serve(&hub, greeted, None).await),
-        Err(unmet) => {
-            tracing::debug!(peer = %name, %address, error = %unmet.error, "former peer not reached");
+        Err(failed) => {
+            tracing::debug!(peer = %name, %address, error = %failed.error, "former peer not reached");
             hub.links().counts.dials_failed += 1;
         }
     }
@@ -107,32 +107,36 @@ async fn attempt(
 ) -> Option<Close> {
     hub.set_phase(target, Phase::Dialling);
     let under_way = UnderWay::begin(hub);
-    let whom = expected.as_deref().map_or(Whom::Anybody, Whom::Configured);
-    let greeted = in_time(hub, reach(hub, address, whom)).await;
+    let expected_peer = expected.as_deref().map_or(ExpectedPeer::Anybody, ExpectedPeer::Configured);
+    let greeted = in_time(hub, reach(hub, address, expected_peer)).await;
     drop(under_way);
     match greeted {
         Ok(greeted) => {
             hub.links().peers.found(target, &greeted.name);
             serve(hub, greeted, None).await.err()
         }
-        Err(unmet) => {
-            if unmet.close == Some(Close::Own) {
+        Err(failed) => {
+            if failed.close == Some(Close::Own) {
                 hub.links().peers.found(target, &hub.name);
             } else {
-                hub.dial_failed(target, Some(address), unmet.name, unmet.error);
+                hub.dial_failed(target, Some(address), failed.name, failed.error);
             }
-            unmet.close
+            failed.close
         }
     }
 }
 
-pub(in crate::net) async fn reach(hub: &Hub, address: SocketAddr, whom: Whom<'_>) -> Result<Greeted, Unmet> {
+pub(in crate::net) async fn reach(
+    hub: &Hub,
+    address: SocketAddr,
+    expected_peer: ExpectedPeer<'_>,
+) -> Result<Greeted, HandshakeError> {
     let connecting = hub
         .endpoint
         .connect_with(hub.trust.client(), address, SERVER_NAME)
         .map_err(|error| LinkError::handshake(&error))?;
     let connection = connecting.await.map_err(|error| LinkError::handshake(&error))?;
-    greet(connection, hub.incarnation, whom).await
+    greet(connection, hub.incarnation, expected_peer).await
 }
 
 /// An attempt to dial. It is counted until this value is dropped.

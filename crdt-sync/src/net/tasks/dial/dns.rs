@@ -18,11 +18,11 @@ use crate::net::transport::socket::canonical;
 ///
 /// If a lookup fails, the node continues to dial the known addresses.
 pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
-    let (mut changes, mut hurries) = (hub.link_changes(), hub.hurries());
+    let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
     let mut pause = hub.net.dial_backoff_min;
     while hub.links().peers.target(target).is_some() && !hub.is_stopping() {
         changes.mark_unchanged();
-        hurries.mark_unchanged();
+        retries.mark_unchanged();
         let found = look_up(&hub, &host).await.unwrap_or_default();
         let found = usable(&found, hub.address());
         if found.is_empty() {
@@ -40,7 +40,7 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
         loop {
             let is_over = tokio::select! {
                 () = sleep_until(due) => true,
-                _ = hurries.changed() => true,
+                _ = retries.changed() => true,
                 // A lost peer may return at another address.
                 changed = changes.changed() => {
                     changed.is_err() || hub.is_stopping() || was_complete != hub.links().reach_all(target)
@@ -130,12 +130,12 @@ mod tests {
     }
 
     async fn until(what: &str, condition: impl Fn() -> bool) {
-        let held = async {
+        let entry = async {
             while !condition() {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        assert!(timeout(LIMIT, held).await.is_ok(), "in vain: {what}");
+        assert!(timeout(LIMIT, entry).await.is_ok(), "in vain: {what}");
     }
 
     /// Returns an address without a node.

@@ -1,6 +1,6 @@
 //! Links to all members, also to those that the configuration does not name.
 //!
-//! The engine keeps the table of members. This task dials the members without a link. Of two nodes that were
+//! The engine keeps the member list. This task dials the members without a link. Of two nodes that were
 //! never linked, the one with the lower name dials first. After a lost link, the side that had dialled dials
 //! again. The other side waits for half of [`Config::missed_after`](crate::proto::Config::missed_after)
 //! before it dials too. A node with few links does this with its neighbours only, see [`few`](super::overlay).
@@ -21,7 +21,7 @@ use super::overlay::Upkeep;
 use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
 use crate::net::tasks::accept::{in_time, serve};
-use crate::net::tasks::handshake::{Greeted, Unmet, Whom};
+use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError};
 use crate::net::transport::link_error::LinkError;
 use crate::proto::{Member, PeerId};
 
@@ -42,7 +42,7 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
 /// Tells the engine the addresses of the nodes, and dials members until all are linked.
 pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
-    let (mut changes, mut hurries) = (hub.link_changes(), hub.hurries());
+    let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
     let patience = hub.read(|engine| engine.config().missed_after) / 2;
     let (mut places, mut calls) = (Places::default(), Calls::new(&hub, patience));
@@ -71,7 +71,7 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
                 }
                 sleep(GATHER).await;
             }
-            _ = hurries.changed() => calls.hurry(),
+            _ = retries.changed() => calls.retry_now(),
         }
     }
 }
@@ -262,7 +262,7 @@ impl Calls {
     }
 
     /// Makes all members due soon, because the network may work again.
-    fn hurry(&mut self) {
+    fn retry_now(&mut self) {
         let now = env::instant();
         for call in self.members.values_mut() {
             (call.due, call.backoff) = (call.due.min(now + spread_below(self.backoff.0)), self.backoff.0);
@@ -288,16 +288,16 @@ async fn call(hub: Arc<Hub>, member: Member, handshakes: Arc<Semaphore>) -> (Str
             // A member that refuses this node does so at once.
             (member.name, was_linked && begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max))
         }
-        Err(unmet) => {
+        Err(failed) => {
             hub.links().counts.dials_failed += 1;
-            tracing::debug!(peer = %member.name, addresses = ?member.addresses, error = %unmet.error, "member not reached");
+            tracing::debug!(peer = %member.name, addresses = ?member.addresses, error = %failed.error, "member not reached");
             (member.name, false)
         }
     }
 }
 
 /// Dials all addresses of a member, one shortly after the other. Returns the first connection.
-async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, Unmet> {
+async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, HandshakeError> {
     let mut found = Vec::new();
     for address in &member.addresses {
         found.extend(look_up(hub, address).await.unwrap_or_default());
@@ -311,7 +311,7 @@ async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, Unmet> {
         let (hub, name) = (hub.clone(), member.name.clone());
         let attempt = async move {
             sleep(NEXT_ADDRESS * place).await;
-            in_time(&hub, reach(&hub, address, Whom::Member(&name))).await
+            in_time(&hub, reach(&hub, address, ExpectedPeer::Member(&name))).await
         };
         attempts.spawn(attempt.in_current_span());
     }
@@ -319,7 +319,7 @@ async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, Unmet> {
     while let Some(ended) = attempts.join_next().await {
         match ended {
             Ok(Ok(greeted)) => return Ok(greeted),
-            Ok(Err(unmet)) => failure = unmet,
+            Ok(Err(failed)) => failure = failed,
             Err(_) => {}
         }
     }

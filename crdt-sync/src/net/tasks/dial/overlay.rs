@@ -17,7 +17,7 @@ const VISIT_EVERY: Duration = Duration::from_secs(300);
 /// The first visit. Each later one takes twice as long, because most parts meet while a cluster starts.
 const FIRST_VISIT: Duration = Duration::from_secs(1);
 
-/// How long a spare link stays if the node has many links. New members have the table of members by then.
+/// How long a spare link stays if the node has many links. New members have the member list by then.
 const CROWDED: Duration = Duration::from_millis(250);
 
 /// A number of links that a call needs, until this value is dropped.

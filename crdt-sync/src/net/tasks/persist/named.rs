@@ -10,15 +10,15 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout_at};
 
-use crate::net::document::loaded::Awake;
-use crate::net::document::registry::Use;
-use crate::net::document::store::{Archive, is_volatile, panicked};
+use crate::net::document::loaded::Loaded;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::store::{StoreHandle, is_volatile, panicked};
 use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
-use crate::proto::{Batch, Machine, Shut};
+use crate::proto::{Batch, CloseReason, Machine};
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
 /// The shortest and the longest pause between attempts to write to a failing store.
@@ -31,22 +31,22 @@ const SWEEP: Duration = Duration::from_millis(200);
 /// The same for each document in memory, if that is longer. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
 /// A conversation about a document that no program uses ends after this time without changes.
-const MOMENT: Duration = Duration::from_secs(1);
+const COMPARED_IDLE: Duration = Duration::from_secs(1);
 
 /// The names of documents with something to write.
 #[derive(Default)]
-pub(in crate::net) struct Unstored {
+pub(in crate::net) struct DirtySet {
     names: Mutex<(BTreeSet<String>, bool)>,
     news: Notify,
 }
 
-impl Unstored {
+impl DirtySet {
     fn names(&self) -> MutexGuard<'_, (BTreeSet<String>, bool)> {
         self.names.lock()
     }
 
-    pub(in crate::net) fn add(&self, document: &Awake, is_urgent: bool) {
-        if document.is_unstored.swap(true, Ordering::AcqRel) && !is_urgent {
+    pub(in crate::net) fn add(&self, document: &Loaded, is_urgent: bool) {
+        if document.is_dirty.swap(true, Ordering::AcqRel) && !is_urgent {
             return;
         }
         let mut names = self.names();
@@ -79,7 +79,7 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
     let (mut ended, mut pause) = (hub.ended(), PAUSES.0);
     loop {
         tokio::select! {
-            () = hub.unstored.due(hub.archive.wait) => {}
+            () = hub.dirty.due(hub.store_handle.wait) => {}
             _ = ended.wait_for(|ended| *ended) => {}
         }
         // Also writes the changes from before the end.
@@ -107,13 +107,13 @@ async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut written = 0;
     loop {
         let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for name in hub.unstored.take() {
+        for name in hub.dirty.take() {
             let Some(document) = hub.find(&name) else { continue };
             if bytes > BYTES {
-                hub.unstored.names().0.insert(name);
+                hub.dirty.names().0.insert(name);
                 continue;
             }
-            document.is_unstored.store(false, Ordering::Release);
+            document.is_dirty.store(false, Ordering::Release);
             let Some((batch, state)) = next_batch(hub, &document).await else { continue };
             bytes += size(&batch);
             let batches = if is_volatile(&name) { &mut volatile } else { &mut durable };
@@ -125,7 +125,7 @@ async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
         }
         written += durable.len();
         let in_memory = commit(hub, &hub.memory, volatile).await;
-        commit(hub, &hub.archive, durable).await.and(in_memory)?;
+        commit(hub, &hub.store_handle, durable).await.and(in_memory)?;
         tokio::task::yield_now().await;
     }
 }
@@ -133,21 +133,22 @@ async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
 /// Writes batches in one transaction, and tells their documents the result.
 async fn commit(
     hub: &Arc<Hub>,
-    archive: &Arc<Archive>,
-    batches: Vec<(NamedBatch, Use)>,
+    store_handle: &Arc<StoreHandle>,
+    batches: Vec<(NamedBatch, DocumentGuard)>,
 ) -> Result<(), StoreError> {
     if batches.is_empty() {
         return Ok(());
     }
-    let documents: Vec<Use> = batches.iter().map(|(_, document)| document.clone()).collect();
+    let documents: Vec<DocumentGuard> = batches.iter().map(|(_, document)| document.clone()).collect();
     let here = hub.clone();
     let commit = move |store: &mut dyn Store| {
         // A document that was forgotten meanwhile must not return to the store.
-        let is_current = |document: &Use| here.find(&document.name).is_some_and(|now| now.is(document));
+        let is_current =
+            |document: &DocumentGuard| here.find(&document.name).is_some_and(|now| now.is(document));
         let current = batches.into_iter().filter(|(_, document)| is_current(document));
         store.commit_documents(&current.map(|(batch, _)| batch).collect::<Vec<_>>())
     };
-    let result = archive.with(commit).await.unwrap_or_else(|| Err(panicked(&archive.place)));
+    let result = store_handle.with(commit).await.unwrap_or_else(|| Err(panicked(&store_handle.place)));
     for document in documents {
         document.input(hub, |engine, now| match &result {
             Ok(()) => engine.persisted(now),
@@ -158,7 +159,7 @@ async fn commit(
 }
 
 /// Returns the next batch of a document, and its state hash if the store then has everything, or 0.
-async fn next_batch(hub: &Hub, document: &Awake) -> Option<(Batch, u64)> {
+async fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
     let hash = |engine: &mut Machine| engine.hash_in_flight().unwrap_or(0);
     let (mut batch, mut state) =
         document.output(hub, |engine, _| Some((engine.poll_persist()?, hash(engine))))?;
@@ -196,11 +197,11 @@ fn size(batch: &Batch) -> usize {
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     loop {
         let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);
-        while let Some((key, document)) = hub.documents.next_awake(from) {
+        while let Some((key, document)) = hub.documents.next_loaded(from) {
             from = Bound::Excluded(key);
             count += 1;
             bytes += document.measure();
-            hub.settle_down(document);
+            hub.evict_if_idle(document);
             tokio::task::coop::consume_budget().await;
         }
         hub.documents.measured(bytes);
@@ -212,7 +213,7 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
 }
 
 impl Hub {
-    fn settle_down(&self, document: Use) {
+    fn evict_if_idle(&self, document: DocumentGuard) {
         let retired = self.retired().clone();
         if document.read(|engine| engine.lacks_retired(&retired)) {
             document.input(self, |engine, now| engine.retire_all(&retired, now));
@@ -220,30 +221,30 @@ impl Hub {
         let idle = document.idle();
         let is_idle = idle >= self.net.rest_after;
         let is_full = self.documents.bytes() > self.net.awake_bytes;
-        let moment = if is_full { Duration::ZERO } else { MOMENT };
+        let moment = if is_full { Duration::ZERO } else { COMPARED_IDLE };
         if document.has_peers() && document.read(Machine::is_settled) {
             self.each_link(|link| {
-                if is_idle || idle >= moment && !link.talks.is_used(&document.name) {
-                    self.hush(link, &document);
+                if is_idle || idle >= moment && !link.substreams.is_used(&document.name) {
+                    self.close_idle(link, &document);
                 }
             });
         }
         // A document that no program has used was only compared.
         let is_recent = document.visits() > 0 && !is_idle;
         // Without a store, this process has the only copy of an update that no peer has.
-        let is_alone = self.archive.is_volatile && !is_volatile(&document.name) && !document.is_shared();
+        let is_alone = self.store_handle.is_volatile && !is_volatile(&document.name) && !document.is_shared();
         let is_needed = document.has_handles() || document.has_peers() || is_recent || is_alone;
         let key = self.key_of(&document.name);
         drop(document);
         if !is_needed {
-            self.documents.rest(&key);
+            self.documents.evict(&key);
         }
     }
 
     /// Ends a conversation in which both sides are silent. The next change opens another one.
-    fn hush(&self, link: &Link, document: &Use) {
+    fn close_idle(&self, link: &Link, document: &DocumentGuard) {
         let state = document.read(Machine::state_hash);
-        if link.talks.shut(&document.name, Shut::Rest(state)) {
+        if link.substreams.close(&document.name, CloseReason::Idle(state)) {
             document.compared(state);
             self.watch_quiet(link, &document.name, state);
         }

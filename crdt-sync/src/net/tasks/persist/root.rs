@@ -28,7 +28,7 @@ const LONGEST: Duration = Duration::from_secs(3600);
 
 /// After this many inputs of the engine, the store's task sleeps before it looks again.
 const LOOKS: u32 = 64;
-const BREATH: Duration = Duration::from_millis(5);
+const BUSY_PAUSE: Duration = Duration::from_millis(5);
 
 /// Loads the content of the store into a new engine. Returns the store. Without a document of the empty name, only the
 /// list of members is loaded.
@@ -45,7 +45,7 @@ pub(in crate::net) async fn recover(
             false => Ok(()),
         };
         let members = store.members().map_err(StartError::Store)?;
-        let recovered = recovered.and_then(|()| engine.recall_roll(&members));
+        let recovered = recovered.and_then(|()| engine.recall_roster(&members));
         recovered.map_err(|error| StartError::Recover { place: store.place(), error })?;
         if !has_root {
             return Ok(store);
@@ -77,12 +77,12 @@ pub(in crate::net) async fn keep(hub: Arc<Hub>) {
 
 async fn write_until_end(hub: &Arc<Hub>) {
     let root = async {
-        if hub.archive.is_given {
+        if hub.store_handle.is_given {
             write_root(hub).await;
         }
     };
     tokio::join!(root, named::keep(hub));
-    hub.archive.close().await;
+    hub.store_handle.close().await;
 }
 
 /// Returns when a node that stops has no time left for its store.
@@ -102,9 +102,9 @@ async fn write_root(hub: &Arc<Hub>) {
     while !*ended.borrow() {
         gather(hub, due).await;
         progress.mark_unchanged();
-        let next = env::instant() + hub.archive.wait.min(LONGEST);
+        let next = env::instant() + hub.store_handle.wait.min(LONGEST);
         let Some(written) = write(hub).await else {
-            note(hub, Some(panicked(&hub.archive.place)));
+            note(hub, Some(panicked(&hub.store_handle.place)));
             return;
         };
         let failed = written.is_err();
@@ -132,12 +132,12 @@ async fn gather(hub: &Hub, until: Instant) {
             if timeout_at(until, progress.changed()).await.is_err() {
                 return;
             }
-            if hub.is_stopping() || hub.read(Machine::hurries_store) {
+            if hub.is_stopping() || hub.read(Machine::must_flush) {
                 return;
             }
         }
         // Do not check after each input of a busy node.
-        sleep(BREATH).await;
+        sleep(BUSY_PAUSE).await;
     }
 }
 
@@ -167,7 +167,7 @@ async fn write(hub: &Arc<Hub>) -> Option<Result<usize, StoreError>> {
     let mut batches = 0;
     while let Some(batch) = next_batch(hub).await {
         let here = hub.clone();
-        let written = hub.archive.with(move |store| commit(&here, store, &batch)).await?;
+        let written = hub.store_handle.with(move |store| commit(&here, store, &batch)).await?;
         if let Err(error) = written {
             return Some(Err(error));
         }

@@ -16,31 +16,31 @@ use std::time::Duration;
 
 use siphasher::sip::SipHasher24;
 
-use super::{Line, MAX_ADDRESSES, MAX_TURN, Members};
+use super::{MAX_ADDRESSES, MAX_VERSION, Members, Row};
 use crate::proto::config::Config;
 use crate::proto::error::FrameError;
 use crate::proto::peer_id::PeerId;
-use crate::proto::wire::rows::{self, Lines};
+use crate::proto::wire::rows::{self, Rows};
 use crate::proto::wire::{Reader, Writer, is_address, is_text};
 
 impl Members {
     /// Returns whether there is something to send to the peer.
     pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
-        self.is_kept() && self.links.get(&peer).is_some_and(|link| link.greet || !link.lines.is_empty())
+        self.is_kept() && self.links.get(&peer).is_some_and(|link| link.greet || !link.rows.is_empty())
     }
 
     /// Returns the next frame body for the peer, of about `limit` bytes.
     pub(in crate::proto) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
         let greets = self.links.get(&peer)?.greet;
-        let link = self.links.get_mut(&peer).filter(|link| greets || !link.lines.is_empty())?;
+        let link = self.links.get_mut(&peer).filter(|link| greets || !link.rows.is_empty())?;
         link.greet = false;
-        let mut lines = Lines::default();
-        while lines.len() < limit
-            && let Some(name) = link.lines.pop_first()
+        let mut rows = Rows::default();
+        while rows.len() < limit
+            && let Some(name) = link.rows.pop_first()
         {
             // The member may have been forgotten in the meantime.
-            if let Some(known) = self.lines.get(&name) {
-                lines.push(known.line.encode(&name));
+            if let Some(known) = self.rows.get(&name) {
+                rows.push(known.row.encode(&name));
             }
         }
         let mut body = Writer::default();
@@ -49,7 +49,7 @@ impl Members {
         if greets {
             body.raw(&self.sum.to_le_bytes());
         }
-        lines.write(&mut body);
+        rows.write(&mut body);
         Some(body.finish())
     }
 
@@ -65,16 +65,16 @@ impl Members {
         let seen_at = from.str()?;
         let hash = if from.flag()? { Some(u64::from_le_bytes(from.array()?)) } else { None };
         let mut brought = hash.is_some();
-        rows::read(&mut from, |line| {
-            if let Some((name, line)) = Line::decode(line)? {
-                brought |= self.merge(name, line, Some(peer), now, config);
+        rows::read(&mut from, |row| {
+            if let Some((name, row)) = Row::decode(row)? {
+                brought |= self.merge(name, row, Some(peer), now, config);
             }
             Ok(())
         })?;
         from.finish()?;
         let Some(link) = self.links.get_mut(&peer) else { return Ok(brought) };
         if hash.is_some_and(|theirs| link.comparison.needs_all(self.sum, theirs)) {
-            link.lines = self.lines.keys().cloned().collect();
+            link.rows = self.rows.keys().cloned().collect();
         }
         if is_address(seen_at) && link.seen_at.as_deref() != Some(seen_at) {
             link.seen_at = Some(seen_at.to_owned());
@@ -84,10 +84,10 @@ impl Members {
     }
 }
 
-impl Line {
+impl Row {
     /// Returns the part of this line in the hash of a table. Missed members have none, because nodes forget them.
     pub(super) fn hash(&self, name: &str) -> u64 {
-        if self.missed {
+        if self.unreachable {
             return 0;
         }
         let mut hasher = SipHasher24::new();
@@ -98,8 +98,8 @@ impl Line {
     fn encode(&self, name: &str) -> Vec<u8> {
         let mut to = Writer::default();
         to.bytes(name.as_bytes());
-        to.number(self.turn);
-        to.flag(self.missed);
+        to.number(self.version);
+        to.flag(self.unreachable);
         to.raw(&self.start);
         to.count(self.addresses.len());
         self.addresses.iter().for_each(|address| to.bytes(address.as_bytes()));
@@ -109,7 +109,7 @@ impl Line {
     /// Reads a line. Returns `None` if this version cannot use it.
     fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
         let mut from = Reader::new(bytes);
-        let (name, turn, mark, start) = (from.str()?, from.number()?, from.u8()?, from.array()?);
+        let (name, version, mark, start) = (from.str()?, from.number()?, from.u8()?, from.array()?);
         let mut addresses = Vec::new();
         for _ in 0..from.number()? {
             let address = from.str()?;
@@ -117,8 +117,8 @@ impl Line {
                 addresses.push(address.to_owned());
             }
         }
-        let is_sound = is_text(name) && turn < MAX_TURN && mark <= 1;
-        Ok(is_sound.then(|| (name.to_owned(), Self { turn, missed: mark == 1, start, addresses })))
+        let is_sound = is_text(name) && version < MAX_VERSION && mark <= 1;
+        Ok(is_sound.then(|| (name.to_owned(), Self { version, unreachable: mark == 1, start, addresses })))
     }
 }
 
@@ -135,21 +135,20 @@ mod tests {
         let mut members = Members::new(&config, [1; 4]);
         members.greeted(silent, "silent", true, now, &config);
         for number in 0..1_000 {
-            for missed in [false, true] {
-                let line = Line { turn: 1, missed, start: [2; 4], addresses: Vec::new() };
+            for unreachable in [false, true] {
+                let row = Row { version: 1, unreachable, start: [2; 4], addresses: Vec::new() };
                 let mut body = Writer::default();
                 body.bytes(b"");
                 body.flag(false);
                 body.raw(&[1, 0]);
-                body.bytes(&line.encode(&format!("invented-{number}")));
+                body.bytes(&row.encode(&format!("invented-{number}")));
                 members.handle(liar, &body.finish(), now, &config).expect("a sound frame");
             }
         }
-        assert!(members.links[&silent].lines.len() <= 20, "{} names", members.links[&silent].lines.len());
+        assert!(members.links[&silent].rows.len() <= 20, "{} names", members.links[&silent].rows.len());
         let body = members.next_body(silent, usize::MAX).expect("something is left");
         let (mut names, mut from) = (Vec::new(), Reader::new(&body[10..]));
-        let read =
-            rows::read(&mut from, |line| Line::decode(line).map(|line| names.extend(line.map(|it| it.0))));
+        let read = rows::read(&mut from, |row| Row::decode(row).map(|row| names.extend(row.map(|it| it.0))));
         assert!(read.is_ok() && names.contains(&"invented-999".to_owned()), "{names:?}");
     }
 }

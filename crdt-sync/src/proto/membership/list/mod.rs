@@ -1,4 +1,4 @@
-//! The table of members: the names of all nodes in the cluster, with their addresses.
+//! The member list: the names of all nodes in the cluster, with their addresses.
 //!
 //! Each node keeps one line for each name. Nodes exchange lines over their links, and the greater of two
 //! lines of one name stays. Nodes that have received the same lines therefore have equal tables. The order of
@@ -20,12 +20,12 @@ use crate::proto::wire::is_address;
 /// The largest number of addresses for one member.
 const MAX_ADDRESSES: usize = 4;
 /// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
-const MAX_TURN: u64 = 1 << 48;
-/// A missed member is forgotten after this time, unless it is one of the last [`KEPT_MISSED`].
+const MAX_VERSION: u64 = 1 << 48;
+/// A missed member is forgotten after this time, unless it is one of the last [`KEPT_UNREACHABLE`].
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
 /// This many missed members stay in the table however long they are away. Parts of a small cluster can be
 /// disconnected for weeks.
-const KEPT_MISSED: usize = 64;
+const KEPT_UNREACHABLE: usize = 64;
 /// A new member has this many times longer to be reached than a member that was linked before.
 const NEW_PATIENCE: u32 = 6;
 /// A node that had at least this many links assumes a fault of its own if it loses most of them at once.
@@ -57,11 +57,11 @@ pub enum MemberState {
 
 /// The entry of one name. The greater line wins. Its fields are compared in their order here.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Line {
+struct Row {
     /// Only the member itself raises its turn: at a start, when its addresses change, and when it reads that
     /// it is missed.
-    turn: u64,
-    missed: bool,
+    version: u64,
+    unreachable: bool,
     /// A random value from each start of the member. It is zero in a line that a peer wrote for a node
     /// without a table.
     start: [u8; 4],
@@ -71,7 +71,7 @@ struct Line {
 /// A line, with local information about the member.
 #[derive(Debug)]
 struct Known {
-    line: Line,
+    row: Row,
     /// The part of the line in the hash of the table.
     hash: u64,
     /// The number of links to the member.
@@ -86,7 +86,7 @@ struct Known {
     /// Whether a neighbour has had no link for so long that the next member replaces it.
     is_silent: bool,
     /// The time when this node learned that the member is missed.
-    missed: Option<Duration>,
+    unreachable: Option<Duration>,
 }
 
 /// One connection.
@@ -95,7 +95,7 @@ struct Link {
     /// The name of the peer, known after its hello.
     name: Option<String>,
     /// Whether the peer has a table.
-    speaks: bool,
+    is_supported: bool,
     /// Whether the peer has few links too. A link that neither side needs can then end.
     has_few: bool,
     /// The address at which this node sees the peer.
@@ -105,7 +105,7 @@ struct Link {
     /// Whether to send the peer the hash of the table, and the address at which this node sees it.
     greet: bool,
     /// The names whose lines to send to the peer.
-    lines: BTreeSet<String>,
+    rows: BTreeSet<String>,
     comparison: Comparison,
 }
 
@@ -116,7 +116,7 @@ pub(in crate::proto) struct Members {
     own: String,
     /// Its listening addresses, if others can use them.
     listens: Vec<String>,
-    lines: BTreeMap<String, Known>,
+    rows: BTreeMap<String, Known>,
     /// The sum of the hashes of all lines.
     sum: u64,
     /// The other members, if this node has few links.
@@ -131,7 +131,7 @@ pub(in crate::proto) struct Members {
     /// The greatest turn that other nodes have sent for this node.
     claimed: u64,
     /// The earliest time at which this node may raise its turn again.
-    next_turn: Duration,
+    next_version: Duration,
     /// The time of the next call of [`check`](Self::check).
     due: Option<Duration>,
     /// Members that are new, missed, reachable again or at another address. The engine has not reported them
@@ -142,24 +142,24 @@ pub(in crate::proto) struct Members {
 impl Members {
     /// Creates the table of a node. `start` is the random value of this start.
     pub(in crate::proto) fn new(config: &Config, start: [u8; 4]) -> Self {
-        let mut lines = BTreeMap::new();
+        let mut rows = BTreeMap::new();
         if CAN_BE_MEMBER && !config.name.is_empty() {
             let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
-            let line = Line { turn: 1, missed: false, start, addresses };
-            lines.insert(config.name.clone(), Known { hash: line.hash(&config.name), ..Known::new(line) });
+            let row = Row { version: 1, unreachable: false, start, addresses };
+            rows.insert(config.name.clone(), Known { hash: row.hash(&config.name), ..Known::new(row) });
         }
         Self {
             own: config.name.clone(),
             listens: Vec::new(),
-            sum: lines.get(&config.name).map_or(0, |own| own.hash),
+            sum: rows.get(&config.name).map_or(0, |own| own.hash),
             rings: Rings::default(),
-            lines,
+            rows,
             retired: BTreeSet::new(),
             links: BTreeMap::new(),
             sought: BTreeMap::new(),
             compared: PeerId(0),
             claimed: 0,
-            next_turn: Duration::ZERO,
+            next_version: Duration::ZERO,
             due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
             news: Vec::new(),
         }
@@ -172,20 +172,20 @@ impl Members {
 
     /// Returns the number of members, with this node.
     pub(in crate::proto) fn len(&self) -> usize {
-        self.lines.len()
+        self.rows.len()
     }
 
     /// Returns all members except this node.
     pub(in crate::proto) fn others(&self) -> Vec<Member> {
-        let others = self.lines.iter().filter(|(name, _)| **name != self.own);
+        let others = self.rows.iter().filter(|(name, _)| **name != self.own);
         others.map(|(name, known)| known.member(name)).collect()
     }
 
     /// Returns whether this node is linked to all members that are not missed.
     pub(in crate::proto) fn are_all_linked(&self) -> bool {
         let is_linked =
-            |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.line.missed;
-        self.is_kept() && self.lines.iter().all(is_linked)
+            |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.row.unreachable;
+        self.is_kept() && self.rows.iter().all(is_linked)
     }
 
     /// Removes a member for good.
@@ -195,7 +195,7 @@ impl Members {
     }
 
     fn remove(&mut self, name: &str) {
-        if let Some(known) = self.lines.remove(name) {
+        if let Some(known) = self.rows.remove(name) {
             self.sum = self.sum.wrapping_sub(known.hash);
             self.rings.remove(&self.own, name);
         }
@@ -211,7 +211,7 @@ impl Members {
         &mut self,
         peer: PeerId,
         name: &str,
-        speaks: bool,
+        is_supported: bool,
         now: Duration,
         config: &Config,
     ) {
@@ -219,8 +219,8 @@ impl Members {
             return;
         }
         let link = self.links.entry(peer).or_default();
-        (link.name, link.speaks, link.greet) = (Some(name.to_owned()), speaks, speaks);
-        if let Some(known) = self.lines.get_mut(name) {
+        (link.name, link.is_supported, link.greet) = (Some(name.to_owned()), is_supported, is_supported);
+        if let Some(known) = self.rows.get_mut(name) {
             (known.links, known.was_linked) = (known.links + 1, true);
             (known.lost, known.is_reported, known.is_silent) = (None, false, false);
         }
@@ -231,7 +231,7 @@ impl Members {
     pub(in crate::proto) fn saw(&mut self, peer: PeerId, address: String, now: Duration, config: &Config) {
         if self.is_kept() && is_address(&address) {
             let link = self.links.entry(peer).or_default();
-            link.greet |= link.speaks;
+            link.greet |= link.is_supported;
             link.address = Some(address);
             self.write_for(peer, now, config);
         }
@@ -239,25 +239,25 @@ impl Members {
 
     /// Writes the line of a peer that keeps no table.
     fn write_for(&mut self, peer: PeerId, now: Duration, config: &Config) {
-        let Some(Link { name: Some(name), speaks: false, address: Some(address), .. }) =
+        let Some(Link { name: Some(name), is_supported: false, address: Some(address), .. }) =
             self.links.get(&peer)
         else {
             return;
         };
-        let old = self.lines.get(name).map(|known| &known.line);
-        if old.is_some_and(|line| !line.missed && line.addresses.contains(address)) {
+        let old = self.rows.get(name).map(|known| &known.row);
+        if old.is_some_and(|row| !row.unreachable && row.addresses.contains(address)) {
             return;
         }
-        let turn = old.map_or(0, |line| line.turn + 1);
-        let line = Line { turn, missed: false, start: [0; 4], addresses: vec![address.clone()] };
+        let version = old.map_or(0, |row| row.version + 1);
+        let row = Row { version, unreachable: false, start: [0; 4], addresses: vec![address.clone()] };
         let name = name.clone();
-        self.merge(name, line, None, now, config);
+        self.merge(name, row, None, now, config);
     }
 
     /// Handles the end of a connection.
     pub(in crate::proto) fn disconnected(&mut self, peer: PeerId, now: Duration, config: &Config) {
         let Some(Link { name: Some(name), .. }) = self.links.remove(&peer) else { return };
-        let Some(known) = self.lines.get_mut(&name) else { return };
+        let Some(known) = self.rows.get_mut(&name) else { return };
         known.links = known.links.saturating_sub(1);
         if known.links == 0 {
             known.lost = Some(now);
@@ -294,38 +294,38 @@ impl Members {
     /// same name would correct each other forever.
     fn renew(&mut self, now: Duration, config: &Config) {
         let mut addresses = self.addresses(config);
-        let Some(own) = self.lines.get_mut(&self.own) else { return };
+        let Some(own) = self.rows.get_mut(&self.own) else { return };
         if addresses.is_empty() {
             // No peer sees this node now. The last addresses are the best guess.
-            addresses.clone_from(&own.line.addresses);
+            addresses.clone_from(&own.row.addresses);
         }
-        if own.line.addresses == addresses && own.line.turn > self.claimed {
+        if own.row.addresses == addresses && own.row.version > self.claimed {
             return;
         }
-        if now < self.next_turn {
-            let at = self.next_turn;
+        if now < self.next_version {
+            let at = self.next_version;
             return self.call_at(at);
         }
-        self.next_turn = now.saturating_add(config.missed_after / 8);
-        own.line.turn = own.line.turn.max(self.claimed) + 1;
-        own.line.addresses = addresses;
+        self.next_version = now.saturating_add(config.missed_after / 8);
+        own.row.version = own.row.version.max(self.claimed) + 1;
+        own.row.addresses = addresses;
         let name = self.own.clone();
         self.spread(&name, None);
     }
 
     /// Hashes a changed line, and sends it to all peers that have a table, except the one that it came from.
     fn spread(&mut self, name: &str, from: Option<PeerId>) {
-        if let Some(known) = self.lines.get_mut(name) {
-            let old = std::mem::replace(&mut known.hash, known.line.hash(name));
+        if let Some(known) = self.rows.get_mut(name) {
+            let old = std::mem::replace(&mut known.hash, known.row.hash(name));
             self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
         }
-        let known = &self.lines;
-        let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.speaks);
+        let known = &self.rows;
+        let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.is_supported);
         for (_, link) in others {
-            link.lines.insert(name.to_owned());
+            link.rows.insert(name.to_owned());
             // Otherwise, the list for a peer that reads nothing would grow forever.
-            if link.lines.len() > 2 * known.len() {
-                link.lines.retain(|name| known.contains_key(name));
+            if link.rows.len() > 2 * known.len() {
+                link.rows.retain(|name| known.contains_key(name));
             }
         }
     }
@@ -334,7 +334,7 @@ impl Members {
     fn merge(
         &mut self,
         name: String,
-        line: Line,
+        row: Row,
         from: Option<PeerId>,
         now: Duration,
         config: &Config,
@@ -343,37 +343,37 @@ impl Members {
             return false;
         }
         if name == self.own {
-            let own = self.lines.get(&name).map(|known| &known.line);
-            if own.is_some_and(|own| line > *own) {
-                self.claimed = self.claimed.max(line.turn);
+            let own = self.rows.get(&name).map(|known| &known.row);
+            if own.is_some_and(|own| row > *own) {
+                self.claimed = self.claimed.max(row.version);
                 self.renew(now, config);
             }
             return false;
         }
-        if let Some(known) = self.lines.get_mut(&name) {
-            if line <= known.line {
+        if let Some(known) = self.rows.get_mut(&name) {
+            if row <= known.row {
                 let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
-                if line == known.line {
-                    link.lines.remove(&name);
-                } else if known.line.missed {
+                if row == known.row {
+                    link.rows.remove(&name);
+                } else if known.row.unreachable {
                     // The peer has ignored the mark if it did not know the member then.
-                    link.lines.insert(name);
+                    link.rows.insert(name);
                 }
                 return false;
             }
-            known.line = line;
+            known.row = row;
         } else {
             // If this node has forgotten a missed member, peers do not bring it back.
-            if line.missed || !self.has_room(config) {
+            if row.unreachable || !self.has_room(config) {
                 return false;
             }
-            self.add(name.clone(), line, now, config);
+            self.add(name.clone(), row, now, config);
         }
         self.changed(&name, from, now, config);
         true
     }
 
-    fn add(&mut self, name: String, line: Line, now: Duration, config: &Config) {
+    fn add(&mut self, name: String, row: Row, now: Duration, config: &Config) {
         let links = self.links.values().filter(|link| link.name.as_ref() == Some(&name)).count();
         // The nodes that were linked to the member may all be gone. This node must then notice that the
         // member is missing. If it has few links, only neighbours do.
@@ -383,15 +383,15 @@ impl Members {
         if config.few_links {
             self.rings.insert(&self.own, &name);
         }
-        self.lines.insert(name, Known { links, was_linked: links > 0, lost, ..Known::new(line) });
+        self.rows.insert(name, Known { links, was_linked: links > 0, lost, ..Known::new(row) });
     }
 
     /// Announces a new line to the application and to the peers.
     fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
-        if let Some(known) = self.lines.get_mut(name) {
-            known.missed = known.line.missed.then_some(known.missed.unwrap_or(now));
+        if let Some(known) = self.rows.get_mut(name) {
+            known.unreachable = known.row.unreachable.then_some(known.unreachable.unwrap_or(now));
             self.news.push(known.member(name));
-            if known.missed.is_some() {
+            if known.unreachable.is_some() {
                 self.call_at(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
             }
         }
@@ -401,11 +401,11 @@ impl Members {
     /// Returns whether one more member fits. If the table is full, the member that has been missed for
     /// longest is removed.
     fn has_room(&mut self, config: &Config) -> bool {
-        if self.lines.len() < config.max_members {
+        if self.rows.len() < config.max_members {
             return true;
         }
-        let missed = self.lines.iter().filter_map(|(name, known)| Some((known.missed?, name)));
-        let Some(longest) = missed.min().map(|(_, name)| name.clone()) else { return false };
+        let unreachable = self.rows.iter().filter_map(|(name, known)| Some((known.unreachable?, name)));
+        let Some(longest) = unreachable.min().map(|(_, name)| name.clone()) else { return false };
         self.remove(&longest);
         true
     }
@@ -429,14 +429,14 @@ impl Members {
         if config.few_links && self.is_kept() {
             self.watch_neighbours(now, config);
         }
-        self.mark_missed(now, config);
-        self.forget_missed(now);
+        self.mark_unreachable(now, config);
+        self.forget_unreachable(now);
     }
 
-    fn mark_missed(&mut self, now: Duration, config: &Config) {
+    fn mark_unreachable(&mut self, now: Duration, config: &Config) {
         let is_lost = |known: &&Known| !known.is_reported && known.lost.is_some_and(|lost| lost <= now);
-        let lost = self.lines.values().filter(is_lost).count();
-        let linked = self.lines.values().filter(|known| known.links > 0).count();
+        let lost = self.rows.values().filter(is_lost).count();
+        let linked = self.rows.values().filter(|known| known.links > 0).count();
         let mut patience = config.missed_after;
         if lost + linked >= MANY_LINKS && lost > linked {
             // This node probably has the fault. But if many others can still be reached, most members can have
@@ -446,8 +446,8 @@ impl Members {
             }
             patience *= NEW_PATIENCE;
         }
-        let mut missed = Vec::new();
-        for (name, known) in &mut self.lines {
+        let mut unreachable = Vec::new();
+        for (name, known) in &mut self.rows {
             let Some(lost) = known.lost.filter(|_| !known.is_reported) else { continue };
             let is_new = config.few_links && !known.was_linked;
             let due = lost.saturating_add(if is_new { patience * NEW_PATIENCE } else { patience });
@@ -456,20 +456,21 @@ impl Members {
                 continue;
             }
             known.is_reported = true;
-            if !known.line.missed {
-                known.line.missed = true;
-                missed.push(name.clone());
+            if !known.row.unreachable {
+                known.row.unreachable = true;
+                unreachable.push(name.clone());
             }
         }
-        missed.iter().for_each(|name| self.changed(name, None, now, config));
+        unreachable.iter().for_each(|name| self.changed(name, None, now, config));
     }
 
-    fn forget_missed(&mut self, now: Duration) {
-        let missed = self.lines.iter().filter_map(|(name, known)| Some((known.missed?, name.clone())));
-        let mut missed: Vec<_> = missed.collect();
-        missed.sort();
-        missed.truncate(missed.len().saturating_sub(KEPT_MISSED));
-        for (since, name) in missed {
+    fn forget_unreachable(&mut self, now: Duration) {
+        let unreachable =
+            self.rows.iter().filter_map(|(name, known)| Some((known.unreachable?, name.clone())));
+        let mut unreachable: Vec<_> = unreachable.collect();
+        unreachable.sort();
+        unreachable.truncate(unreachable.len().saturating_sub(KEPT_UNREACHABLE));
+        for (since, name) in unreachable {
             let due = since.saturating_add(FORGET_AFTER);
             if due <= now {
                 self.remove(&name);
@@ -481,21 +482,21 @@ impl Members {
 }
 
 impl Known {
-    fn new(line: Line) -> Self {
+    fn new(row: Row) -> Self {
         Self {
-            line,
+            row,
             hash: 0,
             links: 0,
             was_linked: false,
             lost: None,
             is_reported: false,
             is_silent: false,
-            missed: None,
+            unreachable: None,
         }
     }
 
     fn member(&self, name: &str) -> Member {
-        let state = if self.line.missed { MemberState::Missed } else { MemberState::Here };
-        Member { name: name.to_owned(), addresses: self.line.addresses.clone(), state }
+        let state = if self.row.unreachable { MemberState::Missed } else { MemberState::Here };
+        Member { name: name.to_owned(), addresses: self.row.addresses.clone(), state }
     }
 }

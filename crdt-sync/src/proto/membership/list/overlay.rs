@@ -19,7 +19,7 @@ impl Members {
             return self.others();
         }
         let wanted = self.near(least).into_iter();
-        wanted.filter_map(|name| Some(self.lines.get(name)?.member(name))).collect()
+        wanted.filter_map(|name| Some(self.rows.get(name)?.member(name))).collect()
     }
 
     /// Returns the links that neither side needs. Links to nodes that link to all members are never among them.
@@ -30,7 +30,7 @@ impl Members {
             return Vec::new();
         }
         let (near, mut spare) = (self.near(least), Vec::new());
-        let is_awaited = |name: &&str| self.lines.get(*name).is_some_and(|it| it.links == 0 && it.answers());
+        let is_awaited = |name: &&str| self.rows.get(*name).is_some_and(|it| it.links == 0 && it.answers());
         if self.links.len() <= config.max_peers / 2 && near.iter().any(is_awaited) {
             return spare;
         }
@@ -66,12 +66,12 @@ impl Members {
 
     /// Returns whether no member misses this one.
     pub(in crate::proto) fn is_here(&self, name: &str) -> bool {
-        self.lines.get(name).is_some_and(|known| !known.line.missed)
+        self.rows.get(name).is_some_and(|known| !known.row.unreachable)
     }
 
     /// Returns the members that nobody misses, in the order of their names.
     pub(in crate::proto) fn here(&self) -> impl Iterator<Item = &str> {
-        self.lines.iter().filter(|(_, known)| !known.line.missed).map(|(name, _)| name.as_str())
+        self.rows.iter().filter(|(_, known)| !known.row.unreachable).map(|(name, _)| name.as_str())
     }
 
     fn near(&self, least: usize) -> BTreeSet<&str> {
@@ -81,7 +81,7 @@ impl Members {
     }
 
     fn neighbours(&self, least: usize) -> BTreeSet<&str> {
-        self.rings.neighbours(least, |name| self.lines.get(name).is_some_and(Known::answers))
+        self.rings.neighbours(least, |name| self.rows.get(name).is_some_and(Known::answers))
     }
 
     /// Notes which neighbours have no link. Only they can be missed by this node.
@@ -90,13 +90,13 @@ impl Members {
         let near: BTreeSet<String> = self.neighbours(0).into_iter().map(str::to_owned).collect();
         // A substitute is then linked before the neighbour is missed.
         let interval = config.missed_after / 4;
-        for (name, known) in self.lines.iter_mut().filter(|(_, known)| known.lost.is_some()) {
+        for (name, known) in self.rows.iter_mut().filter(|(_, known)| known.lost.is_some()) {
             if known.links > 0 || !near.contains(name) {
                 (known.lost, known.is_silent) = (None, false);
             }
         }
         for name in &near {
-            if let Some(known) = self.lines.get_mut(name).filter(|known| known.links == 0) {
+            if let Some(known) = self.rows.get_mut(name).filter(|known| known.links == 0) {
                 let lost = *known.lost.get_or_insert(now);
                 known.is_silent = now >= lost.saturating_add(interval);
             }
@@ -107,7 +107,7 @@ impl Members {
 
     /// Sends the hash of the table to one peer after the other. This finds a line that was lost.
     fn compare_next(&mut self) {
-        let speaking = |(_, link): &(&PeerId, &mut Link)| link.speaks;
+        let speaking = |(_, link): &(&PeerId, &mut Link)| link.is_supported;
         let after = (Bound::Excluded(self.compared), Bound::Unbounded);
         let next = self.links.range_mut(after).find(speaking).map(|(peer, _)| *peer);
         let next = next.or_else(|| self.links.iter_mut().find(speaking).map(|(peer, _)| *peer));
@@ -121,6 +121,6 @@ impl Members {
 impl Known {
     /// Whether the member has a link, or nothing speaks against one.
     fn answers(&self) -> bool {
-        self.links > 0 || !self.line.missed && !self.is_silent
+        self.links > 0 || !self.row.unreachable && !self.is_silent
     }
 }

@@ -1,8 +1,8 @@
-//! The roll: all members that the cluster ever had, until an operator retires them.
+//! The roster: all members that the cluster ever had, until an operator retires them.
 //!
-//! The [table of members](super::list) forgets members that are away for long. The roll does not, because a
-//! member that returns can bring data that no other node has. Nodes exchange their rolls over their links. Two
-//! rolls merge into one with the content of both, in any order. The store keeps the roll.
+//! The [member list](super::list) forgets members that are away for long. The roster does not, because a
+//! member that returns can bring data that no other node has. Nodes exchange their rosters over their links. Two
+//! rosters merge into one with the content of both, in any order. The store keeps the roster.
 
 pub(in crate::proto) mod clones;
 mod sets;
@@ -21,43 +21,43 @@ use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::peer_id::ByPeer;
 use crate::proto::peer_id::PeerId;
-use crate::proto::wire::rows::{self, Lines};
+use crate::proto::wire::rows::{self, Rows};
 use crate::proto::wire::{Reader, Writer, is_text};
 
 /// The largest number of replica ids in one set of a line. A store lists fewer starts.
 const MAX_IDS: usize = 256;
 /// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
-const MAX_TURN: u64 = 1 << 48;
+const MAX_VERSION: u64 = 1 << 48;
 
 /// The sender wants the hash of the receiver.
 const ASKS: u8 = 1;
-/// A store of the cluster is older than its roll.
+/// A store of the cluster is older than its roster.
 const IS_OLD: u8 = 2;
-/// An operator has retired all members that are not on the roll.
+/// An operator has retired all members that are not on the roster.
 const IS_COMPLETE: u8 = 4;
-/// The hash of the sender's roll follows.
+/// The hash of the sender's roster follows.
 const HASH: u8 = 8;
 /// Guests may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
 const HAS_GUESTS: u8 = 16;
 
 /// One member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Line {
+struct Row {
     /// Only the member itself raises its turn, when its ids change.
-    turn: u64,
+    version: u64,
     /// The replica ids under which the member has rights of bounded counters.
     ids: BTreeSet<ReplicaId>,
     /// Set if the member is retired.
-    estate: Option<Estate>,
+    retired_rights: Option<RetiredRights>,
 }
 
 /// The rights of a retired member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Estate {
+struct RetiredRights {
     /// The member that takes over the rights.
     heir: String,
     /// The replica ids under which heirs move the rights. Their balance is negative.
-    bridges: BTreeSet<ReplicaId>,
+    transfer_ids: BTreeSet<ReplicaId>,
     /// Whether all rights were moved.
     is_settled: bool,
 }
@@ -66,24 +66,24 @@ struct Estate {
 #[derive(Debug, Default)]
 struct Link {
     /// The names whose lines to send.
-    lines: BTreeSet<String>,
-    /// Whether to send the hash of the roll.
+    rows: BTreeSet<String>,
+    /// Whether to send the hash of the roster.
     greets: bool,
     /// Whether to ask for the peer's hash.
     asks: bool,
     comparison: Comparison,
-    /// The hash of the roll when it last differed from that of the peer.
+    /// The hash of the roster when it last differed from that of the peer.
     sent: Option<u64>,
     /// Whether the last hash of the peer is that of this node.
     agrees: bool,
 }
 
-/// The roll of one node.
+/// The roster of one node.
 #[derive(Debug, Default)]
-pub(in crate::proto) struct Roll {
-    /// The name of this node. A node without a name keeps no roll.
+pub(in crate::proto) struct Roster {
+    /// The name of this node. A node without a name keeps no roster.
     own: String,
-    lines: BTreeMap<String, Line>,
+    rows: BTreeMap<String, Row>,
     /// Facts about the whole cluster: [`IS_OLD`], [`IS_COMPLETE`] and [`HAS_GUESTS`]. They stay forever.
     facts: u8,
     /// Other names under which this node's store ran, until a peer has accepted them.
@@ -95,7 +95,7 @@ pub(in crate::proto) struct Roll {
     /// Whether the store lacks a change. It may be writing an earlier one.
     is_unsaved: bool,
     is_saving: bool,
-    /// The shape of the document's type at its last write on this node. It is stored with the roll, because the first
+    /// The shape of the document's type at its last write on this node. It is stored with the roster, because the first
     /// release refuses unknown data in a state.
     shape: Box<[u8]>,
     /// Whether the store lacks that shape. This does not make a batch urgent.
@@ -104,18 +104,18 @@ pub(in crate::proto) struct Roll {
     retired: Vec<String>,
 }
 
-impl Roll {
+impl Roster {
     pub(in crate::proto) fn new(config: &Config) -> Self {
         Self::named(&config.name, config)
     }
 
-    /// Returns the roll of a node with this name.
+    /// Returns the roster of a node with this name.
     pub(in crate::proto) fn named(own: &str, config: &Config) -> Self {
-        let mut roll = Self { own: own.to_owned(), ..Self::default() };
-        if roll.is_kept() {
-            roll.join(own, Line::default(), None, config);
+        let mut roster = Self { own: own.to_owned(), ..Self::default() };
+        if roster.is_kept() {
+            roster.join(own, Row::default(), None, config);
         }
-        roll
+        roster
     }
 
     pub(in crate::proto) fn own(&self) -> &str {
@@ -133,31 +133,31 @@ impl Roll {
 
     /// Returns the same members, each with the ids under which it has rights.
     pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
-        let here = self.lines.iter().filter(|(name, line)| **name != self.own && line.estate.is_none());
-        here.map(|(name, line)| (name.as_str(), &line.ids))
+        let here = self.rows.iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
+        here.map(|(name, row)| (name.as_str(), &row.ids))
     }
 
     /// Returns the number of names, with the retired ones.
     pub(in crate::proto) fn names(&self) -> usize {
-        self.lines.len()
+        self.rows.len()
     }
 
     pub(in crate::proto) fn has(&self, name: &str) -> bool {
-        self.lines.contains_key(name)
+        self.rows.contains_key(name)
     }
 
     pub(in crate::proto) fn is_retired(&self, name: &str) -> bool {
-        self.lines.get(name).is_some_and(|line| line.estate.is_some())
+        self.rows.get(name).is_some_and(|row| row.retired_rights.is_some())
     }
 
     /// Returns the retired members.
     pub(in crate::proto) fn retired(&self) -> Vec<String> {
-        self.lines.keys().filter(|name| self.is_retired(name)).cloned().collect()
+        self.rows.keys().filter(|name| self.is_retired(name)).cloned().collect()
     }
 
-    /// Returns whether there may be members that are not on the roll.
+    /// Returns whether there may be members that are not on the roster.
     pub(in crate::proto) fn is_open(&self, config: &Config) -> bool {
-        self.facts & (IS_OLD | IS_COMPLETE) == IS_OLD || self.lines.len() >= config.max_members
+        self.facts & (IS_OLD | IS_COMPLETE) == IS_OLD || self.rows.len() >= config.max_members
     }
 
     /// Returns whether this node runs from the store of a retired member.
@@ -165,20 +165,21 @@ impl Roll {
         self.is_retired(&self.own) || self.former.iter().any(|name| self.is_retired(name))
     }
 
-    /// Returns a hash of the whole roll.
+    /// Returns a hash of the whole roster.
     pub(in crate::proto) fn hash(&self) -> u64 {
         self.sum ^ u64::from(self.facts)
     }
 
     /// Retires a member. This node becomes its heir.
     pub(in crate::proto) fn retire(&mut self, name: &str, config: &Config) {
-        let estate = Estate { heir: self.own.clone(), bridges: BTreeSet::new(), is_settled: false };
+        let retired_rights =
+            RetiredRights { heir: self.own.clone(), transfer_ids: BTreeSet::new(), is_settled: false };
         if !self.is_retired(name) {
-            self.join(name, Line { estate: Some(estate), ..Line::default() }, None, config);
+            self.join(name, Row { retired_rights: Some(retired_rights), ..Row::default() }, None, config);
         }
     }
 
-    /// Notes that no member is missing on the roll.
+    /// Notes that no member is missing on the roster.
     pub(in crate::proto) fn complete(&mut self) {
         self.learn(IS_COMPLETE);
     }
@@ -203,14 +204,14 @@ impl Roll {
     /// Sets the replica ids under which this start has rights.
     pub(in crate::proto) fn list(&mut self, ids: &[ReplicaId], config: &Config) {
         let own = self.own.clone();
-        let Some(line) = self.lines.get(&own).filter(|line| !ids.iter().all(|id| line.ids.contains(id)))
-        else {
+        let Some(row) = self.rows.get(&own).filter(|row| !ids.iter().all(|id| row.ids.contains(id))) else {
             return;
         };
-        let mut new = Line { turn: line.turn + 1, ids: ids.iter().copied().collect(), estate: None };
+        let mut new =
+            Row { version: row.version + 1, ids: ids.iter().copied().collect(), retired_rights: None };
         // Ids of starts whose store was lost stay on the list. Their rights return when the member is retired.
-        if new.ids.len() + line.ids.len() <= MAX_IDS {
-            new.ids.extend(&line.ids);
+        if new.ids.len() + row.ids.len() <= MAX_IDS {
+            new.ids.extend(&row.ids);
         }
         self.join(&own, new, None, config);
     }
@@ -218,8 +219,8 @@ impl Roll {
     /// Moves the ids of this store's former names to this node.
     pub(in crate::proto) fn succeed(&mut self, config: &Config) {
         for name in self.former.clone() {
-            let turn = self.lines.get(&name).map_or(0, |line| line.turn) + 1;
-            self.join(&name, Line { turn, ..Line::default() }, None, config);
+            let version = self.rows.get(&name).map_or(0, |row| row.version) + 1;
+            self.join(&name, Row { version, ..Row::default() }, None, config);
         }
     }
 
@@ -230,98 +231,107 @@ impl Roll {
 
     /// Returns all replica ids that have had rights of this node.
     pub(in crate::proto) fn own_ids(&self) -> impl Iterator<Item = ReplicaId> {
-        self.lines.get(&self.own).into_iter().flat_map(|line| line.ids.iter().copied())
+        self.rows.get(&self.own).into_iter().flat_map(|row| row.ids.iter().copied())
     }
 
     /// Returns the retired members whose rights this node has to take over, with all their ids.
-    pub(in crate::proto) fn estates(&self) -> Vec<(String, Vec<ReplicaId>)> {
-        let mut estates = Vec::new();
-        for (name, line) in &self.lines {
-            if let Some(estate) = line.estate.as_ref().filter(|estate| !estate.is_settled)
-                && self.heir(estate) == Some(&self.own)
+    pub(in crate::proto) fn retirements(&self) -> Vec<(String, Vec<ReplicaId>)> {
+        let mut retirements = Vec::new();
+        for (name, row) in &self.rows {
+            if let Some(retired_rights) =
+                row.retired_rights.as_ref().filter(|retired_rights| !retired_rights.is_settled)
+                && self.heir(retired_rights) == Some(&self.own)
             {
-                estates.push((name.clone(), line.ids.union(&estate.bridges).copied().collect()));
+                retirements
+                    .push((name.clone(), row.ids.union(&retired_rights.transfer_ids).copied().collect()));
             }
         }
-        estates
+        retirements
     }
 
     /// Returns the member that takes over these rights. If the heir is retired too, its own heir does.
-    fn heir<'a>(&'a self, estate: &'a Estate) -> Option<&'a String> {
-        let mut heir = &estate.heir;
-        for _ in 0..self.lines.len() {
-            match self.lines.get(heir).and_then(|line| line.estate.as_ref()) {
+    fn heir<'a>(&'a self, retired_rights: &'a RetiredRights) -> Option<&'a String> {
+        let mut heir = &retired_rights.heir;
+        for _ in 0..self.rows.len() {
+            match self.rows.get(heir).and_then(|row| row.retired_rights.as_ref()) {
                 Some(next) => heir = &next.heir,
                 None => return Some(heir),
             }
         }
         // Members have retired each other.
-        self.lines.iter().find(|(_, line)| line.estate.is_none()).map(|(name, _)| name)
+        self.rows.iter().find(|(_, row)| row.retired_rights.is_none()).map(|(name, _)| name)
     }
 
     /// Adds the id under which this node moves the rights of a retired member.
-    pub(in crate::proto) fn add_bridge(&mut self, name: &str, bridge: ReplicaId, config: &Config) {
-        self.change_estate(name, config, |estate| _ = estate.bridges.insert(bridge));
+    pub(in crate::proto) fn add_transfer_id(&mut self, name: &str, transfer_id: ReplicaId, config: &Config) {
+        self.change_retired_rights(name, config, |retired_rights| {
+            _ = retired_rights.transfer_ids.insert(transfer_id)
+        });
     }
 
     /// Notes that the rights of a retired member were moved.
     pub(in crate::proto) fn settle(&mut self, name: &str, config: &Config) {
-        self.change_estate(name, config, |estate| estate.is_settled = true);
+        self.change_retired_rights(name, config, |retired_rights| retired_rights.is_settled = true);
     }
 
-    fn change_estate(&mut self, name: &str, config: &Config, change: impl FnOnce(&mut Estate)) {
-        if let Some(mut line) = self.lines.get(name).cloned()
-            && let Some(estate) = &mut line.estate
+    fn change_retired_rights(
+        &mut self,
+        name: &str,
+        config: &Config,
+        change: impl FnOnce(&mut RetiredRights),
+    ) {
+        if let Some(mut row) = self.rows.get(name).cloned()
+            && let Some(retired_rights) = &mut row.retired_rights
         {
-            change(estate);
-            self.join(name, line, None, config);
+            change(retired_rights);
+            self.join(name, row, None, config);
         }
     }
 
-    /// Merges a line into the roll.
-    fn join(&mut self, name: &str, mut line: Line, mut from: Option<PeerId>, config: &Config) {
-        let old = self.lines.get(name);
-        if old.is_none() && self.lines.len() >= config.max_members {
+    /// Merges a line into the roster.
+    fn join(&mut self, name: &str, mut row: Row, mut from: Option<PeerId>, config: &Config) {
+        let old = self.rows.get(name);
+        if old.is_none() && self.rows.len() >= config.max_members {
             return;
         }
         if let Some(old) = old {
-            if line == *old {
+            if row == *old {
                 if let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) {
-                    link.lines.remove(name);
+                    link.rows.remove(name);
                 }
                 return;
             }
-            let received = line.clone();
+            let received = row.clone();
             let is_own = name == self.own && from.is_some();
-            let is_related = is_own && !line.ids.is_disjoint(&old.ids);
-            line = old.clone().joined(line);
+            let is_related = is_own && !row.ids.is_disjoint(&old.ids);
+            row = old.clone().joined(row);
             if is_related {
                 // This start has listed all ids that its store knows.
-                self.clones.running.extend(line.ids.difference(&old.ids));
+                self.clones.running.extend(row.ids.difference(&old.ids));
             }
-            if is_own && !line.ids.is_superset(&old.ids) {
+            if is_own && !row.ids.is_superset(&old.ids) {
                 // Peers know a line of an earlier start. It must not hide the ids of this one.
-                line.turn += 1;
-                let all: BTreeSet<ReplicaId> = line.ids.union(&old.ids).copied().collect();
-                line.ids = if all.len() <= MAX_IDS { all } else { old.ids.clone() };
+                row.version += 1;
+                let all: BTreeSet<ReplicaId> = row.ids.union(&old.ids).copied().collect();
+                row.ids = if all.len() <= MAX_IDS { all } else { old.ids.clone() };
             }
-            if line == *old {
+            if row == *old {
                 return;
             }
-            if line != received {
+            if row != received {
                 // The sender lacks the result, too.
                 from = None;
             }
         }
-        if line.estate.is_some() && !self.is_retired(name) {
+        if row.retired_rights.is_some() && !self.is_retired(name) {
             self.retired.push(name.to_owned());
         }
-        let before = self.lines.get(name).map_or(0, |old| old.hash(name));
-        self.sum = self.sum.wrapping_sub(before).wrapping_add(line.hash(name));
-        self.lines.insert(name.to_owned(), line);
+        let before = self.rows.get(name).map_or(0, |old| old.hash(name));
+        self.sum = self.sum.wrapping_sub(before).wrapping_add(row.hash(name));
+        self.rows.insert(name.to_owned(), row);
         self.changed();
         for (_, link) in self.links.iter_mut().filter(|(peer, _)| Some(**peer) != from) {
-            link.lines.insert(name.to_owned());
+            link.rows.insert(name.to_owned());
         }
     }
 
@@ -343,7 +353,7 @@ impl Roll {
 /// The exchange with peers.
 ///
 /// ```text
-/// flags     1 asks for the hash, 2 a store is older than its roll, 4 nobody is missing, 8 a hash follows,
+/// flags     1 asks for the hash, 2 a store is older than its roster, 4 nobody is missing, 8 a hash follows,
 ///           16 guests may have written
 /// hash      8 bytes, if there is one
 /// former    count, other names under which the sender's store ran
@@ -351,18 +361,24 @@ impl Roll {
 ///           settled), and for a retired member its heir and the ids of its bridges
 /// ```
 /// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a line.
-impl Roll {
-    /// Handles the hello of a peer. `speaks` says whether the peer keeps a roll.
-    pub(in crate::proto) fn greeted(&mut self, peer: PeerId, name: &str, speaks: bool, config: &Config) {
+impl Roster {
+    /// Handles the hello of a peer. `speaks` says whether the peer keeps a roster.
+    pub(in crate::proto) fn greeted(
+        &mut self,
+        peer: PeerId,
+        name: &str,
+        is_supported: bool,
+        config: &Config,
+    ) {
         if !self.is_kept() {
             return;
         }
-        self.join(name, Line::default(), None, config);
-        if speaks {
-            // This member may be retired before the nodes have compared their rolls. Its heir needs the ids.
-            let has_rights = self.lines.get(&self.own).is_some_and(|line| !line.ids.is_empty());
-            let lines = has_rights.then(|| self.own.clone()).into_iter().collect();
-            self.links.insert(peer, Link { greets: true, lines, ..Link::default() });
+        self.join(name, Row::default(), None, config);
+        if is_supported {
+            // This member may be retired before the nodes have compared their rosters. Its heir needs the ids.
+            let has_rights = self.rows.get(&self.own).is_some_and(|row| !row.ids.is_empty());
+            let rows = has_rights.then(|| self.own.clone()).into_iter().collect();
+            self.links.insert(peer, Link { greets: true, rows, ..Link::default() });
         }
     }
 
@@ -370,12 +386,12 @@ impl Roll {
         self.links.remove(&peer);
     }
 
-    /// Returns whether this peer keeps a roll.
-    pub(in crate::proto) fn speaks(&self, peer: PeerId) -> bool {
+    /// Returns whether this peer keeps a roster.
+    pub(in crate::proto) fn is_supported(&self, peer: PeerId) -> bool {
         self.links.get(&peer).is_some()
     }
 
-    /// Returns whether the peer has the same roll. If not, asks it.
+    /// Returns whether the peer has the same roster. If not, asks it.
     pub(in crate::proto) fn agrees(&mut self, peer: PeerId) -> bool {
         let Some(link) = self.links.get_mut(&peer) else { return false };
         link.asks |= !link.agrees;
@@ -394,16 +410,16 @@ impl Roll {
         }
         let hash = self.hash();
         let link = self.links.get_mut(&peer)?;
-        let mut lines = Lines::default();
-        while lines.len() < limit
-            && let Some(name) = link.lines.pop_first()
+        let mut rows = Rows::default();
+        while rows.len() < limit
+            && let Some(name) = link.rows.pop_first()
         {
-            if let Some(line) = self.lines.get(&name) {
-                lines.push(line.encode(&name));
+            if let Some(row) = self.rows.get(&name) {
+                rows.push(row.encode(&name));
             }
         }
         // The peer compares the hash when it has all lines.
-        let is_last = link.lines.is_empty();
+        let is_last = link.rows.is_empty();
         let greets = is_last && (link.greets || link.asks);
         let asks = is_last && std::mem::take(&mut link.asks);
         link.greets &= !is_last;
@@ -413,7 +429,7 @@ impl Roll {
             body.raw(&hash.to_le_bytes());
         }
         write_names(&self.former, &mut body);
-        lines.write(&mut body);
+        rows.write(&mut body);
         Some(body.finish())
     }
 
@@ -435,9 +451,9 @@ impl Roll {
         }
         let before = self.hash();
         self.learn(flags);
-        rows::read(&mut from, |line| {
-            if let Some((name, line)) = Line::decode(line)? {
-                self.join(&name, line, Some(peer), config);
+        rows::read(&mut from, |row| {
+            if let Some((name, row)) = Row::decode(row)? {
+                self.join(&name, row, Some(peer), config);
             }
             Ok(())
         })?;
@@ -448,7 +464,7 @@ impl Roll {
         Ok(self.hash() != before)
     }
 
-    /// Compares the hash of a peer's roll. If it differs, answers once for each state of this roll, or if the peer asks.
+    /// Compares the hash of a peer's roster. If it differs, answers once for each state of this roster, or if the peer asks.
     fn compare(&mut self, peer: PeerId, theirs: u64, asks: bool) {
         let own = self.hash();
         let Some(link) = self.links.get_mut(&peer) else { return };
@@ -457,7 +473,7 @@ impl Roll {
         let needs_all = link.comparison.needs_all(own, theirs);
         if !link.agrees && (asks || link.sent != Some(own)) {
             if needs_all {
-                link.lines = self.lines.keys().cloned().collect();
+                link.rows = self.rows.keys().cloned().collect();
             }
             (link.greets, link.sent) = (true, Some(own));
         }
@@ -470,22 +486,22 @@ impl Roll {
 
 impl Link {
     fn waits(&self) -> bool {
-        self.greets || self.asks || !self.lines.is_empty()
+        self.greets || self.asks || !self.rows.is_empty()
     }
 }
 
-impl Line {
+impl Row {
     /// Returns the line with the content of both. The order of several calls does not matter.
     fn joined(mut self, other: Self) -> Self {
-        if other.turn > self.turn {
-            (self.turn, self.ids) = (other.turn, other.ids);
-        } else if other.turn == self.turn {
+        if other.version > self.version {
+            (self.version, self.ids) = (other.version, other.ids);
+        } else if other.version == self.version {
             unite(&mut self.ids, other.ids);
         }
-        self.estate = match (self.estate, other.estate) {
+        self.retired_rights = match (self.retired_rights, other.retired_rights) {
             (Some(mut one), Some(two)) => {
                 one.heir = one.heir.min(two.heir);
-                unite(&mut one.bridges, two.bridges);
+                unite(&mut one.transfer_ids, two.transfer_ids);
                 one.is_settled |= two.is_settled;
                 Some(one)
             }
@@ -503,14 +519,14 @@ impl Line {
     fn encode(&self, name: &str) -> Vec<u8> {
         let mut to = Writer::default();
         to.bytes(name.as_bytes());
-        to.number(self.turn);
+        to.number(self.version);
         write_ids(&self.ids, &mut to);
-        match &self.estate {
+        match &self.retired_rights {
             None => to.u8(0),
-            Some(estate) => {
-                to.u8(1 | u8::from(estate.is_settled) << 1);
-                to.bytes(estate.heir.as_bytes());
-                write_ids(&estate.bridges, &mut to);
+            Some(retired_rights) => {
+                to.u8(1 | u8::from(retired_rights.is_settled) << 1);
+                to.bytes(retired_rights.heir.as_bytes());
+                write_ids(&retired_rights.transfer_ids, &mut to);
             }
         }
         to.finish()
@@ -519,21 +535,23 @@ impl Line {
     /// Reads a line. Returns `None` if no member writes such a line.
     fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
         let mut from = Reader::new(bytes);
-        let (name, turn, ids) = (from.str()?, from.number()?, read_ids(&mut from)?);
+        let (name, version, ids) = (from.str()?, from.number()?, read_ids(&mut from)?);
         let mark = from.u8()?;
-        let estate = match mark & 1 {
+        let retired_rights = match mark & 1 {
             0 => None,
-            _ => Some(Estate {
+            _ => Some(RetiredRights {
                 heir: from.str()?.to_owned(),
-                bridges: read_ids(&mut from)?,
+                transfer_ids: read_ids(&mut from)?,
                 is_settled: mark & 2 != 0,
             }),
         };
         let is_sound = is_text(name)
-            && turn < MAX_TURN
+            && version < MAX_VERSION
             && ids.len() <= MAX_IDS
-            && estate.as_ref().is_none_or(|estate| is_text(&estate.heir) && estate.bridges.len() <= MAX_IDS);
-        Ok(is_sound.then(|| (name.to_owned(), Self { turn, ids, estate })))
+            && retired_rights.as_ref().is_none_or(|retired_rights| {
+                is_text(&retired_rights.heir) && retired_rights.transfer_ids.len() <= MAX_IDS
+            });
+        Ok(is_sound.then(|| (name.to_owned(), Self { version, ids, retired_rights })))
     }
 }
 

@@ -1,16 +1,16 @@
-//! The roll in the store.
+//! The roster in the store.
 
 use super::clones::Clones;
 use super::sets::{read_ids, read_names, write_ids, write_names};
-use super::{IS_OLD, Line, Roll};
+use super::{IS_OLD, Roster, Row};
 use crate::proto::config::Config;
 use crate::proto::error::{FrameError, RecoverError};
 use crate::proto::wire::{Reader, Writer};
 
-/// The format of the stored roll. Version 1 has no shape.
+/// The format of the stored roster. Version 1 has no shape.
 const VERSION: u8 = 2;
 
-impl Roll {
+impl Roster {
     /// Returns whether the store lacks a change.
     pub(in crate::proto) fn is_unsaved(&self) -> bool {
         self.is_unsaved && self.is_kept()
@@ -21,7 +21,7 @@ impl Roll {
         !self.is_unsaved() && !self.is_saving
     }
 
-    /// Returns the roll for the store, if the store lacks a change.
+    /// Returns the roster for the store, if the store lacks a change.
     pub(in crate::proto) fn save(&mut self) -> Option<Vec<u8>> {
         if !self.is_unsaved() && !self.is_shape_unsaved {
             return None;
@@ -33,8 +33,8 @@ impl Roll {
         to.bytes(self.own.as_bytes());
         to.u8(self.facts);
         write_names(&self.former, &mut to);
-        to.count(self.lines.len());
-        self.lines.iter().for_each(|(name, line)| to.bytes(&line.encode(name)));
+        to.count(self.rows.len());
+        self.rows.iter().for_each(|(name, row)| to.bytes(&row.encode(name)));
         if !self.clones.is_empty() {
             write_ids(&self.clones.running, &mut to);
             write_ids(&self.clones.ended, &mut to);
@@ -60,12 +60,12 @@ impl Roll {
         }
     }
 
-    /// Notes that the store has data and no roll. Members of that time may be missing here.
+    /// Notes that the store has data and no roster. Members of that time may be missing here.
     pub(in crate::proto) fn assume_old(&mut self) {
         self.learn(IS_OLD);
     }
 
-    /// Continues from a stored roll.
+    /// Continues from a stored roster.
     pub(in crate::proto) fn recall(&mut self, bytes: &[u8], config: &Config) -> Result<(), RecoverError> {
         let read = self.read(bytes, config);
         read.map_err(|error| RecoverError::Corrupt { reason: format!("the list of members: {error}") })
@@ -83,8 +83,8 @@ impl Roll {
         self.facts = from.u8()?;
         self.former = read_names(&mut from)?.into_iter().collect();
         for _ in 0..from.number()? {
-            if let Some((name, line)) = Line::decode(from.bytes()?)? {
-                self.join(&name, line, None, config);
+            if let Some((name, row)) = Row::decode(from.bytes()?)? {
+                self.join(&name, row, None, config);
             }
         }
         if !from.is_empty() {

@@ -1,8 +1,8 @@
-//! The frames of a [`Switch`](super::Switch).
+//! The frames of a [`Mux`](super::Mux).
 
 use super::MAX_NAME;
 use crate::proto::error::{FrameError, PeerError};
-use crate::proto::multidoc::digest::{Key, Line, MOST, Range};
+use crate::proto::multidoc::digest::{Digest, Key, MOST, Range};
 use crate::proto::wire::{Reader, Writer};
 
 /// The version of this stream.
@@ -18,11 +18,11 @@ pub(super) enum Frame<'a> {
     Hello { keeps_all: bool },
     Open { number: u64, terms: Terms, name: &'a str },
     Accept { number: u64, terms: Terms },
-    Shut { number: u64, reason: Shut<'a> },
+    Close { number: u64, reason: CloseReason<'a> },
     Inner { number: u64, bytes: &'a [u8] },
-    Digest { number: u64, bytes: &'a [u8] },
+    Datagram { number: u64, bytes: &'a [u8] },
     Ranges(Vec<(Range, u64)>),
-    Lines { range: Option<Range>, lines: Vec<Line> },
+    Digests { range: Option<Range>, digests: Vec<Digest> },
     Want(Vec<Key>),
     Part { number: u64, bytes: &'a [u8] },
 }
@@ -55,9 +55,9 @@ impl Terms {
 
 /// Why one side ends a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shut<'a> {
+pub(crate) enum CloseReason<'a> {
     /// Its document has this state hash, and there is nothing to say.
-    Rest(u64),
+    Idle(u64),
     /// It does not have the document, or does not share it with the peer.
     Absent,
     /// It has no room for the document.
@@ -86,12 +86,12 @@ impl<'a> Frame<'a> {
                 to.number(*number);
                 to.u8(terms.flags());
             }
-            Self::Shut { number, reason } => {
+            Self::Close { number, reason } => {
                 to.u8(4);
                 to.number(*number);
                 reason.write(&mut to);
             }
-            Self::Inner { number, bytes } | Self::Digest { number, bytes } => {
+            Self::Inner { number, bytes } | Self::Datagram { number, bytes } => {
                 to.u8(if matches!(self, Self::Inner { .. }) { 5 } else { 6 });
                 to.number(*number);
                 to.raw(bytes);
@@ -104,11 +104,11 @@ impl<'a> Frame<'a> {
                     to.raw(&hash.to_le_bytes());
                 }
             }
-            Self::Lines { range, lines } => {
+            Self::Digests { range, digests } => {
                 to.u8(8);
                 to.u8(range.map_or(NO_RANGE, |range| range.depth));
                 to.number(range.map_or(0, |range| range.prefix.into()));
-                for (key, state) in lines {
+                for (key, state) in digests {
                     to.raw(key);
                     to.raw(&state.to_le_bytes());
                 }
@@ -139,9 +139,9 @@ impl<'a> Frame<'a> {
                 name: name(from.rest())?,
             },
             3 => Self::Accept { number: from.number()?, terms: Terms::read(&mut from)? },
-            4 => Self::Shut { number: from.number()?, reason: Shut::read(&mut from)? },
+            4 => Self::Close { number: from.number()?, reason: CloseReason::read(&mut from)? },
             5 => Self::Inner { number: from.number()?, bytes: from.rest() },
-            6 => Self::Digest { number: from.number()?, bytes: from.rest() },
+            6 => Self::Datagram { number: from.number()?, bytes: from.rest() },
             7 => Self::Ranges(items(&mut from, |from| {
                 let range = range(from.u8()?, from.number()?)?;
                 Ok((range, u64::from_le_bytes(from.array()?)))
@@ -149,8 +149,8 @@ impl<'a> Frame<'a> {
             8 => {
                 let (depth, prefix) = (from.u8()?, from.number()?);
                 let range = if depth == NO_RANGE && prefix == 0 { None } else { Some(range(depth, prefix)?) };
-                let line = |from: &mut Reader<'_>| Ok((from.array()?, u64::from_le_bytes(from.array()?)));
-                Self::Lines { range, lines: items(&mut from, line)? }
+                let digest = |from: &mut Reader<'_>| Ok((from.array()?, u64::from_le_bytes(from.array()?)));
+                Self::Digests { range, digests: items(&mut from, digest)? }
             }
             9 => Self::Want(items(&mut from, |from| from.array())?),
             10 => Self::Part { number: from.number()?, bytes: from.rest() },
@@ -165,11 +165,11 @@ impl<'a> Frame<'a> {
             Self::Hello { .. } => "hello",
             Self::Open { .. } => "open",
             Self::Accept { .. } => "accept",
-            Self::Shut { .. } => "shut",
+            Self::Close { .. } => "shut",
             Self::Inner { .. } => "frame",
-            Self::Digest { .. } => "digest",
+            Self::Datagram { .. } => "digest",
             Self::Ranges(_) => "ranges",
-            Self::Lines { .. } => "lines",
+            Self::Digests { .. } => "lines",
             Self::Want(_) => "want",
             Self::Part { .. } => "part",
         }
@@ -209,10 +209,10 @@ fn name(bytes: &[u8]) -> Result<&str, PeerError> {
     std::str::from_utf8(bytes).map_err(|_| FrameError::Value.into())
 }
 
-impl<'a> Shut<'a> {
+impl<'a> CloseReason<'a> {
     fn write(self, to: &mut Writer) {
         match self {
-            Self::Rest(state) => {
+            Self::Idle(state) => {
                 to.u8(1);
                 to.raw(&state.to_le_bytes());
             }
@@ -228,7 +228,7 @@ impl<'a> Shut<'a> {
 
     fn read(from: &mut Reader<'a>) -> Result<Self, FrameError> {
         Ok(match from.u8()? {
-            1 => Self::Rest(u64::from_le_bytes(from.array()?)),
+            1 => Self::Idle(u64::from_le_bytes(from.array()?)),
             2 => Self::Absent,
             3 => Self::Later,
             4 => Self::Fault(std::str::from_utf8(from.rest()).map_err(|_| FrameError::Value)?),

@@ -31,14 +31,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use self::frame::Frame;
-pub(crate) use self::frame::{Shut, Terms};
-use super::digest::{Answer, Key, Line, MOST, Range};
+pub(crate) use self::frame::{CloseReason, Terms};
+use super::digest::{Answer, Digest, Key, MOST, Range};
 use crate::proto::error::PeerError;
 
 /// The longest name of a document, in bytes.
 pub(crate) const MAX_NAME: usize = 255;
 /// How many conversations a peer may begin at the same time.
-const MAX_TALKS: usize = 65_536;
+const MAX_SUBSTREAMS: usize = 65_536;
 /// How many conversations only compare documents at the same time. Further ones wait for their end.
 const MAX_COMPARED: usize = 4_096;
 /// How many documents send long frames in parts at the same time. The other side keeps the parts until the last one.
@@ -49,9 +49,9 @@ const PART: usize = 16 << 10;
 const MAX_WAITING: usize = 64 << 20;
 
 /// The conversations on one link. `P` identifies a conversation for the driver.
-pub(crate) struct Switch<P> {
+pub(crate) struct Mux<P> {
     /// By the name of the document.
-    talks: BTreeMap<Arc<str>, Talk<P>>,
+    substreams: BTreeMap<Arc<str>, Substream<P>>,
     /// The names by the numbers of their conversations.
     numbers: BTreeMap<u64, Arc<str>>,
     /// The number of the next conversation that this side opens.
@@ -77,7 +77,7 @@ pub(crate) struct Switch<P> {
     parts: (usize, usize),
 }
 
-struct Talk<P> {
+struct Substream<P> {
     /// The number of this side, or that of the peer if only the peer opened the conversation.
     number: u64,
     /// The other number, if both sides opened it.
@@ -106,32 +106,32 @@ struct Talk<P> {
 enum Half {
     Nothing,
     Open,
-    Shut,
+    Closed,
 }
 
 /// The reaction of the driver to a frame of the peer.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Turn<'a, P> {
+pub(crate) enum MuxEvent<'a, P> {
     Nothing,
     /// The peer is a host. The driver may open conversations now.
     Greeted,
     /// The peer compares ranges of its documents.
     Ranges(Vec<(Range, u64)>),
     /// The peer has these documents: all in a range, or all that it exchanges.
-    Lines(Option<Range>, Vec<Line>),
+    Digests(Option<Range>, Vec<Digest>),
     /// The driver opens these documents, as far as the peer may see them.
     Want(Vec<Key>),
-    /// The peer takes part in a conversation. If this side does too, the driver calls [`Switch::begin`] and connects
-    /// the engine. Otherwise it calls [`Switch::shut`].
+    /// The peer takes part in a conversation. If this side does too, the driver calls [`Mux::begin`] and connects
+    /// the engine. Otherwise it calls [`Mux::close`].
     Asked(Arc<str>, Terms),
     /// Pass the frame to the engine.
     Frame(P, &'a [u8]),
     /// Pass the frame to the engine. It came in parts.
     Long(P, Vec<u8>),
     /// Pass the datagram to the engine.
-    Digest(P, &'a [u8]),
+    Datagram(P, &'a [u8]),
     /// The conversation is over. Disconnect the engine, if it was connected.
-    Ended(Arc<str>, Option<P>, Shut<'a>),
+    Ended(Arc<str>, Option<P>, CloseReason<'a>),
 }
 
 /// The next output for the peer.
@@ -143,11 +143,11 @@ pub(crate) enum Next<P> {
     Engine(u64, P),
 }
 
-impl<P: Clone> Switch<P> {
+impl<P: Clone> Mux<P> {
     /// `max_frame` is the size of the longest frame of an engine, in bytes.
     pub(crate) fn new(dialled: bool, keeps_all: bool, max_frame: usize) -> Self {
-        let mut switch = Self {
-            talks: BTreeMap::new(),
+        let mut mux = Self {
+            substreams: BTreeMap::new(),
             numbers: BTreeMap::new(),
             next: if dialled { 2 } else { 1 },
             keeps_all,
@@ -162,8 +162,8 @@ impl<P: Clone> Switch<P> {
             parted: 0,
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
         };
-        switch.say(&Frame::Hello { keeps_all });
-        switch
+        mux.say(&Frame::Hello { keeps_all });
+        mux
     }
 
     /// Opens a conversation about a document, unless there is one or the peer is no host. If one is about to
@@ -172,11 +172,11 @@ impl<P: Clone> Switch<P> {
         if self.greeted.is_none() {
             return;
         }
-        if let Some(talk) = self.talks.get_mut(name) {
-            talk.is_used |= terms.is_used;
+        if let Some(substream) = self.substreams.get_mut(name) {
+            substream.is_used |= terms.is_used;
             // A side that has not answered yet may be about to decline.
-            if talk.ours != Half::Open || talk.theirs == Half::Shut {
-                talk.again = Some(terms);
+            if substream.ours != Half::Open || substream.theirs == Half::Closed {
+                substream.again = Some(terms);
             }
             return;
         }
@@ -188,7 +188,7 @@ impl<P: Clone> Switch<P> {
         let number = self.next;
         self.next += 2;
         self.say(&Frame::Open { number, terms, name: &name });
-        self.add(name, Talk::new(number, Half::Open, Half::Nothing, terms));
+        self.add(name, Substream::new(number, Half::Open, Half::Nothing, terms));
     }
 
     /// Opens a conversation about a document that has changed, if the peer has the document.
@@ -206,8 +206,10 @@ impl<P: Clone> Switch<P> {
     }
 
     /// Sends the lines of all documents that this host exchanges with the peer.
-    pub(crate) fn tell(&mut self, lines: &[Line]) {
-        lines.chunks(MOST).for_each(|lines| self.say(&Frame::Lines { range: None, lines: lines.to_vec() }));
+    pub(crate) fn tell(&mut self, digests: &[Digest]) {
+        digests
+            .chunks(MOST)
+            .for_each(|digests| self.say(&Frame::Digests { range: None, digests: digests.to_vec() }));
     }
 
     /// Compares the documents of two hosts that keep all. `hash` is that of all lines here.
@@ -220,7 +222,7 @@ impl<P: Clone> Switch<P> {
         for answer in answers {
             self.say(&match answer {
                 Answer::Ranges(ranges) => Frame::Ranges(ranges),
-                Answer::Lines(range, lines) => Frame::Lines { range: Some(range), lines },
+                Answer::Digests(range, digests) => Frame::Digests { range: Some(range), digests },
             });
         }
     }
@@ -236,24 +238,24 @@ impl<P: Clone> Switch<P> {
         self.waiting.push_back(frame);
     }
 
-    fn add(&mut self, name: Arc<str>, talk: Talk<P>) {
-        self.compared += usize::from(talk.is_compared);
-        self.numbers.insert(talk.number, name.clone());
-        self.talks.insert(name, talk);
+    fn add(&mut self, name: Arc<str>, substream: Substream<P>) {
+        self.compared += usize::from(substream.is_compared);
+        self.numbers.insert(substream.number, name.clone());
+        self.substreams.insert(name, substream);
     }
 
     /// Takes part in a conversation that the peer opened or accepted. Returns `false` if it has ended
     /// meanwhile. The driver connects the engine afterwards.
     pub(crate) fn begin(&mut self, name: &str, terms: Terms, peer: P) -> bool {
         self.shares(name);
-        let Some(talk) = self.talks.get_mut(name) else { return false };
-        if talk.ours == Half::Shut || talk.theirs != Half::Open || talk.peer.is_some() {
+        let Some(substream) = self.substreams.get_mut(name) else { return false };
+        if substream.ours == Half::Closed || substream.theirs != Half::Open || substream.peer.is_some() {
             return false;
         }
-        (talk.peer, talk.again) = (Some(peer), None);
-        if talk.ours == Half::Nothing {
-            (talk.ours, talk.is_used) = (Half::Open, talk.is_used || terms.is_used);
-            let number = talk.number;
+        (substream.peer, substream.again) = (Some(peer), None);
+        if substream.ours == Half::Nothing {
+            (substream.ours, substream.is_used) = (Half::Open, substream.is_used || terms.is_used);
+            let number = substream.number;
             self.say(&Frame::Accept { number, terms });
         }
         true
@@ -261,36 +263,40 @@ impl<P: Clone> Switch<P> {
 
     /// Ends or declines a conversation. Data of the peer arrives until the peer has ended it too. Returns
     /// `false` if this side has ended it before.
-    pub(crate) fn shut(&mut self, name: &str, reason: Shut<'_>) -> bool {
-        let Some(talk) = self.talks.get_mut(name).filter(|talk| talk.ours != Half::Shut) else {
+    pub(crate) fn close(&mut self, name: &str, reason: CloseReason<'_>) -> bool {
+        let Some(substream) =
+            self.substreams.get_mut(name).filter(|substream| substream.ours != Half::Closed)
+        else {
             return false;
         };
-        talk.ours = Half::Shut;
-        talk.is_declined = reason == Shut::Later;
-        let number = talk.number;
-        self.parted -= usize::from(talk.rest.take().is_some());
-        self.say(&Frame::Shut { number, reason });
+        substream.ours = Half::Closed;
+        substream.is_declined = reason == CloseReason::Later;
+        let number = substream.number;
+        self.parted -= usize::from(substream.rest.take().is_some());
+        self.say(&Frame::Close { number, reason });
         true
     }
 
     /// Ends a conversation, and ignores further data of the peer in it. Returns its engine, if it was connected.
-    pub(crate) fn release(&mut self, name: &str, reason: Shut<'_>) -> Option<P> {
-        self.shut(name, reason);
-        self.talks.get_mut(name)?.peer.take()
+    pub(crate) fn release(&mut self, name: &str, reason: CloseReason<'_>) -> Option<P> {
+        self.close(name, reason);
+        self.substreams.get_mut(name)?.peer.take()
     }
 
     /// Ends all conversations without a word, because the link is gone. Returns those with an engine.
     pub(crate) fn unlinked(&mut self) -> Vec<P> {
         let fresh = Self::new(self.has_dialled(), self.keeps_all, self.parts.1 / MAX_PARTED);
         let ended = std::mem::replace(self, fresh);
-        ended.talks.into_values().filter_map(|talk| talk.peer).collect()
+        ended.substreams.into_values().filter_map(|substream| substream.peer).collect()
     }
 
     /// Notes that the engine may have something to send to the peer.
     pub(crate) fn wake(&mut self, name: &str) {
-        let mut from_name = self.talks.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
-        if let Some((key, talk)) = from_name.next().filter(|(key, talk)| ***key == *name && !talk.is_ready) {
-            talk.is_ready = true;
+        let mut from_name = self.substreams.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
+        if let Some((key, substream)) =
+            from_name.next().filter(|(key, substream)| ***key == *name && !substream.is_ready)
+        {
+            substream.is_ready = true;
             self.ready.push_back(key.clone());
         }
     }
@@ -298,11 +304,14 @@ impl<P: Clone> Switch<P> {
     /// Sends a frame of an engine. A long one goes in parts, so that other documents have their turns in between.
     /// Returns the frame if this is not possible.
     pub(crate) fn part(&mut self, name: &str, frame: Vec<u8>) -> Option<Vec<u8>> {
-        let talk = self.talks.get_mut(name).filter(|talk| talk.ours == Half::Open && talk.rest.is_none());
-        let Some(talk) = talk.filter(|_| frame.len() > 2 * PART && self.parted < MAX_PARTED) else {
+        let substream = self
+            .substreams
+            .get_mut(name)
+            .filter(|substream| substream.ours == Half::Open && substream.rest.is_none());
+        let Some(substream) = substream.filter(|_| frame.len() > 2 * PART && self.parted < MAX_PARTED) else {
             return Some(frame);
         };
-        talk.rest = Some((frame, 0));
+        substream.rest = Some((frame, 0));
         self.parted += 1;
         self.wake(name);
         None
@@ -315,15 +324,15 @@ impl<P: Clone> Switch<P> {
             return Some(Next::Frame(frame));
         }
         while let Some(name) = self.ready.pop_front() {
-            let Some(talk) = self.talks.get_mut(&name) else { continue };
-            talk.is_ready = false;
-            if let Some(part) = talk.next_part() {
-                self.parted -= usize::from(talk.rest.is_none());
+            let Some(substream) = self.substreams.get_mut(&name) else { continue };
+            substream.is_ready = false;
+            if let Some(part) = substream.next_part() {
+                self.parted -= usize::from(substream.rest.is_none());
                 self.wake(&name);
                 return Some(Next::Frame(part));
             }
-            if let Some(peer) = talk.peer.clone().filter(|_| talk.ours == Half::Open) {
-                return Some(Next::Engine(talk.number, peer));
+            if let Some(peer) = substream.peer.clone().filter(|_| substream.ours == Half::Open) {
+                return Some(Next::Engine(substream.number, peer));
             }
         }
         None
@@ -333,7 +342,7 @@ impl<P: Clone> Switch<P> {
     ///
     /// # Errors
     /// If the peer breaks a rule of the link. An error of one document is no such error.
-    pub(crate) fn handle<'a>(&mut self, bytes: &'a [u8]) -> Result<Turn<'a, P>, PeerError> {
+    pub(crate) fn handle<'a>(&mut self, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
         let frame = Frame::decode(bytes)?;
         if self.greeted.is_some() == matches!(frame, Frame::Hello { .. }) {
             return Err(PeerError::Unexpected { frame: frame.name() });
@@ -345,115 +354,131 @@ impl<P: Clone> Switch<P> {
         match frame {
             Frame::Hello { keeps_all } => {
                 self.greeted = Some(keeps_all);
-                Ok(Turn::Greeted)
+                Ok(MuxEvent::Greeted)
             }
-            Frame::Ranges(ranges) => Ok(Turn::Ranges(ranges)),
-            Frame::Lines { range, lines } => Ok(Turn::Lines(range, lines)),
-            Frame::Want(keys) => Ok(Turn::Want(keys)),
+            Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
+            Frame::Digests { range, digests } => Ok(MuxEvent::Digests(range, digests)),
+            Frame::Want(keys) => Ok(MuxEvent::Want(keys)),
             Frame::Open { number, terms, name } => self.handle_open(number, terms, name),
             Frame::Accept { number, terms } => {
-                let (name, talk) = self.talk(number, "accept")?;
-                if talk.theirs != Half::Nothing {
+                let (name, substream) = self.substream(number, "accept")?;
+                if substream.theirs != Half::Nothing {
                     return Err(PeerError::Unexpected { frame: "accept" });
                 }
-                (talk.theirs, talk.is_used) = (Half::Open, talk.is_used || terms.is_used);
-                Ok(if talk.ours == Half::Open { Turn::Asked(name, terms) } else { Turn::Nothing })
+                (substream.theirs, substream.is_used) = (Half::Open, substream.is_used || terms.is_used);
+                Ok(if substream.ours == Half::Open {
+                    MuxEvent::Asked(name, terms)
+                } else {
+                    MuxEvent::Nothing
+                })
             }
-            Frame::Shut { number, reason } => self.handle_shut(number, reason),
+            Frame::Close { number, reason } => self.handle_close(number, reason),
             Frame::Inner { number, bytes } => self.handle_inner(number, bytes),
             Frame::Part { number, bytes } => self.handle_part(number, bytes),
-            Frame::Digest { number, bytes } => self.peer(number, "digest", |peer| Turn::Digest(peer, bytes)),
+            Frame::Datagram { number, bytes } => {
+                self.peer(number, "digest", |peer| MuxEvent::Datagram(peer, bytes))
+            }
         }
     }
 
-    fn handle_open<'a>(&mut self, number: u64, terms: Terms, name: &str) -> Result<Turn<'a, P>, PeerError> {
+    fn handle_open<'a>(
+        &mut self,
+        number: u64,
+        terms: Terms,
+        name: &str,
+    ) -> Result<MuxEvent<'a, P>, PeerError> {
         let is_theirs = number % 2 != self.next % 2;
         if !is_theirs || self.numbers.contains_key(&number) {
             return Err(PeerError::Unexpected { frame: "open" });
         }
-        let Some((name, talk)) = self.talks.get_key_value(name) else {
+        let Some((name, substream)) = self.substreams.get_key_value(name) else {
             let name: Arc<str> = name.into();
-            self.add(name.clone(), Talk::new(number, Half::Nothing, Half::Open, terms));
-            if self.talks.len() > MAX_TALKS {
-                self.shut(&name, Shut::Later);
-                return Ok(Turn::Nothing);
+            self.add(name.clone(), Substream::new(number, Half::Nothing, Half::Open, terms));
+            if self.substreams.len() > MAX_SUBSTREAMS {
+                self.close(&name, CloseReason::Later);
+                return Ok(MuxEvent::Nothing);
             }
-            return Ok(Turn::Asked(name, terms));
+            return Ok(MuxEvent::Asked(name, terms));
         };
-        if talk.theirs != Half::Nothing {
+        if substream.theirs != Half::Nothing {
             return Err(PeerError::Unexpected { frame: "open" });
         }
         let name = name.clone();
         self.numbers.insert(number, name.clone());
-        let Some(talk) = self.talks.get_mut(&name) else { return Ok(Turn::Nothing) };
-        (talk.alias, talk.theirs, talk.is_used) = (Some(number), Half::Open, talk.is_used || terms.is_used);
-        Ok(if talk.ours == Half::Open { Turn::Asked(name, terms) } else { Turn::Nothing })
+        let Some(substream) = self.substreams.get_mut(&name) else { return Ok(MuxEvent::Nothing) };
+        (substream.alias, substream.theirs, substream.is_used) =
+            (Some(number), Half::Open, substream.is_used || terms.is_used);
+        Ok(if substream.ours == Half::Open { MuxEvent::Asked(name, terms) } else { MuxEvent::Nothing })
     }
 
-    fn handle_inner<'a>(&mut self, number: u64, bytes: &'a [u8]) -> Result<Turn<'a, P>, PeerError> {
-        let (_, talk) = self.talk(number, "frame")?;
-        if talk.parts.is_empty() {
-            return self.peer(number, "frame", |peer| Turn::Frame(peer, bytes));
+    fn handle_inner<'a>(&mut self, number: u64, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
+        let (_, substream) = self.substream(number, "frame")?;
+        if substream.parts.is_empty() {
+            return self.peer(number, "frame", |peer| MuxEvent::Frame(peer, bytes));
         }
-        let mut whole = std::mem::take(&mut talk.parts);
+        let mut whole = std::mem::take(&mut substream.parts);
         self.parts.0 -= whole.len();
         whole.extend_from_slice(bytes);
-        self.peer(number, "frame", |peer| Turn::Long(peer, whole))
+        self.peer(number, "frame", |peer| MuxEvent::Long(peer, whole))
     }
 
-    fn handle_part<'a>(&mut self, number: u64, bytes: &[u8]) -> Result<Turn<'a, P>, PeerError> {
+    fn handle_part<'a>(&mut self, number: u64, bytes: &[u8]) -> Result<MuxEvent<'a, P>, PeerError> {
         let (all, allowed) = (self.parts.0 + bytes.len(), self.parts.1);
-        let (_, talk) = self.talk(number, "part")?;
-        let own = talk.parts.len() + bytes.len();
+        let (_, substream) = self.substream(number, "part")?;
+        let own = substream.parts.len() + bytes.len();
         if all > allowed || own > allowed / MAX_PARTED {
             let (found, allowed) = (own as u64, (allowed / MAX_PARTED) as u64);
             return Err(PeerError::LimitExceeded { limit: "max_frame", found, allowed });
         }
-        if talk.theirs != Half::Open {
+        if substream.theirs != Half::Open {
             return Err(PeerError::Unexpected { frame: "part" });
         }
-        talk.parts.extend_from_slice(bytes);
+        substream.parts.extend_from_slice(bytes);
         self.parts.0 = all;
-        Ok(Turn::Nothing)
+        Ok(MuxEvent::Nothing)
     }
 
-    fn handle_shut<'a>(&mut self, number: u64, reason: Shut<'a>) -> Result<Turn<'a, P>, PeerError> {
-        let (name, talk) = self.talk(number, "shut")?;
-        if talk.theirs == Half::Shut {
+    fn handle_close<'a>(
+        &mut self,
+        number: u64,
+        reason: CloseReason<'a>,
+    ) -> Result<MuxEvent<'a, P>, PeerError> {
+        let (name, substream) = self.substream(number, "shut")?;
+        if substream.theirs == Half::Closed {
             return Err(PeerError::Unexpected { frame: "shut" });
         }
-        talk.theirs = Half::Shut;
-        let (peer, is_over) = (talk.peer.take(), talk.ours == Half::Shut);
+        substream.theirs = Half::Closed;
+        let (peer, is_over) = (substream.peer.take(), substream.ours == Half::Closed);
         // If this side had no room for the document, it must not try again at once.
-        let reason = if talk.is_declined { Shut::Later } else { reason };
-        if reason == Shut::Absent {
+        let reason = if substream.is_declined { CloseReason::Later } else { reason };
+        if reason == CloseReason::Absent {
             self.shared.remove(&name);
         }
         if is_over {
             self.end(&name);
         }
         // Otherwise the driver answers with the state hash, when it has disconnected the engine.
-        Ok(Turn::Ended(name, peer, reason))
+        Ok(MuxEvent::Ended(name, peer, reason))
     }
 
     /// Answers the `shut` of the peer, if this side has not sent its own. The conversation is then over.
-    pub(crate) fn ended(&mut self, name: &str, reason: Shut<'_>) {
-        if self.talks.get(name).is_some_and(|talk| talk.theirs == Half::Shut) {
-            self.shut(name, reason);
+    pub(crate) fn ended(&mut self, name: &str, reason: CloseReason<'_>) {
+        if self.substreams.get(name).is_some_and(|substream| substream.theirs == Half::Closed) {
+            self.close(name, reason);
             self.end(name);
         }
     }
 
     fn end(&mut self, name: &str) {
-        let Some(talk) = self.talks.remove(name) else { return };
-        self.compared -= usize::from(talk.is_compared);
-        self.parts.0 -= talk.parts.len();
-        self.numbers.remove(&talk.number);
-        talk.alias.and_then(|alias| self.numbers.remove(&alias));
-        if !talk.is_declined {
+        let Some(substream) = self.substreams.remove(name) else { return };
+        self.compared -= usize::from(substream.is_compared);
+        self.parts.0 -= substream.parts.len();
+        self.numbers.remove(&substream.number);
+        substream.alias.and_then(|alias| self.numbers.remove(&alias));
+        if !substream.is_declined {
             self.room = (self.room + 1).min(MAX_COMPARED);
         }
-        if let Some(terms) = talk.again {
+        if let Some(terms) = substream.again {
             self.open(name, terms);
         }
         self.resume();
@@ -484,14 +509,14 @@ impl<P: Clone> Switch<P> {
     }
 
     /// Returns the documents of all conversations with an engine.
-    pub(crate) fn talks(&self) -> Vec<(Arc<str>, P)> {
-        let talks = self.talks.iter();
-        talks.filter_map(|(name, talk)| Some((name.clone(), talk.peer.clone()?))).collect()
+    pub(crate) fn substreams(&self) -> Vec<(Arc<str>, P)> {
+        let substreams = self.substreams.iter();
+        substreams.filter_map(|(name, substream)| Some((name.clone(), substream.peer.clone()?))).collect()
     }
 
     /// Returns the engine of the conversation about a document, until that conversation ends.
     pub(crate) fn engine(&self, name: &str) -> Option<&P> {
-        self.talks.get(name)?.peer.as_ref()
+        self.substreams.get(name)?.peer.as_ref()
     }
 
     /// Returns whether this side has dialled.
@@ -501,38 +526,42 @@ impl<P: Clone> Switch<P> {
 
     /// Returns whether this side takes part in a conversation.
     pub(crate) fn is_open(&self, name: &str) -> bool {
-        self.talks.get(name).is_some_and(|talk| talk.ours == Half::Open)
+        self.substreams.get(name).is_some_and(|substream| substream.ours == Half::Open)
     }
 
     /// Returns whether a program uses the document of this conversation, here or at the peer.
     pub(crate) fn is_used(&self, name: &str) -> bool {
-        self.talks.get(name).is_some_and(|talk| talk.is_used)
+        self.substreams.get(name).is_some_and(|substream| substream.is_used)
     }
 
     /// Returns the conversation with this number.
-    fn talk(&mut self, number: u64, frame: &'static str) -> Result<(Arc<str>, &mut Talk<P>), PeerError> {
+    fn substream(
+        &mut self,
+        number: u64,
+        frame: &'static str,
+    ) -> Result<(Arc<str>, &mut Substream<P>), PeerError> {
         let unexpected = PeerError::Unexpected { frame };
         let Some(name) = self.numbers.get(&number) else { return Err(unexpected) };
-        let talk = self.talks.get_mut(name).ok_or(unexpected)?;
-        Ok((name.clone(), talk))
+        let substream = self.substreams.get_mut(name).ok_or(unexpected)?;
+        Ok((name.clone(), substream))
     }
 
     fn peer<'a>(
         &mut self,
         number: u64,
         frame: &'static str,
-        turn: impl FnOnce(P) -> Turn<'a, P>,
-    ) -> Result<Turn<'a, P>, PeerError> {
-        let (_, talk) = self.talk(number, frame)?;
-        if talk.theirs != Half::Open {
+        event: impl FnOnce(P) -> MuxEvent<'a, P>,
+    ) -> Result<MuxEvent<'a, P>, PeerError> {
+        let (_, substream) = self.substream(number, frame)?;
+        if substream.theirs != Half::Open {
             return Err(PeerError::Unexpected { frame });
         }
         // Without an engine, this side has declined the conversation.
-        Ok(talk.peer.clone().map_or(Turn::Nothing, turn))
+        Ok(substream.peer.clone().map_or(MuxEvent::Nothing, event))
     }
 }
 
-impl<P> Talk<P> {
+impl<P> Substream<P> {
     fn new(number: u64, ours: Half, theirs: Half, terms: Terms) -> Self {
         Self {
             number,
@@ -551,7 +580,7 @@ impl<P> Talk<P> {
     }
 }
 
-impl<P> Talk<P> {
+impl<P> Substream<P> {
     /// Returns the next part of a long frame.
     fn next_part(&mut self) -> Option<Vec<u8>> {
         let (frame, sent) = self.rest.as_mut()?;
@@ -570,7 +599,7 @@ impl<P> Talk<P> {
 /// Returns a frame or a datagram of an engine as a frame of the conversation with this number.
 pub(crate) fn in_frame(number: u64, bytes: &[u8], is_datagram: bool) -> Vec<u8> {
     match is_datagram {
-        true => Frame::Digest { number, bytes }.encode(),
+        true => Frame::Datagram { number, bytes }.encode(),
         false => Frame::Inner { number, bytes }.encode(),
     }
 }

@@ -9,7 +9,7 @@ const USED: Terms = Terms { is_used: true, is_struct: false, is_read_only: false
 
 /// One side of a link. A conversation is identified by a number that no other one has.
 struct Side {
-    switch: Switch<u32>,
+    mux: Mux<u32>,
     /// The frames that the other side has not read yet.
     sent: VecDeque<Vec<u8>>,
     /// For each conversation of this side, the conversation of the other side that its frames came from.
@@ -20,7 +20,7 @@ struct Side {
 impl Side {
     fn new(dialled: bool) -> Self {
         Self {
-            switch: Switch::new(dialled, false, 1 << 20),
+            mux: Mux::new(dialled, false, 1 << 20),
             sent: VecDeque::new(),
             partners: BTreeMap::new(),
             ended: 0,
@@ -29,7 +29,7 @@ impl Side {
 
     /// Sends everything that waits. Each engine sends the number of its conversation.
     fn send(&mut self) {
-        while let Some(next) = self.switch.next() {
+        while let Some(next) = self.mux.next() {
             self.sent.push_back(match next {
                 Next::Frame(frame) => frame,
                 Next::Engine(number, peer) => in_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
@@ -38,37 +38,39 @@ impl Side {
     }
 
     fn handle(&mut self, frame: &[u8], next_peer: &mut u32, has: impl Fn(&str) -> bool) {
-        match self.switch.handle(frame).expect("both sides keep the rules") {
-            Turn::Nothing
-            | Turn::Greeted
-            | Turn::Ranges(_)
-            | Turn::Lines(..)
-            | Turn::Want(_)
-            | Turn::Long(..) => {}
-            Turn::Asked(name, _) => {
+        match self.mux.handle(frame).expect("both sides keep the rules") {
+            MuxEvent::Nothing
+            | MuxEvent::Greeted
+            | MuxEvent::Ranges(_)
+            | MuxEvent::Digests(..)
+            | MuxEvent::Want(_)
+            | MuxEvent::Long(..) => {}
+            MuxEvent::Asked(name, _) => {
                 *next_peer += 1;
                 if !has(&name) {
-                    self.switch.shut(&name, Shut::Absent);
-                } else if self.switch.begin(&name, USED, *next_peer) {
-                    self.switch.wake(&name);
+                    self.mux.close(&name, CloseReason::Absent);
+                } else if self.mux.begin(&name, USED, *next_peer) {
+                    self.mux.wake(&name);
                 }
             }
-            Turn::Frame(peer, bytes) | Turn::Digest(peer, bytes) => {
+            MuxEvent::Frame(peer, bytes) | MuxEvent::Datagram(peer, bytes) => {
                 let from = u32::from_le_bytes(bytes.try_into().expect("a number"));
                 let partner = *self.partners.entry(peer).or_insert(from);
                 assert_eq!(partner, from, "a frame of another conversation");
             }
-            Turn::Ended(name, _, _) => {
+            MuxEvent::Ended(name, _, _) => {
                 self.ended += 1;
-                self.switch.ended(&name, Shut::Rest(0));
+                self.mux.ended(&name, CloseReason::Idle(0));
             }
         }
     }
 
     /// The names of the conversations with a connected engine.
     fn live(&self) -> Vec<&str> {
-        let live = |(_, talk): &(&Arc<str>, &Talk<u32>)| talk.peer.is_some() && talk.ours == Half::Open;
-        self.switch.talks.iter().filter(live).map(|(name, _)| &**name).collect()
+        let live = |(_, substream): &(&Arc<str>, &Substream<u32>)| {
+            substream.peer.is_some() && substream.ours == Half::Open
+        };
+        self.mux.substreams.iter().filter(live).map(|(name, _)| &**name).collect()
     }
 }
 
@@ -99,10 +101,10 @@ fn both_sides_agree_on_every_conversation_however_frames_cross() {
             let name = ["a", "b"][rng.random_range(0..2)];
             match rng.random_range(0..10) {
                 0 | 1 => {
-                    sides[side].switch.open(name, if rng.random_bool(0.5) { USED } else { Terms::default() })
+                    sides[side].mux.open(name, if rng.random_bool(0.5) { USED } else { Terms::default() })
                 }
-                2 => _ = sides[side].switch.shut(name, Shut::Rest(1)),
-                3 => sides[side].switch.wake(name),
+                2 => _ = sides[side].mux.close(name, CloseReason::Idle(1)),
+                3 => sides[side].mux.wake(name),
                 _ => _ = deliver(&mut sides, side, &mut next_peer, |_| true),
             }
             if rng.random_bool(0.5) {
@@ -115,7 +117,7 @@ fn both_sides_agree_on_every_conversation_however_frames_cross() {
         for side in &sides {
             let live = side.live().len();
             assert_eq!(
-                (side.switch.talks.len(), side.switch.numbers.len() >= live),
+                (side.mux.substreams.len(), side.mux.numbers.len() >= live),
                 (live, true),
                 "seed {seed}"
             );
@@ -133,11 +135,11 @@ fn a_document_that_the_peer_lacks_is_declined_and_leaves_nothing() {
     let (mut sides, mut next_peer) = ([Side::new(true), Side::new(false)], 0);
     sides.iter_mut().for_each(Side::send);
     settle(&mut sides, &mut next_peer, |_| true);
-    sides[0].switch.open("secret", USED);
+    sides[0].mux.open("secret", USED);
     sides[0].send();
     settle(&mut sides, &mut next_peer, |_| false);
     for side in &sides {
-        assert!(side.switch.talks.is_empty() && side.switch.numbers.is_empty());
+        assert!(side.mux.substreams.is_empty() && side.mux.numbers.is_empty());
     }
 }
 
@@ -147,15 +149,15 @@ fn a_peer_that_breaks_a_rule_of_the_link_is_refused() {
     let open = |number, name| Frame::Open { number, terms: USED, name };
     let accept = || Frame::Accept { number: 1, terms: USED };
     let greeted = || {
-        let mut switch = Switch::<u32>::new(true, true, 1 << 20);
-        assert_eq!(switch.handle(&hello().encode()), Ok(Turn::Greeted));
-        switch
+        let mut mux = Mux::<u32>::new(true, true, 1 << 20);
+        assert_eq!(mux.handle(&hello().encode()), Ok(MuxEvent::Greeted));
+        mux
     };
     let refused = |frames: &[Frame<'_>]| {
-        let mut switch = greeted();
+        let mut mux = greeted();
         let (last, first) = frames.split_last().expect("a frame");
-        first.iter().for_each(|frame| assert!(switch.handle(&frame.encode()).is_ok(), "{frame:?}"));
-        assert!(switch.handle(&last.encode()).is_err(), "{last:?} after {first:?}");
+        first.iter().for_each(|frame| assert!(mux.handle(&frame.encode()).is_ok(), "{frame:?}"));
+        assert!(mux.handle(&last.encode()).is_err(), "{last:?} after {first:?}");
     };
     refused(&[hello()]);
     refused(&[open(2, "a")]);
@@ -167,8 +169,8 @@ fn a_peer_that_breaks_a_rule_of_the_link_is_refused() {
     refused(&[Frame::Inner { number: 1, bytes: &[] }]);
     refused(&[accept()]);
     refused(&[open(1, "a"), accept()]);
-    let shut = || Frame::Shut { number: 1, reason: Shut::Absent };
-    refused(&[open(1, "a"), shut(), shut()]);
+    let close = || Frame::Close { number: 1, reason: CloseReason::Absent };
+    refused(&[open(1, "a"), close(), close()]);
     let malformed =
         [&[][..], &[0], &[7, 1], &[7, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0], &[8, 255, 1], &[9, 1], &[10], &[1, 9]];
     for bytes in
@@ -184,16 +186,16 @@ fn only_some_documents_are_compared_at_the_same_time() {
     sides.iter_mut().for_each(Side::send);
     settle(&mut sides, &mut next_peer, |_| true);
     let names: Vec<String> = (0..2 * MAX_COMPARED + 9).map(|at| at.to_string()).collect();
-    names.iter().for_each(|name| sides[0].switch.open(name, Terms::default()));
-    sides[0].switch.open("in use", USED);
-    assert_eq!(sides[0].switch.talks.len(), MAX_COMPARED + 1);
+    names.iter().for_each(|name| sides[0].mux.open(name, Terms::default()));
+    sides[0].mux.open("in use", USED);
+    assert_eq!(sides[0].mux.substreams.len(), MAX_COMPARED + 1);
     let mut compared = BTreeSet::new();
-    while sides[0].switch.talks.len() > 1 {
+    while sides[0].mux.substreams.len() > 1 {
         sides[0].send();
         settle(&mut sides, &mut next_peer, |_| true);
         let live: Vec<String> = sides[0].live().into_iter().map(str::to_owned).collect();
         for name in live.iter().filter(|name| *name != "in use") {
-            assert!(sides[0].switch.shut(name, Shut::Rest(0)));
+            assert!(sides[0].mux.close(name, CloseReason::Idle(0)));
             compared.insert(name.clone());
         }
     }
@@ -206,13 +208,13 @@ fn a_document_that_is_opened_while_it_is_declined_gets_another_conversation() {
     let (mut sides, mut next_peer) = ([Side::new(true), Side::new(false)], 0);
     sides.iter_mut().for_each(Side::send);
     settle(&mut sides, &mut next_peer, |_| true);
-    sides[0].switch.open("late", USED);
+    sides[0].mux.open("late", USED);
     sides[0].send();
     // A program opens the document after the second side has looked for it, and before its answer.
     let frame = sides[0].sent.pop_front().expect("a frame that opens the conversation");
-    assert!(matches!(sides[1].switch.handle(&frame), Ok(Turn::Asked(..))));
-    sides[1].switch.open("late", USED);
-    assert!(sides[1].switch.shut("late", Shut::Absent));
+    assert!(matches!(sides[1].mux.handle(&frame), Ok(MuxEvent::Asked(..))));
+    sides[1].mux.open("late", USED);
+    assert!(sides[1].mux.close("late", CloseReason::Absent));
     sides[1].send();
     settle(&mut sides, &mut next_peer, |_| true);
     assert_eq!((sides[0].live(), sides[1].live()), (vec!["late"], vec!["late"]));
