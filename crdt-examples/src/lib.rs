@@ -2,8 +2,11 @@
 //! a pause while a test causes failures.
 
 pub mod cli;
-pub mod scribe;
+pub mod faults;
 pub mod shop;
+
+#[doc(hidden)]
+pub use faults::writer as scribe;
 
 /// The pages under `docs/`: their code blocks are documentation tests.
 #[cfg(doctest)]

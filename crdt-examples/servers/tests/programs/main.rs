@@ -1,0 +1,4 @@
+//! All tests of the programs in this package.
+
+mod node;
+mod units;

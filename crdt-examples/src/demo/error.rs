@@ -1,0 +1,53 @@
+//! Errors of the demo.
+
+use std::fmt;
+use std::io;
+use std::time::Duration;
+
+use crdt_sync::certs::CertError;
+
+use super::messages::Place;
+
+/// The reason for an early end of the demo.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The process of a region did not start, ended, or gave an answer that does not fit.
+    Process { place: Place, what: String },
+    /// A region could not carry out an order.
+    Refused { place: Place, reason: String },
+    /// Something took too long.
+    Late { waited: Duration, what: String },
+    /// A region shows a wrong state.
+    Wrong(String),
+    /// There are no certificates.
+    Certificates(CertError),
+    /// The reader of the output has closed it.
+    Output(io::Error),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Process { place, what } => write!(f, "the process of {place} {what}"),
+            Self::Refused { place, reason } => write!(f, "{place} could not: {reason}"),
+            Self::Late { waited, what } => write!(f, "after {waited:?} {what}"),
+            Self::Wrong(what) => f.write_str(what),
+            Self::Certificates(error) => error.fmt(f),
+            Self::Output(error) => write!(f, "cannot print: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for Failure {}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Output(error)
+    }
+}
+
+impl From<CertError> for Failure {
+    fn from(error: CertError) -> Self {
+        Self::Certificates(error)
+    }
+}

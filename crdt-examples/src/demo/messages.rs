@@ -1,0 +1,195 @@
+//! The messages between the demo and its regions: one JSON value per line, one answer to each order.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io::{self, BufRead, Read, Write};
+use std::net::SocketAddr;
+use std::ops::{Add, Sub};
+
+use crdt_examples::shop::{Change, View};
+use crdt_sync::Token;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The longest line that either side accepts. The state in the largest run takes a tenth of it.
+const MAX_LINE: u64 = 16 << 20;
+
+/// A region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    Tokyo,
+    London,
+    SaoPaulo,
+}
+
+impl Place {
+    /// All regions, in the order in which they start and are printed.
+    pub(crate) const ALL: [Self; 3] = [Self::Tokyo, Self::London, Self::SaoPaulo];
+
+    /// The name in the certificate.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Tokyo => "tokyo",
+            Self::London => "london",
+            Self::SaoPaulo => "sao-paulo",
+        }
+    }
+
+    /// The other two.
+    pub(crate) fn others(self) -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(move |&other| other != self)
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// An order to a region.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Order {
+    /// Start the node. This is the first order, and it comes once.
+    Start(Start),
+    /// Write each change as one update, and wait until `copies` other processes have them.
+    Write { changes: Vec<Change>, copies: usize },
+    /// Cut every link.
+    Cut,
+    /// End the cut.
+    Heal,
+    /// Report the progress of the region.
+    Pulse,
+    /// Report the state of the region.
+    Show,
+}
+
+/// The settings of a node. Keys pass through the pipe and are never written to a disk.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Start {
+    pub(crate) ca: String,
+    pub(crate) cert: String,
+    pub(crate) key: String,
+    pub(crate) listen: SocketAddr,
+    pub(crate) peers: Vec<SocketAddr>,
+    /// Whether the links are cut from the beginning.
+    pub(crate) apart: bool,
+}
+
+/// An answer of a region.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// The node runs and listens on this address.
+    Started(SocketAddr),
+    /// The changes are written. The token covers them.
+    Written(Token),
+    /// The links are as ordered.
+    Done,
+    Pulse(Pulse),
+    View(View),
+    /// The region could not carry out the order.
+    Refused(String),
+}
+
+/// The progress of a region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pulse {
+    pub(crate) fingerprint: u128,
+    /// The applied updates.
+    pub(crate) applied: Token,
+    /// The linked regions.
+    pub(crate) linked: BTreeSet<String>,
+    pub(crate) sent: Sent,
+}
+
+/// The traffic that a process has sent since its start, with handshakes and acknowledgements.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sent {
+    pub(crate) bytes: u64,
+    pub(crate) frames: u64,
+}
+
+impl Add for Sent {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { bytes: self.bytes + other.bytes, frames: self.frames + other.frames }
+    }
+}
+
+/// The result is never negative. For a moment, the traffic of a link that is being replaced is in neither
+/// sum.
+impl Sub for Sent {
+    type Output = Self;
+
+    fn sub(self, before: Self) -> Self {
+        Self {
+            bytes: self.bytes.saturating_sub(before.bytes),
+            frames: self.frames.saturating_sub(before.frames),
+        }
+    }
+}
+
+/// Reads the next message. Returns nothing if the other side is gone.
+pub(crate) fn read_message<T: DeserializeOwned>(from: &mut impl BufRead) -> io::Result<Option<T>> {
+    let mut line = Vec::new();
+    from.take(MAX_LINE).read_until(b'\n', &mut line)?;
+    if line.is_empty() {
+        return Ok(None);
+    }
+    if line.last() != Some(&b'\n') {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "a line is too long or breaks off"));
+    }
+    Ok(Some(serde_json::from_slice(&line)?))
+}
+
+/// Writes one message.
+pub(crate) fn write_message(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    to.write_all(&line)?;
+    to.flush()
+}
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::clock::CausalContext;
+    use crdt_core::{Dot, ReplicaId};
+
+    use super::*;
+
+    fn there_and_back<T: Serialize + DeserializeOwned>(message: &T) -> T {
+        let mut line = Vec::new();
+        write_message(&mut line, message).unwrap();
+        assert_eq!(line.iter().filter(|&&byte| byte == b'\n').count(), 1);
+        read_message(&mut &line[..]).unwrap().expect("a message")
+    }
+
+    #[test]
+    fn messages_with_any_content_pass_unchanged() {
+        let changes = vec![Change::set("motto", "two\nlines, \"quoted\""), Change::Open(u64::MAX)];
+        let order = Order::Write { changes, copies: 2 };
+        assert_eq!(there_and_back(&order), order);
+
+        let mut applied = CausalContext::default();
+        applied.insert(Dot::new(ReplicaId::from_u128(u128::MAX - 1), 7));
+        let pulse = Pulse {
+            fingerprint: u128::MAX,
+            applied: Token::new(applied),
+            linked: BTreeSet::from(["london".to_owned()]),
+            sent: Sent { bytes: u64::MAX, frames: 1 },
+        };
+        assert_eq!(there_and_back(&pulse), pulse);
+        let view = Answer::View(View { likes: i128::from(i64::MIN), ..View::default() });
+        assert_eq!(there_and_back(&view), view);
+    }
+
+    #[test]
+    fn a_line_without_end_is_refused_and_the_end_is_no_error() {
+        let endless = io::BufReader::new(io::repeat(b'x').take(MAX_LINE + 1));
+        assert!(read_message::<Order>(&mut { endless }).is_err());
+        assert!(read_message::<Order>(&mut &b"\"Pulse\""[..]).is_err());
+        assert!(read_message::<Order>(&mut &b"\"Dance\"\n"[..]).is_err());
+        assert_eq!(read_message::<Order>(&mut &b""[..]).unwrap(), None);
+    }
+}

@@ -1,0 +1,240 @@
+//! Starts and kills the hosts, and compares them with a record of their reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::path::PathBuf;
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use crdt_examples::faults::writer::AS_MEMBER;
+use crdt_sync::certs::Ca;
+
+use super::Plan;
+use super::host::{Order, SEATS, Said, Start};
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+/// How long the hosts may take to become equal.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// The number of documents whose last seats are sold at the end.
+const SAMPLE: u64 = 100;
+
+struct Member {
+    child: Child,
+    orders: ChildStdin,
+    said: Receiver<Said>,
+}
+
+/// Leaves no process behind, however the test ends.
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// The reports of the hosts.
+#[derive(Default)]
+struct Record {
+    notes: BTreeMap<u64, BTreeSet<u64>>,
+    sold: BTreeMap<u64, u64>,
+}
+
+impl Record {
+    fn hear(&mut self, said: Said) {
+        if let Said::Wrote { notes, sold } = said {
+            notes
+                .into_iter()
+                .for_each(|(number, note)| _ = self.notes.entry(number).or_default().insert(note));
+            sold.into_iter().for_each(|number| *self.sold.entry(number).or_default() += 1);
+        }
+    }
+}
+
+struct Storm {
+    ca: Ca,
+    place: PathBuf,
+    listen: Vec<SocketAddr>,
+    documents: u64,
+    starts: u64,
+    record: Record,
+}
+
+/// The notes and free seats of each document.
+type View = BTreeMap<u64, (Vec<u64>, u64)>;
+
+pub(crate) fn rage(plan: &Plan) -> Result<(), String> {
+    let place = std::env::temp_dir().join(format!("documents-test-{}", std::process::id()));
+    std::fs::create_dir_all(&place).map_err(text)?;
+    let result = rage_in(plan, place.clone());
+    let _ = std::fs::remove_dir_all(place);
+    result
+}
+
+fn rage_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
+    // The sockets are closed before the hosts start, and keep their ports for all starts.
+    let sockets = NAMES.map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
+    let listen = sockets.into_iter().map(|socket| socket?.local_addr()).collect::<Result<_, _>>();
+    let (ca, listen) = (Ca::generate("shows").map_err(text)?, listen.map_err(text)?);
+    let mut storm =
+        Storm { ca, place, listen, documents: plan.documents, starts: 0, record: Record::default() };
+    let mut members = (0..NAMES.len()).map(|at| storm.start(at)).collect::<Result<Vec<_>, _>>()?;
+
+    let begun = Instant::now();
+    storm.run(&mut members[0], &Order::Fill)?;
+    println!("{} documents created in {:.1?}", plan.documents, begun.elapsed());
+    storm.settle(&mut members)?;
+
+    for member in &mut members {
+        member.order(&Order::Work)?;
+    }
+    for kill in 0..plan.kills as usize {
+        sleep(Duration::from_millis(500 + 300 * (kill as u64 % 5)));
+        let at = kill % NAMES.len();
+        members[at].child.kill().map_err(text)?;
+        let last: Vec<Said> = members[at].said.iter().collect();
+        last.into_iter().for_each(|said| storm.record.hear(said));
+        members[at] = storm.start(at)?;
+        members[at].order(&Order::Work)?;
+    }
+    for member in &mut members {
+        storm.run(member, &Order::Stop)?;
+    }
+    let notes: usize = storm.record.notes.values().map(BTreeSet::len).sum();
+    println!("{notes} writes acknowledged, {} kills", plan.kills);
+    let view = storm.settle(&mut members)?;
+    storm.check(&view)?;
+    storm.sell_out(&mut members, &view)?;
+    println!("nothing is lost, and every seat was sold once");
+    Ok(())
+}
+
+impl Storm {
+    fn start(&mut self, at: usize) -> Result<Member, String> {
+        let identity = self.ca.issue(NAMES[at]).map_err(text)?;
+        let mut peers = self.listen.clone();
+        let listen = peers.remove(at);
+        self.starts += 1;
+        let start = Start {
+            ca: self.ca.cert_pem().to_owned(),
+            cert: identity.cert_pem().to_owned(),
+            key: identity.key_pem().to_owned(),
+            data: self.place.join(NAMES[at]),
+            listen,
+            peers,
+            documents: self.documents,
+            first: self.starts << 32,
+        };
+        let mut member = Member::spawn()?;
+        member.order(&Order::Start(start))?;
+        match member.said.recv().map_err(|_| format!("{} ended by itself", NAMES[at]))? {
+            Said::Ready { after, memory, resting } => {
+                println!("{} started in {after:.1?} with {resting} documents and {memory} kB", NAMES[at]);
+                Ok(member)
+            }
+            other => Err(format!("{} said {other:?}", NAMES[at])),
+        }
+    }
+
+    /// Gives an order, and waits until it is done.
+    fn run(&mut self, member: &mut Member, order: &Order) -> Result<View, String> {
+        member.order(order)?;
+        self.wait(member)
+    }
+
+    fn wait(&mut self, member: &Member) -> Result<View, String> {
+        let mut view = View::new();
+        loop {
+            match member.said.recv().map_err(|_| "a host ended by itself".to_owned())? {
+                Said::Done { .. } => return Ok(view),
+                Said::Document { number, notes, seats } => _ = view.insert(number, (notes, seats)),
+                said => self.record.hear(said),
+            }
+        }
+    }
+
+    /// Waits until all hosts show the same.
+    fn settle(&mut self, members: &mut [Member]) -> Result<View, String> {
+        let begun = Instant::now();
+        loop {
+            let views = members.iter_mut().map(|member| self.run(member, &Order::Show));
+            let mut views = views.collect::<Result<Vec<_>, _>>()?;
+            let differ = |number: &u64| views.iter().any(|view| view.get(number) != views[0].get(number));
+            let differing: Vec<u64> = (0..self.documents).filter(differ).collect();
+            if differing.is_empty() {
+                println!("the hosts are equal after {:.1?}", begun.elapsed());
+                return Ok(views.remove(0));
+            }
+            if begun.elapsed() > PATIENCE {
+                let first = differing[0];
+                let shown: Vec<_> = views.iter().map(|view| &view[&first]).collect();
+                return Err(format!("{} documents differ; {first} is {shown:?}", differing.len()));
+            }
+            sleep(Duration::from_millis(200));
+        }
+    }
+
+    fn check(&self, view: &View) -> Result<(), String> {
+        for (number, notes) in &self.record.notes {
+            let shown: BTreeSet<u64> = view[number].0.iter().copied().collect();
+            if let Some(lost) = notes.difference(&shown).next() {
+                return Err(format!("the note {lost} of document {number} is lost"));
+            }
+        }
+        for (number, sold) in &self.record.sold {
+            // A killed host may not have reported its last sales.
+            if sold + view[number].1 > SEATS {
+                return Err(format!("document {number}: {sold} seats sold, and {} left", view[number].1));
+            }
+        }
+        Ok(())
+    }
+
+    fn sell_out(&mut self, members: &mut [Member], view: &View) -> Result<(), String> {
+        let sample: Vec<u64> = (0..self.documents.min(SAMPLE)).collect();
+        let before: u64 = sample.iter().map(|number| view[number].1).sum();
+        self.record.sold.clear();
+        for member in &mut *members {
+            member.order(&Order::SellOut(sample.clone()))?;
+        }
+        for member in &*members {
+            self.wait(member)?;
+        }
+        let sold: u64 = self.record.sold.values().sum();
+        println!("{sold} of {before} seats sold in {} documents", sample.len());
+        if sold == before { Ok(()) } else { Err("some seats cannot be sold, or were sold twice".to_owned()) }
+    }
+}
+
+impl Member {
+    fn spawn() -> Result<Self, String> {
+        let mut command = Command::new(std::env::current_exe().map_err(text)?);
+        let mut child =
+            command.arg(AS_MEMBER).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(text)?;
+        let orders = child.stdin.take().ok_or("no pipe")?;
+        let output = child.stdout.take().ok_or("no pipe")?;
+        let (sender, said) = channel();
+        thread::spawn(move || {
+            // The kill can cut the last line. An incomplete line does not count.
+            let lines = BufReader::new(output).lines().map_while(Result::ok);
+            for said in lines.map_while(|line| serde_json::from_str(&line).ok()) {
+                if sender.send(said).is_err() {
+                    return;
+                }
+            }
+        });
+        Ok(Self { child, orders, said })
+    }
+
+    fn order(&mut self, order: &Order) -> Result<(), String> {
+        let mut line = serde_json::to_vec(order).map_err(text)?;
+        line.push(b'\n');
+        self.orders.write_all(&line).map_err(|error| format!("a host is gone: {error}"))
+    }
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}

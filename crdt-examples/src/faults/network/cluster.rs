@@ -1,0 +1,150 @@
+//! Three nodes on separate hosts. All of them write.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use crdt_examples::faults::writer::{Cluster, Place, RANGE, Said, View};
+
+use super::scenarios::Scene;
+use super::topology::{Network, address};
+
+pub(crate) const TOKYO: usize = 0;
+pub(crate) const OSAKA: usize = 1;
+/// The node at the other end of the line.
+pub(crate) const LONDON: usize = 2;
+const NAMES: [&str; 3] = ["tokyo", "osaka", "london"];
+const ALL: [usize; 3] = [TOKYO, OSAKA, LONDON];
+
+/// The address of every node: all addresses of its host.
+const PORT: u16 = 4400;
+/// The pause between two writes of a node.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The time limit for an expected effect. On an idle machine it takes a second or two.
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+/// The time in which a forbidden effect must not appear.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// Three nodes, their hosts and their stores.
+pub(crate) struct Stage {
+    pub(crate) cluster: Cluster,
+    pub(crate) network: Network,
+    pub(crate) dir: PathBuf,
+    ballast: usize,
+}
+
+impl Stage {
+    /// Starts all nodes and waits until they are linked.
+    pub(crate) fn set(number: usize, scene: &Scene) -> Result<Self, String> {
+        let dir = format!("crdt-network-test-{}-{}", std::process::id(), scene.name);
+        let dir = std::env::temp_dir().join(dir);
+        fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
+        let (cluster, network) = (Cluster::new(&NAMES)?, Network::new(number, NAMES.len())?);
+        let mut stage = Self { cluster, network, dir, ballast: scene.ballast };
+        ALL.iter().try_for_each(|node| stage.start(*node))?;
+        stage.is_whole()?;
+        Ok(stage)
+    }
+
+    /// Starts a node on its host with its store.
+    pub(crate) fn start(&mut self, node: usize) -> Result<(), String> {
+        let listen = SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT));
+        let others = ALL.iter().filter(|other| **other != node);
+        let peers = others.map(|other| SocketAddr::from((address(*other), PORT))).collect();
+        let data = self.dir.join(format!("{}.redb", NAMES[node]));
+        let place = Place { listen, peers, data, pause: PAUSE, ballast: self.ballast };
+        self.cluster.start(node, place, &self.network.host(node).through())
+    }
+
+    /// Waits until each node is linked to both others and has stored all updates that must be everywhere.
+    /// Returns the time that it took.
+    pub(crate) fn is_whole(&mut self) -> Result<Duration, String> {
+        let begun = Instant::now();
+        for node in ALL {
+            self.until(node, "linked to both others", |view| view.links == 2)?;
+        }
+        self.cluster.listen()?;
+        let owed = self.cluster.record().owed();
+        self.cluster.hold(&ALL, &owed, LIMIT)?;
+        Ok(begun.elapsed())
+    }
+
+    /// Waits until the state of a node fits.
+    pub(crate) fn until(
+        &mut self,
+        node: usize,
+        what: &str,
+        holds: impl Fn(&View) -> bool,
+    ) -> Result<(), String> {
+        let begun = Instant::now();
+        while !holds(&self.cluster.view(node)?) {
+            if begun.elapsed() > LIMIT {
+                return Err(format!("{} is not {what} after {LIMIT:?}", NAMES[node]));
+            }
+            sleep(Duration::from_millis(20));
+        }
+        Ok(())
+    }
+
+    /// Checks that new writes of one node reach the other.
+    pub(crate) fn passes(&mut self, from: usize, to: usize) -> Result<(), String> {
+        if self.is_shown(from, to, LIMIT)? {
+            Ok(())
+        } else {
+            Err(format!("nothing of {} gets to {}", NAMES[from], NAMES[to]))
+        }
+    }
+
+    /// Checks that new writes of one node do not reach the other. Otherwise the scene has no effect.
+    pub(crate) fn does_not_pass(&mut self, from: usize, to: usize) -> Result<(), String> {
+        if self.is_shown(from, to, LOOK)? {
+            Err(format!("what {} writes gets to {} all the same", NAMES[from], NAMES[to]))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether `to` shows a new write of `from` within this time.
+    fn is_shown(&mut self, from: usize, to: usize, limit: Duration) -> Result<bool, String> {
+        let next = self.next_of(from)?;
+        let later = next..(next / RANGE + 1) * RANGE;
+        let begun = Instant::now();
+        loop {
+            if self.cluster.view(to)?.elements.range(later.clone()).next().is_some() {
+                return Ok(true);
+            }
+            if begun.elapsed() > limit {
+                return Ok(false);
+            }
+            sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Returns the first element that a node writes after its messages so far.
+    fn next_of(&mut self, node: usize) -> Result<u64, String> {
+        // Meanwhile, older writes reach the record.
+        sleep(Duration::from_millis(100));
+        self.cluster.listen()?;
+        loop {
+            if let Said::Wrote(update) = self.cluster.next(node)? {
+                return Ok(update.added);
+            }
+        }
+    }
+
+    /// Returns the number of connections of all nodes since their start.
+    pub(crate) fn made(&mut self) -> Result<u64, String> {
+        let mut made = 0;
+        for node in ALL {
+            made += self.cluster.view(node)?.made;
+        }
+        Ok(made)
+    }
+
+    /// Deletes the stores.
+    pub(crate) fn strike(self) -> Result<(), String> {
+        fs::remove_dir_all(&self.dir).map_err(|error| format!("{}: {error}", self.dir.display()))
+    }
+}

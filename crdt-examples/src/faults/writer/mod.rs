@@ -1,0 +1,14 @@
+//! Nodes for tests that kill processes or damage networks. Each node is a process that writes without a pause
+//! and reports every write. A record of the reports gives the expected result.
+
+mod cluster;
+mod messages;
+mod node;
+mod oracle;
+mod process;
+
+pub use cluster::{Cluster, RANGE};
+pub use messages::{Order, Place, Said, Start, Update, View};
+pub use node::serve;
+pub use oracle::{Record, Sums};
+pub use process::{AS_MEMBER, Process};

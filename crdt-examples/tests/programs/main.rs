@@ -1,0 +1,7 @@
+//! All tests of the programs in this package, and of the pages that name them.
+
+mod demo;
+mod faults;
+mod released;
+mod units;
+mod use_cases;
