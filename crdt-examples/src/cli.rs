@@ -1,9 +1,8 @@
-//! Error messages of the programs: one line, and an exit status.
+//! The output that all programs share: help, version, and errors on one line.
 
 use std::fmt::Display;
+use std::io::{Write, stdout};
 use std::process::ExitCode;
-
-pub use crdt_host::health::one_line;
 
 /// The exit status for invalid arguments.
 pub const BAD_ARGUMENTS: u8 = 2;
@@ -14,6 +13,32 @@ pub const FAILED: u8 = 1;
 pub fn fail(program: &str, error: impl Display, status: u8) -> ExitCode {
     eprintln!("{program}: {}", one_line(&error.to_string()));
     ExitCode::from(status)
+}
+
+/// Prints a help text and returns the exit status.
+pub fn print(text: &str) -> ExitCode {
+    // A reader that closes the pipe early has read enough.
+    let _ = stdout().write_all(text.as_bytes());
+    ExitCode::SUCCESS
+}
+
+/// Prints the name and version of a program and returns the exit status.
+pub fn version(program: &str) -> ExitCode {
+    print(&format!("{program} {}\n", env!("CARGO_PKG_VERSION")))
+}
+
+/// Returns the text with its control characters escaped.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    let mut line = String::new();
+    for char in text.chars() {
+        if char.is_control() {
+            line.extend(char.escape_default());
+        } else {
+            line.push(char);
+        }
+    }
+    line
 }
 
 #[cfg(test)]

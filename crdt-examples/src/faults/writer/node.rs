@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If the node does not start, or fails later.
+#[inline] // Only the programs that call it compile a node of `Notes`. The demo does not.
 pub fn serve() -> Result<(), String> {
     let (sender, orders) = mpsc::channel(1);
     thread::spawn(move || {
@@ -158,6 +159,7 @@ async fn reach<F: Future<Output = Result<(), WaitError>>>(wait: impl Fn() -> F) 
     }
 }
 
+#[inline] // As for `serve`.
 fn view(node: &Node<Notes>) -> Result<Said, String> {
     let fingerprint = node.fingerprint().map_err(text)?;
     let elements = node.read(|notes| notes.elements.iter().copied().collect()).map_err(text)?;

@@ -1,9 +1,10 @@
-//! `gossip-demo --web`: three regions in the browser.
+//! Three regions in the browser. `gossip-demo --web` starts this program.
 
 mod regions;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::Arc;
 
 use axum::extract::ws::WebSocketUpgrade;
@@ -13,10 +14,22 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use crdt_core::ReplicaId;
+use crdt_examples::cli;
 use crdt_web::server::{Guest, Refusal, serve};
+use lexopt::{Parser, ValueExt};
 use tokio::net::TcpListener;
 
 use self::regions::{LinkOrder, Regions};
+
+const HELP: &str = "\
+gossip-demo-web: the server behind gossip-demo --web
+
+usage: gossip-demo-web [--listen ADDRESS]
+
+  --listen ADDRESS  where the browser finds the regions [127.0.0.1:8080]
+  -h, --help        this text
+  -V, --version     the version
+";
 
 /// The files of the npm package. The demo serves no others.
 const PACKAGE: [&str; 6] =
@@ -29,9 +42,31 @@ struct Demo {
     package: Vec<(&'static str, Vec<u8>)>,
 }
 
+fn main() -> ExitCode {
+    start().unwrap_or_else(|error| {
+        cli::fail("gossip-demo-web", format!("{error}; see gossip-demo-web --help"), cli::BAD_ARGUMENTS)
+    })
+}
+
+/// Carries out the command line. An error means invalid arguments.
+fn start() -> Result<ExitCode, lexopt::Error> {
+    use lexopt::Arg::{Long, Short};
+    let mut args = Parser::from_env();
+    let mut listen = SocketAddr::from(([127, 0, 0, 1], 8080));
+    while let Some(arg) = args.next()? {
+        match arg {
+            Long("help") | Short('h') => return Ok(cli::print(HELP)),
+            Long("version") | Short('V') => return Ok(cli::version("gossip-demo-web")),
+            Long("listen") => listen = args.value()?.parse()?,
+            other => return Err(other.unexpected()),
+        }
+    }
+    Ok(run(listen).map_or_else(|error| cli::fail("gossip-demo", error, cli::FAILED), |()| ExitCode::SUCCESS))
+}
+
 /// Serves the demo until the process ends.
-pub(crate) fn run(listen: SocketAddr) -> Result<(), String> {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crdt-web/npm");
+fn run(listen: SocketAddr) -> Result<(), String> {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crdt-web/npm");
     let package = PACKAGE.into_iter().map(|name| read(package.join(name)).map(|bytes| (name, bytes)));
     let package = package.collect::<Result<_, _>>()?;
     let runtime = tokio::runtime::Runtime::new().map_err(|error| error.to_string())?;

@@ -27,7 +27,7 @@ pub(super) struct LinkOrder {
 }
 
 #[derive(Serialize)]
-pub(super) struct Picture {
+pub(super) struct Status {
     regions: Vec<Region>,
     cuts: BTreeSet<[&'static str; 2]>,
 }
@@ -88,7 +88,7 @@ impl Regions {
         true
     }
 
-    pub(super) fn status(&self) -> Picture {
+    pub(super) fn status(&self) -> Status {
         let all: Vec<_> = self
             .nodes
             .iter()
@@ -108,7 +108,7 @@ impl Regions {
             fingerprint: format!("{fingerprint:032x}"),
         });
         let cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Picture { regions: regions.collect(), cuts }
+        Status { regions: regions.collect(), cuts }
     }
 }
 
