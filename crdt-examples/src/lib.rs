@@ -3,6 +3,7 @@
 
 pub mod cli;
 pub mod faults;
+pub mod process;
 pub mod shop;
 
 #[doc(hidden)]

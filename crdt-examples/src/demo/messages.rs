@@ -2,17 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::{self, BufRead, Read, Write};
 use std::net::SocketAddr;
 use std::ops::{Add, Sub};
 
 use crdt_examples::shop::{Change, View};
 use crdt_sync::Token;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-/// The longest line that either side accepts. The state in the largest run takes a tenth of it.
-const MAX_LINE: u64 = 16 << 20;
 
 /// A region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,31 +125,12 @@ impl Sub for Sent {
     }
 }
 
-/// Reads the next message. Returns nothing if the other side is gone.
-pub(crate) fn read_message<T: DeserializeOwned>(from: &mut impl BufRead) -> io::Result<Option<T>> {
-    let mut line = Vec::new();
-    from.take(MAX_LINE).read_until(b'\n', &mut line)?;
-    if line.is_empty() {
-        return Ok(None);
-    }
-    if line.last() != Some(&b'\n') {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a line is too long or breaks off"));
-    }
-    Ok(Some(serde_json::from_slice(&line)?))
-}
-
-/// Writes one message.
-pub(crate) fn write_message(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    to.write_all(&line)?;
-    to.flush()
-}
-
 #[cfg(test)]
 mod tests {
     use crdt_core::clock::CausalContext;
     use crdt_core::{Dot, ReplicaId};
+    use crdt_examples::process::{read_message, write_message};
+    use serde::de::DeserializeOwned;
 
     use super::*;
 
@@ -182,14 +158,5 @@ mod tests {
         assert_eq!(there_and_back(&pulse), pulse);
         let view = Answer::View(View { likes: i128::from(i64::MIN), ..View::default() });
         assert_eq!(there_and_back(&view), view);
-    }
-
-    #[test]
-    fn a_line_without_end_is_refused_and_the_end_is_no_error() {
-        let endless = io::BufReader::new(io::repeat(b'x').take(MAX_LINE + 1));
-        assert!(read_message::<Order>(&mut { endless }).is_err());
-        assert!(read_message::<Order>(&mut &b"\"Pulse\""[..]).is_err());
-        assert!(read_message::<Order>(&mut &b"\"Dance\"\n"[..]).is_err());
-        assert_eq!(read_message::<Order>(&mut &b""[..]).unwrap(), None);
     }
 }

@@ -7,11 +7,12 @@ use std::thread;
 use std::time::Duration;
 
 use crdt_examples::cli;
+use crdt_examples::process::{read_message, write_message};
 use crdt_examples::shop::{Change, Shop, View};
 use crdt_sync::{Identity, NetConfig, Node, PeerState};
 use tokio::runtime::{self, Runtime};
 
-use super::messages::{Answer, Order, Pulse, Sent, Start, read_message, write_message};
+use super::messages::{Answer, Order, Pulse, Sent, Start};
 
 /// The time limit for copies of a write in other processes.
 const COPY_LIMIT: Duration = Duration::from_secs(20);

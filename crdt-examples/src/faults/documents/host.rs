@@ -1,6 +1,6 @@
 //! One host of the test. It writes until it is told to stop, and reports every write that its store has.
 
-use std::io::{BufRead, Write, stdin, stdout};
+use std::io::{BufRead, stdin, stdout};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::exit;
@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crdt_core::{BoundedCounter, Crdt, OrSet};
+use crdt_examples::process::write_message;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Identity, Node, WaitError};
 use serde::{Deserialize, Serialize};
@@ -207,10 +208,7 @@ fn memory() -> u64 {
 }
 
 fn say(said: &Said) -> Result<(), String> {
-    let mut line = serde_json::to_vec(said).map_err(text)?;
-    line.push(b'\n');
-    let mut out = stdout().lock();
-    out.write_all(&line).and_then(|()| out.flush()).map_err(text)
+    write_message(&mut stdout().lock(), said).map_err(text)
 }
 
 fn text(error: impl ToString) -> String {

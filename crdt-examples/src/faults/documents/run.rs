@@ -1,15 +1,14 @@
 //! Starts and kills the hosts, and compares them with a record of their reports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread::{self, sleep};
+use std::process::Command;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crdt_examples::faults::writer::AS_MEMBER;
+use crdt_examples::process::Process;
 use crdt_sync::certs::Ca;
 
 use super::Plan;
@@ -20,20 +19,6 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The number of documents whose last seats are sold at the end.
 const SAMPLE: u64 = 100;
-
-struct Member {
-    child: Child,
-    orders: ChildStdin,
-    said: Receiver<Said>,
-}
-
-/// Leaves no process behind, however the test ends.
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
 
 /// The reports of the hosts.
 #[derive(Default)]
@@ -88,16 +73,15 @@ fn rage_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
     storm.settle(&mut members)?;
 
     for member in &mut members {
-        member.order(&Order::Work)?;
+        member.send(&Order::Work).map_err(gone)?;
     }
     for kill in 0..plan.kills as usize {
         sleep(Duration::from_millis(500 + 300 * (kill as u64 % 5)));
         let at = kill % NAMES.len();
-        members[at].child.kill().map_err(text)?;
-        let last: Vec<Said> = members[at].said.iter().collect();
+        let last: Vec<Said> = members[at].kill().map_err(text)?;
         last.into_iter().for_each(|said| storm.record.hear(said));
         members[at] = storm.start(at)?;
-        members[at].order(&Order::Work)?;
+        members[at].send(&Order::Work).map_err(gone)?;
     }
     for member in &mut members {
         storm.run(member, &Order::Stop)?;
@@ -112,7 +96,7 @@ fn rage_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
 }
 
 impl Storm {
-    fn start(&mut self, at: usize) -> Result<Member, String> {
+    fn start(&mut self, at: usize) -> Result<Process, String> {
         let identity = self.ca.issue(NAMES[at]).map_err(text)?;
         let mut peers = self.listen.clone();
         let listen = peers.remove(at);
@@ -127,9 +111,9 @@ impl Storm {
             documents: self.documents,
             first: self.starts << 32,
         };
-        let mut member = Member::spawn()?;
-        member.order(&Order::Start(start))?;
-        match member.said.recv().map_err(|_| format!("{} ended by itself", NAMES[at]))? {
+        let mut member = spawn()?;
+        member.send(&Order::Start(start)).map_err(gone)?;
+        match member.receive(Duration::MAX).map_err(|_| format!("{} ended by itself", NAMES[at]))? {
             Said::Ready { after, memory, resting } => {
                 println!("{} started in {after:.1?} with {resting} documents and {memory} kB", NAMES[at]);
                 Ok(member)
@@ -139,15 +123,15 @@ impl Storm {
     }
 
     /// Gives an order, and waits until it is done.
-    fn run(&mut self, member: &mut Member, order: &Order) -> Result<View, String> {
-        member.order(order)?;
+    fn run(&mut self, member: &mut Process, order: &Order) -> Result<View, String> {
+        member.send(order).map_err(gone)?;
         self.wait(member)
     }
 
-    fn wait(&mut self, member: &Member) -> Result<View, String> {
+    fn wait(&mut self, member: &Process) -> Result<View, String> {
         let mut view = View::new();
         loop {
-            match member.said.recv().map_err(|_| "a host ended by itself".to_owned())? {
+            match member.receive(Duration::MAX).map_err(|_| "a host ended by itself".to_owned())? {
                 Said::Done { .. } => return Ok(view),
                 Said::Document { number, notes, seats } => _ = view.insert(number, (notes, seats)),
                 said => self.record.hear(said),
@@ -156,7 +140,7 @@ impl Storm {
     }
 
     /// Waits until all hosts show the same.
-    fn settle(&mut self, members: &mut [Member]) -> Result<View, String> {
+    fn settle(&mut self, members: &mut [Process]) -> Result<View, String> {
         let begun = Instant::now();
         loop {
             let views = members.iter_mut().map(|member| self.run(member, &Order::Show));
@@ -192,12 +176,12 @@ impl Storm {
         Ok(())
     }
 
-    fn sell_out(&mut self, members: &mut [Member], view: &View) -> Result<(), String> {
+    fn sell_out(&mut self, members: &mut [Process], view: &View) -> Result<(), String> {
         let sample: Vec<u64> = (0..self.documents.min(SAMPLE)).collect();
         let before: u64 = sample.iter().map(|number| view[number].1).sum();
         self.record.sold.clear();
         for member in &mut *members {
-            member.order(&Order::SellOut(sample.clone()))?;
+            member.send(&Order::SellOut(sample.clone())).map_err(gone)?;
         }
         for member in &*members {
             self.wait(member)?;
@@ -208,31 +192,13 @@ impl Storm {
     }
 }
 
-impl Member {
-    fn spawn() -> Result<Self, String> {
-        let mut command = Command::new(std::env::current_exe().map_err(text)?);
-        let mut child =
-            command.arg(AS_MEMBER).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(text)?;
-        let orders = child.stdin.take().ok_or("no pipe")?;
-        let output = child.stdout.take().ok_or("no pipe")?;
-        let (sender, said) = channel();
-        thread::spawn(move || {
-            // The kill can cut the last line. An incomplete line does not count.
-            let lines = BufReader::new(output).lines().map_while(Result::ok);
-            for said in lines.map_while(|line| serde_json::from_str(&line).ok()) {
-                if sender.send(said).is_err() {
-                    return;
-                }
-            }
-        });
-        Ok(Self { child, orders, said })
-    }
+fn spawn() -> Result<Process, String> {
+    let program = std::env::current_exe().map_err(text)?;
+    Process::spawn(Command::new(program).arg(AS_MEMBER)).map_err(text)
+}
 
-    fn order(&mut self, order: &Order) -> Result<(), String> {
-        let mut line = serde_json::to_vec(order).map_err(text)?;
-        line.push(b'\n');
-        self.orders.write_all(&line).map_err(|error| format!("a host is gone: {error}"))
-    }
+fn gone(error: std::io::Error) -> String {
+    format!("a host is gone: {error}")
 }
 
 fn text(error: impl ToString) -> String {

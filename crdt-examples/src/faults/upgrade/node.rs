@@ -1,13 +1,13 @@
 //! A process of `gossip-node`, driven by its input and read by its output.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use crdt_examples::process;
 
 /// How long nodes may take to agree. They need less than a second on an idle machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -15,9 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Process {
     name: &'static str,
     address: SocketAddr,
-    child: Child,
-    input: Option<ChildStdin>,
-    lines: Receiver<String>,
+    child: process::Process,
 }
 
 impl Process {
@@ -29,10 +27,8 @@ impl Process {
         seeds: &[SocketAddr],
     ) -> Result<Self, String> {
         let failed = |error: std::io::Error| format!("{name} did not start: {error}");
-        let address =
-            UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).map_err(failed)?;
         let mut command = Command::new(program);
-        command.args(["--name", name, "--listen", &address.to_string()]);
+        command.args(["--name", name, "--listen", "127.0.0.1:0"]);
         command.arg("--data").arg(dir.join("data"));
         command.arg("--ca").arg(dir.join("ca.pem"));
         command.arg("--cert").arg(dir.join(format!("{name}.pem")));
@@ -40,18 +36,12 @@ impl Process {
         for seed in seeds {
             command.args(["--peer", &seed.to_string()]);
         }
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
-        let input = child.stdin.take();
-        let output = child.stdout.take().ok_or_else(|| format!("{name} has no output"))?;
-        let (sender, lines) = channel();
-        thread::spawn(move || {
-            for line in BufReader::new(output).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
-        });
-        Ok(Self { name, address, child, input, lines })
+        let child = process::Process::spawn(&mut command).map_err(failed)?;
+        let first = child.receive_line(PATIENCE).map_err(failed)?;
+        // The line is "NAME listens on ADDRESS; type help".
+        let address = first.split([' ', ';']).nth(3).and_then(|address| address.parse().ok());
+        let address = address.ok_or_else(|| format!("{name} printed no address: {first}"))?;
+        Ok(Self { name, address, child })
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -60,8 +50,7 @@ impl Process {
 
     /// Types a line.
     pub(crate) fn order(&mut self, line: &str) -> Result<(), String> {
-        let input = self.input.as_mut().ok_or_else(|| format!("{} was told to quit", self.name))?;
-        writeln!(input, "{line}").map_err(|error| format!("{} takes no input: {error}", self.name))
+        self.child.send_line(line).map_err(|error| format!("{} takes no input: {error}", self.name))
     }
 
     /// Waits until the node shows exactly these facts.
@@ -88,7 +77,7 @@ impl Process {
         let mut facts = BTreeSet::new();
         let mut ended = false;
         while !ended {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.child.receive_line(PATIENCE);
             let line = line.map_err(|_| format!("{} does not answer, or has ended", self.name))?;
             ended = line.starts_with("  fingerprint ");
             if let Some(fact) = line.strip_prefix("  cart ") {
@@ -103,14 +92,5 @@ impl Process {
         self.order("quit")?;
         let ended = self.child.wait().map_err(|error| format!("{}: {error}", self.name))?;
         if ended.success() { Ok(()) } else { Err(format!("{} ended with {ended}", self.name)) }
-    }
-}
-
-/// No process is left behind, however the test ends.
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

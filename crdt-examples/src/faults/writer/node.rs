@@ -1,6 +1,6 @@
 //! One node of a test. It writes without a pause and reports each write, and each acknowledgement.
 
-use std::io::{self, BufRead, Write, stdin, stdout};
+use std::io::{BufRead, stdin, stdout};
 use std::process::exit;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +14,7 @@ use tokio::runtime;
 use tokio::sync::{mpsc, watch};
 
 use super::messages::{Order, Place, Said, Start, Update, View};
+use crate::process::write_message;
 
 /// The replicated document.
 #[derive(Crdt)]
@@ -168,10 +169,7 @@ fn view(node: &Node<Notes>) -> Result<Said, String> {
 }
 
 fn say(said: &Said) -> Result<(), String> {
-    let mut line = serde_json::to_vec(said).map_err(text)?;
-    line.push(b'\n');
-    let mut out = stdout().lock();
-    out.write_all(&line).and_then(|()| out.flush()).map_err(|error: io::Error| text(error))
+    write_message(&mut stdout().lock(), said).map_err(text)
 }
 
 fn text(error: impl ToString) -> String {
