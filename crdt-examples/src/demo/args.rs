@@ -23,6 +23,7 @@ usage: gossip-demo [--quick | --updates N]
   --web         open the regions in a browser: type, drag cards, cut and heal links
   --listen ADDRESS  where the browser finds them [127.0.0.1:8080]
   -h, --help    this text
+  -V, --version the version
 ";
 
 /// The task that the arguments select.
@@ -42,6 +43,7 @@ pub(crate) enum Task {
     Region,
     /// Print [`HELP`].
     Help,
+    Version,
 }
 
 /// Reads the arguments, without the program's name.
@@ -53,6 +55,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
         let wanted = match arg {
             Long("as-region") => return Ok(Task::Region),
             Long("help") | Short('h') => return Ok(Task::Help),
+            Long("version") | Short('V') => return Ok(Task::Version),
             Long("web") => {
                 web = true;
                 continue;

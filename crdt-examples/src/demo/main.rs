@@ -11,7 +11,7 @@ mod report;
 mod stories;
 mod web;
 
-use std::io::{Write, stdout};
+use std::io::stdout;
 use std::process::ExitCode;
 
 use args::Task;
@@ -28,11 +28,8 @@ fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => cli::fail("gossip-demo", error, cli::FAILED),
         },
-        Ok(Task::Help) => {
-            // A reader that closes the pipe early has read enough.
-            let _ = stdout().write_all(args::HELP.as_bytes());
-            ExitCode::SUCCESS
-        }
+        Ok(Task::Help) => cli::print(args::HELP),
+        Ok(Task::Version) => cli::version("gossip-demo"),
         Err(error) => {
             cli::fail("gossip-demo", format!("{error}; see gossip-demo --help"), cli::BAD_ARGUMENTS)
         }

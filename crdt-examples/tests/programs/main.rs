@@ -1,5 +1,6 @@
 //! All tests of the programs in this package, and of the pages that name them.
 
+mod cli;
 mod demo;
 mod faults;
 mod released;

@@ -12,7 +12,7 @@ gossip-node: one node of a cluster, to type at
 usage: gossip-node --name NAME --listen ADDRESS --ca FILE --cert FILE --key FILE [--peer HOST:PORT]...
                    [--data DIR] [--allow NETWORK]... [--http ADDRESS] [--service]
        gossip-node certs --dir DIR NAME...
-       gossip-node doctor FILE FILE
+       gossip-node diff FILE FILE
 
   --name NAME       who the node is; the certificate must say the same
   --listen ADDRESS  where it takes connections (UDP), for example 127.0.0.1:4401
@@ -28,10 +28,11 @@ usage: gossip-node --name NAME --listen ADDRESS --ca FILE --cert FILE --key FILE
   --service         run until a signal comes, whatever happens to the input. This is the default with --http, and
                     if the input is /dev/null, as under systemd and in a container
   -h, --help        this text
+  -V, --version     the version
 
 certs makes DIR/ca.pem and DIR/ca.key, unless they are there, and DIR/NAME.pem and DIR/NAME.key for
-each name. doctor compares the databases of two nodes that do not run, or copies of them, and names the
-updates, keys and dots that only one of them has.
+each name. diff compares the databases of two nodes that do not run, or copies of them, and names the
+updates, keys and dots that only one of them has. doctor is another name for diff.
 
 Type help when the node runs. Without --data it keeps its data in memory only, and gets it back from the
 other nodes when it starts again.
@@ -51,11 +52,12 @@ pub(crate) enum Task {
         names: Vec<String>,
     },
     /// Compare two databases.
-    Doctor {
+    Diff {
         one: PathBuf,
         other: PathBuf,
     },
     Help,
+    Version,
 }
 
 /// The settings of a node.
@@ -84,6 +86,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
     while let Some(arg) = args.next()? {
         match arg {
             Long("help") | Short('h') => return Ok(Task::Help),
+            Long("version") | Short('V') => return Ok(Task::Version),
             Long("name") => once("--name", &mut given.name, args.value()?.string()?)?,
             Long("listen") => once("--listen", &mut given.listen, args.value()?.parse()?)?,
             Long("peer") => given.peers.push(peer(args.value()?.string()?)?),
@@ -95,7 +98,9 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
             Long("http") => once("--http", &mut given.http, args.value()?.parse()?)?,
             Long("service") => given.service = true,
             Value(word) if word == "certs" && given == Given::default() => return certs(&mut args),
-            Value(word) if word == "doctor" && given == Given::default() => return doctor(&mut args),
+            Value(word) if (word == "diff" || word == "doctor") && given == Given::default() => {
+                return diff(&mut args);
+            }
             other => return Err(other.unexpected()),
         }
     }
@@ -140,6 +145,7 @@ fn certs(args: &mut Parser) -> Result<Task, Error> {
     while let Some(arg) = args.next()? {
         match arg {
             Long("help") | Short('h') => return Ok(Task::Help),
+            Long("version") | Short('V') => return Ok(Task::Version),
             Long("dir") => once("--dir", &mut dir, args.value()?.into())?,
             Value(name) => names.push(name.string()?),
             other => return Err(other.unexpected()),
@@ -153,19 +159,20 @@ fn certs(args: &mut Parser) -> Result<Task, Error> {
     }
 }
 
-fn doctor(args: &mut Parser) -> Result<Task, Error> {
+fn diff(args: &mut Parser) -> Result<Task, Error> {
     use lexopt::Arg::{Long, Short, Value};
     let mut files = Vec::new();
     while let Some(arg) = args.next()? {
         match arg {
             Long("help") | Short('h') => return Ok(Task::Help),
+            Long("version") | Short('V') => return Ok(Task::Version),
             Value(file) => files.push(PathBuf::from(file)),
             other => return Err(other.unexpected()),
         }
     }
     match <[PathBuf; 2]>::try_from(files) {
-        Ok([one, other]) => Ok(Task::Doctor { one, other }),
-        Err(_) => Err("doctor takes two files".into()),
+        Ok([one, other]) => Ok(Task::Diff { one, other }),
+        Err(_) => Err("diff and doctor take two files".into()),
     }
 }
 
@@ -212,8 +219,10 @@ mod tests {
         let names = vec!["a".to_owned(), "b".to_owned()];
         assert_eq!(parsed("certs --dir c a b"), Ok(Task::Certs { dir: "c".into(), names }));
         assert_eq!(parsed("certs --help"), Ok(Task::Help));
-        let files = Task::Doctor { one: "a.redb".into(), other: "b.redb".into() };
-        assert_eq!(parsed("doctor a.redb b.redb"), Ok(files));
+        for command in ["diff", "doctor"] {
+            let files = Task::Diff { one: "a.redb".into(), other: "b.redb".into() };
+            assert_eq!(parsed(&format!("{command} a.redb b.redb")), Ok(files));
+        }
     }
 
     #[test]
@@ -235,6 +244,7 @@ mod tests {
             ("certs --dir c".to_owned(), "name of a node"),
             ("start".to_owned(), "start"),
             ("doctor a".to_owned(), "two files"),
+            ("--data d diff a b".to_owned(), "diff"),
             ("doctor a b --dir c".to_owned(), "--dir"),
         ] {
             let error = parsed(&line).unwrap_err();

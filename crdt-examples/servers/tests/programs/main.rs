@@ -1,4 +1,5 @@
 //! All tests of the programs in this package.
 
+mod cli;
 mod node;
 mod units;

@@ -19,6 +19,7 @@ usage: crash-test [--kills N] [--restores N] [--seed N]
   --restores N   after how many of these the database is replaced, half of them by another node's [10]
   --seed N       what decides who is killed, and what comes after it; moments are up to the machine [1]
   -h, --help     this text
+  -V, --version  the version
 ";
 
 /// The task that the arguments select.
@@ -28,6 +29,7 @@ pub(crate) enum Task {
     /// Run as one node.
     Member,
     Help,
+    Version,
 }
 
 /// The number of kills and replaced stores.
@@ -47,6 +49,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
         match arg {
             Long("as-member") => return Ok(Task::Member),
             Long("help") | Short('h') => return Ok(Task::Help),
+            Long("version") | Short('V') => return Ok(Task::Version),
             Long("kills") => plan.kills = args.value()?.parse()?,
             Long("restores") => plan.restores = args.value()?.parse()?,
             Long("seed") => plan.seed = args.value()?.parse()?,

@@ -3,7 +3,6 @@
 mod args;
 mod run;
 
-use std::io::{Write, stdout};
 use std::process::ExitCode;
 
 use crdt_examples::cli;
@@ -24,11 +23,8 @@ fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => cli::fail("crash-test: a node", error, cli::FAILED),
         },
-        Ok(Task::Help) => {
-            // A reader that closes the pipe early has read enough.
-            let _ = stdout().write_all(args::HELP.as_bytes());
-            ExitCode::SUCCESS
-        }
+        Ok(Task::Help) => cli::print(args::HELP),
+        Ok(Task::Version) => cli::version("crash-test"),
         Err(error) => cli::fail("crash-test", format!("{error}; see crash-test --help"), cli::BAD_ARGUMENTS),
     }
 }

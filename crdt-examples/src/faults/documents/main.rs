@@ -22,6 +22,7 @@ usage: documents-test [--documents N] [--kills N]
   --documents N  the number of documents, 1 to 1000000 [10000]
   --kills N      how often a process is killed [20]
   -h, --help     this text
+  -V, --version  the version
 ";
 
 /// The size of a run.
@@ -40,10 +41,8 @@ fn main() -> ExitCode {
             Ok(Some(Long(own))) if AS_MEMBER.ends_with(own) && own.len() + 2 == AS_MEMBER.len() => {
                 return end(host::serve());
             }
-            Ok(Some(Long("help") | Short('h'))) => {
-                print!("{HELP}");
-                return ExitCode::SUCCESS;
-            }
+            Ok(Some(Long("help") | Short('h'))) => return cli::print(HELP),
+            Ok(Some(Long("version") | Short('V'))) => return cli::version("documents-test"),
             Ok(Some(Long("documents"))) => number(&mut args).map(|number| plan.documents = number),
             Ok(Some(Long("kills"))) => number(&mut args).map(|number| plan.kills = number),
             Ok(Some(other)) => Err(other.unexpected()),

@@ -25,6 +25,7 @@ root, or where users may have namespaces of their own. Exit status 0 means that 
 this machine does not allow it.
 
 usage: network-test [SCENE]...
+       network-test --version
 
 Without a scene all are played, at the same time:
 ";
@@ -42,6 +43,7 @@ pub(crate) enum Task {
     /// Run as one node.
     Node,
     Help,
+    Version,
 }
 
 pub(crate) fn help() -> String {
@@ -62,6 +64,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
         match arg {
             Long("as-member") => return Ok(Task::Node),
             Long("help") | Short('h') => return Ok(Task::Help),
+            Long("version") | Short('V') => return Ok(Task::Version),
             Long("left") => left = Some(args.value()?),
             Value(name) => scenes.push(scene(&name.string()?)?),
             other => return Err(other.unexpected()),

@@ -7,7 +7,6 @@ mod report;
 mod scenarios;
 mod topology;
 
-use std::io::{Write, stdout};
 use std::process::ExitCode;
 
 use crdt_examples::cli;
@@ -33,11 +32,8 @@ fn main() -> ExitCode {
             done("network-test", played)
         }
         Ok(Task::Node) => done("network-test: a node", writer::serve()),
-        Ok(Task::Help) => {
-            // A reader that closes the pipe early has read enough.
-            let _ = stdout().write_all(args::help().as_bytes());
-            ExitCode::SUCCESS
-        }
+        Ok(Task::Help) => cli::print(&args::help()),
+        Ok(Task::Version) => cli::version("network-test"),
         Err(error) => {
             cli::fail("network-test", format!("{error}; see network-test --help"), cli::BAD_ARGUMENTS)
         }

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use crdt_examples::cli;
+
 use self::node::Process;
 
 mod node;
@@ -15,6 +17,7 @@ const HELP: &str = "\
 upgrade-test: do nodes of a released program and of this one work together?
 
 usage: upgrade-test RELEASED CURRENT
+       upgrade-test --version
 
 RELEASED and CURRENT are two builds of gossip-node.
 ";
@@ -25,6 +28,11 @@ const STARTS: usize = 260;
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(PathBuf::from).collect();
+    match arguments.first().and_then(|first| first.to_str()) {
+        Some("--help" | "-h") => return cli::print(HELP),
+        Some("--version" | "-V") => return cli::version("upgrade-test"),
+        _ => {}
+    }
     let [released, current] = &arguments[..] else {
         eprint!("{HELP}");
         return ExitCode::from(2);
