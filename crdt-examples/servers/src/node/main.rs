@@ -5,7 +5,6 @@ mod certificates;
 mod command;
 mod diff;
 mod http;
-mod pages;
 mod run;
 
 use std::io::{Write, stdout};

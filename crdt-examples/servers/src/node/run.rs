@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use super::args::Settings;
 use super::certificates;
 use super::command::{self, Command};
-use super::{http, pages};
+use super::http;
 
 /// The length limit for an input line.
 const MAX_LINE: u64 = 64 << 10;
@@ -76,8 +76,7 @@ impl Pages {
     /// Starts to serve the pages. Returns their address.
     fn serve(self, node: Node<Shop>) -> Result<SocketAddr, String> {
         let address = self.listener.local_addr().map_err(text)?;
-        let figures = self.figures;
-        tokio::spawn(http::serve(self.listener, move |path| pages::page(&node, &figures, path)));
+        tokio::spawn(http::serve(self.listener, node, self.figures));
         Ok(address)
     }
 }

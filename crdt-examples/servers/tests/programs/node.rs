@@ -356,7 +356,10 @@ fn an_invalid_http_request_gets_a_cheap_error() {
         head.0 == 200 && head.1.ends_with("\r\n\r\n") && head.1.contains("Content-Length: 6"),
         "{head:?}"
     );
-    assert_eq!(ask(http, "hello\r\n\r\n").0, 400);
+    assert_eq!((get(http, "/ready?verbose=1").0, get(http, "/ready/").0), (200, 404));
+    for wrong in ["hello", "GET /ready", "GET  /ready HTTP/1.1", "GET /ready HTTP/2.0"] {
+        assert_eq!(ask(http, &format!("{wrong}\r\n\r\n")).0, 400, "{wrong}");
+    }
     assert_eq!(ask(http, &format!("GET / HTTP/1.1\r\nX: {}", "x".repeat(20_000))).0, 431);
     // Those who say nothing are cut off, and others are served meanwhile or after.
     let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(http).expect("it listens")).collect();
