@@ -57,9 +57,10 @@ fn the_help_lists_all_options() {
 fn no_process_outlives_a_demo_that_is_killed() {
     let mut demo =
         demo().args(["--updates", "100000"]).stdout(Stdio::piped()).spawn().expect("the demo starts");
-    let table = BufReader::new(demo.stdout.take().expect("its output is piped")).lines();
+    // The pipe stays open. Otherwise the demo would end by itself, at its next line.
+    let mut table = BufReader::new(demo.stdout.take().expect("its output is piped")).lines();
     let number = |line: String| line.split_whitespace().nth(1)?.parse::<u32>().ok();
-    let regions: Vec<u32> = table.map_while(Result::ok).filter_map(number).take(3).collect();
+    let regions: Vec<u32> = table.by_ref().map_while(Result::ok).filter_map(number).take(3).collect();
     let lives = |id: &u32| {
         let state = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
         state.contains("gossip-demo") && !state.contains(") Z ")

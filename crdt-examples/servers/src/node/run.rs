@@ -11,7 +11,7 @@ use crdt_examples::shop::{Shop, View};
 use crdt_host::figures::Figures;
 use crdt_host::signals::{self, Signal, Signals};
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Event, GoneForGood, LinkState, Node, Notice};
+use crdt_sync::{Event, GoneForGood, LinkState, Node, Notice, PeerState};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -97,12 +97,19 @@ impl Session<'_> {
         let (sender, mut lines) = mpsc::channel(1);
         // Reading blocks, and cannot be cancelled. The thread ends with the process.
         thread::spawn(move || read_lines(&sender));
+        let mut shown = facts(node)?;
         let hint = if self.is_service { "" } else { "; type help" };
         self.print(&format!("{} listens on {}{hint}\n", node.name(), node.local_addr()))?;
         if let Some(pages) = pages {
             self.print(&format!("{} answers on http://{}\n", node.name(), pages.serve(node.clone())?))?;
         }
-        let mut shown = facts(node)?;
+        // Links that were made before the subscription have no event.
+        let mut linked = BTreeSet::new();
+        for peer in node.status().map_err(text)?.engine.peers {
+            if peer.state != PeerState::Greeting && linked.insert(peer.name.clone()) {
+                self.print(&format!("* {} is here\n", peer.name))?;
+            }
+        }
         let mut has_input = true;
         loop {
             tokio::select! {
@@ -119,7 +126,7 @@ impl Session<'_> {
                 },
                 notice = events.next() => {
                     let Some(notice) = notice else { return Ok(()) };
-                    if let Some(change) = news(&notice) {
+                    if let Some(change) = news(&notice, &mut linked) {
                         self.print(&change)?;
                     }
                 }
@@ -221,10 +228,15 @@ fn status(node: &Node<Shop>) -> Result<String, String> {
 }
 
 /// Returns the text for an event. Changes of the document are found by a comparison instead.
-fn news(notice: &Notice) -> Option<String> {
+fn news(notice: &Notice, linked: &mut BTreeSet<String>) -> Option<String> {
     match notice {
-        Notice::Event(Event::PeerUp { name, .. }) => Some(format!("* {name} is here\n")),
-        Notice::Event(Event::PeerDown { name, .. }) => Some(format!("* {name} is gone\n")),
+        Notice::Event(Event::PeerUp { name, .. }) => {
+            linked.insert(name.to_string()).then(|| format!("* {name} is here\n"))
+        }
+        Notice::Event(Event::PeerDown { name, .. }) => {
+            linked.remove(&name.to_string());
+            Some(format!("* {name} is gone\n"))
+        }
         Notice::Refused { name, error, .. } => Some(format!("* no link to {name}: {error}\n")),
         Notice::Health(health) => Some(format!("* {health}\n")),
         _ => None,

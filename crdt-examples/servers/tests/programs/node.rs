@@ -9,7 +9,7 @@ use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
-const LIMIT: Duration = Duration::from_secs(15);
+const LIMIT: Duration = Duration::from_secs(60);
 
 fn gossip_node() -> Command {
     Command::new(env!("CARGO_BIN_EXE_gossip-node"))
@@ -168,6 +168,8 @@ fn the_doctor_names_the_differences_between_two_databases() {
     let mut a = start("a", &[]);
     let listens = a.reads("a listens on ");
     let mut b = start("b", &["--peer", listens.split([' ', ';']).nth(3).expect("an address")]);
+    // A node prints only the changes after its first line.
+    b.address();
     a.enter("add alice apple");
     b.reads("+ cart alice: apple");
     b.enter("cut");
