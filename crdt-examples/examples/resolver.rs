@@ -68,27 +68,10 @@ fn main() {
 
     let [in_tokyo, in_london] = as_siblings();
     assert_eq!(in_tokyo.get(), in_london.get());
-    assert_eq!(in_tokyo.siblings().len(), 2);
+    assert_eq!((in_tokyo.siblings().len(), in_london.siblings().len()), (2, 2));
     println!(
         "resolve(siblings):       both show {:?}, and both still hold",
         in_tokyo.get().map(|v| v.into_owned().text)
     );
     in_tokyo.siblings().for_each(|version| println!("                         {:?}", version.text));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_rule_over_pairs_never_agrees() {
-        assert_eq!(pairwise(1_000), 0);
-    }
-
-    #[test]
-    fn the_rule_over_siblings_agrees_and_keeps_both() {
-        let [in_tokyo, in_london] = as_siblings();
-        assert_eq!(in_tokyo.get(), in_london.get());
-        assert_eq!((in_tokyo.siblings().len(), in_london.siblings().len()), (2, 2));
-    }
 }

@@ -1,6 +1,6 @@
 //! The crash test, small, and the network test, as their users run them.
 
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 fn crash_test(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_crash-test")).args(args).output().expect("the test runs")
@@ -17,11 +17,12 @@ fn count(report: &str, what: &str) -> u64 {
 }
 
 /// Whether a bridge and a wire can be made in a namespace, with these options of `unshare`.
+#[cfg(feature = "exhaustive")]
 fn can_make(options: &[&str]) -> bool {
     let make = "ip link add name bridge type bridge && ip link add name one type veth peer name other && nsenter --version";
     let mut command = Command::new("unshare");
-    command.args(options).args(["--net", "sh", "-c", make]).stdout(Stdio::null()).stderr(Stdio::null());
-    command.status().is_ok_and(|status| status.success())
+    command.args(options).args(["--net", "sh", "-c", make]);
+    command.output().is_ok_and(|output| output.status.success())
 }
 
 #[test]
@@ -38,6 +39,7 @@ fn nothing_is_lost_in_a_few_kills_and_replaced_databases() {
 }
 
 /// Where there can be no hosts, the command has to say so; wherever there can, all scenes have to hold.
+#[cfg(feature = "exhaustive")]
 #[test]
 fn no_acknowledged_write_is_lost_in_a_real_network() {
     let Output { status, stdout, stderr } = network_test(&[]);

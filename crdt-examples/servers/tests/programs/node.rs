@@ -9,6 +9,8 @@ use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
+use tempfile::TempDir;
+
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn gossip_node() -> Command {
@@ -16,10 +18,9 @@ fn gossip_node() -> Command {
 }
 
 /// A directory of this test alone, with certificates of a and b.
-fn certificates(test: &str) -> PathBuf {
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(test);
-    let _ = fs::remove_dir_all(&dir);
-    let made = gossip_node().args(["certs", "a", "b", "--dir"]).arg(&dir).output().expect("it runs");
+fn certificates() -> TempDir {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let made = gossip_node().args(["certs", "a", "b", "--dir"]).arg(dir.path()).output().expect("it runs");
     assert!(made.status.success(), "{made:?}");
     dir
 }
@@ -103,11 +104,12 @@ impl Drop for Terminal {
 
 #[test]
 fn input_of_one_node_is_printed_by_the_other() {
-    let dir = certificates("typed");
-    let mut a = Terminal::start(&dir, "a", None);
+    let temporary = certificates();
+    let dir = temporary.path();
+    let mut a = Terminal::start(dir, "a", None);
     let listens = a.reads("a listens on ");
     let address = listens.split([' ', ';']).nth(3).expect("an address");
-    let mut b = Terminal::start(&dir, "b", Some(address));
+    let mut b = Terminal::start(dir, "b", Some(address));
     a.reads("* b is here");
     b.reads("* a is here");
 
@@ -144,9 +146,10 @@ fn input_of_one_node_is_printed_by_the_other() {
 
 #[test]
 fn a_node_with_a_directory_for_its_data_starts_again_with_it() {
-    let dir = certificates("data");
+    let temporary = certificates();
+    let dir = temporary.path();
     let data = dir.join("made/by/it");
-    let start = || Terminal::start_with(&dir, "a", &["--data", data.to_str().expect("a path of ours")]);
+    let start = || Terminal::start_with(dir, "a", &["--data", data.to_str().expect("a path of ours")]);
     let mut a = start();
     a.enter("add alice green apple");
     a.reads("+ cart alice: green apple");
@@ -159,11 +162,12 @@ fn a_node_with_a_directory_for_its_data_starts_again_with_it() {
 
 #[test]
 fn the_doctor_names_the_differences_between_two_databases() {
-    let dir = certificates("doctor");
+    let temporary = certificates();
+    let dir = temporary.path();
     let start = |name: &str, more: &[&str]| {
         let mut args = vec!["--data", dir.to_str().expect("a path of ours")];
         args.extend(more);
-        Terminal::start_with(&dir, name, &args)
+        Terminal::start_with(dir, name, &args)
     };
     let mut a = start("a", &[]);
     let listens = a.reads("a listens on ");
@@ -206,8 +210,9 @@ fn the_doctor_names_the_differences_between_two_databases() {
 
 #[test]
 fn the_end_of_its_input_ends_a_node() {
-    let dir = certificates("end");
-    let mut a = Terminal::start(&dir, "a", None);
+    let temporary = certificates();
+    let dir = temporary.path();
+    let mut a = Terminal::start(dir, "a", None);
     a.reads("a listens on ");
     a.keys = None;
     assert!(a.node.wait().expect("it ends").success());
@@ -216,10 +221,11 @@ fn the_end_of_its_input_ends_a_node() {
 #[cfg(unix)]
 #[test]
 fn a_signal_to_stop_loses_no_line_that_was_confirmed() {
-    let dir = certificates("signal");
+    let temporary = certificates();
+    let dir = temporary.path();
     for signal in ["TERM", "INT"] {
-        let mut b = Terminal::start(&dir, "b", None);
-        let mut a = Terminal::start(&dir, "a", Some(&b.address()));
+        let mut b = Terminal::start(dir, "b", None);
+        let mut a = Terminal::start(dir, "a", Some(&b.address()));
         a.reads("* b is here");
         for number in 0..500 {
             a.enter(&format!("add cart item{number}"));
@@ -238,9 +244,10 @@ fn a_signal_to_stop_loses_no_line_that_was_confirmed() {
 #[cfg(unix)]
 #[test]
 fn a_service_runs_until_a_signal_even_if_its_input_ends() {
-    let dir = certificates("service");
-    let mut without = Terminal::start_from(&dir, "a", &[], Stdio::null());
-    let mut closed = Terminal::start_with(&dir, "b", &["--service"]);
+    let temporary = certificates();
+    let dir = temporary.path();
+    let mut without = Terminal::start_from(dir, "a", &[], Stdio::null());
+    let mut closed = Terminal::start_with(dir, "b", &["--service"]);
     closed.keys = None;
     for node in [&mut without, &mut closed] {
         node.address();
@@ -290,10 +297,11 @@ fn get_until(address: &str, path: &str, is_right: impl Fn(u16, &str) -> bool) ->
 
 #[test]
 fn a_load_balancer_and_a_person_read_over_http_whether_a_node_is_well() {
-    let dir = certificates("ready");
+    let temporary = certificates();
+    let dir = temporary.path();
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let nobody = silent.local_addr().expect("bound").to_string();
-    let mut a = Terminal::start_with(&dir, "a", &["--http", "127.0.0.1:0", "--peer", &nobody]);
+    let mut a = Terminal::start_with(dir, "a", &["--http", "127.0.0.1:0", "--peer", &nobody]);
     let answers = a.reads("a answers on http://");
     let http = answers.trim_start_matches("a answers on http://");
     // The node is new and has received nothing from its peer.
@@ -345,8 +353,9 @@ fn check_metrics(text: &str) {
 
 #[test]
 fn an_invalid_http_request_gets_a_cheap_error() {
-    let dir = certificates("http");
-    let a = Terminal::start_with(&dir, "a", &["--http", "127.0.0.1:0"]);
+    let temporary = certificates();
+    let dir = temporary.path();
+    let a = Terminal::start_with(dir, "a", &["--http", "127.0.0.1:0"]);
     let answers = a.reads("a answers on http://");
     let http = answers.trim_start_matches("a answers on http://");
     assert_eq!(get(http, "/nothing").0, 404);
@@ -368,7 +377,7 @@ fn an_invalid_http_request_gets_a_cheap_error() {
     assert_eq!(get(http, "/ready"), (200, "ready\n".to_owned()));
     drop(silent);
 
-    let taken = Terminal::start_with(&dir, "b", &["--http", http]);
+    let taken = Terminal::start_with(dir, "b", &["--http", http]);
     assert_eq!(
         taken.lines.recv_timeout(LIMIT).ok(),
         None,
@@ -380,7 +389,8 @@ fn an_invalid_http_request_gets_a_cheap_error() {
 #[cfg(target_os = "linux")]
 #[test]
 fn nothing_listens_for_http_unless_it_is_asked_to() {
-    let dir = certificates("quiet");
+    let temporary = certificates();
+    let dir = temporary.path();
     let listening = |node: &Terminal| {
         let process = PathBuf::from(format!("/proc/{}", node.node.id()));
         let sockets = fs::read_dir(process.join("fd")).expect("it runs").filter_map(|file| {
@@ -396,7 +406,7 @@ fn nothing_listens_for_http_unless_it_is_asked_to() {
         fields.filter(|line| line[3] == "0A" && sockets.contains(line[9])).count()
     };
     let (a, b) =
-        (Terminal::start(&dir, "a", None), Terminal::start_with(&dir, "b", &["--http", "127.0.0.1:0"]));
+        (Terminal::start(dir, "a", None), Terminal::start_with(dir, "b", &["--http", "127.0.0.1:0"]));
     a.address();
     b.reads("b answers on ");
     assert_eq!((listening(&a), listening(&b)), (0, 1));
@@ -404,7 +414,8 @@ fn nothing_listens_for_http_unless_it_is_asked_to() {
 
 #[test]
 fn certificates_are_private_and_never_overwritten() {
-    let dir = certificates("private");
+    let temporary = certificates();
+    let dir = temporary.path();
     let authority = fs::read(dir.join("ca.pem")).expect("made");
     #[cfg(unix)]
     for key in ["ca.key", "a.key", "b.key"] {
@@ -412,8 +423,7 @@ fn certificates_are_private_and_never_overwritten() {
         let mode = fs::metadata(dir.join(key)).expect("made").permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{key}");
     }
-    let certs =
-        |name: &str| gossip_node().args(["certs", name, "--dir"]).arg(&dir).output().expect("it runs");
+    let certs = |name: &str| gossip_node().args(["certs", name, "--dir"]).arg(dir).output().expect("it runs");
     assert!(certs("c").status.success());
     assert_eq!(fs::read(dir.join("ca.pem")).expect("still there"), authority);
     let again = certs("a");
@@ -423,7 +433,8 @@ fn certificates_are_private_and_never_overwritten() {
 
 #[test]
 fn wrong_arguments_and_files_give_one_line_and_an_exit_status() {
-    let dir = certificates("sense");
+    let temporary = certificates();
+    let dir = temporary.path();
     let [ca, cert, key] = ["ca.pem", "a.pem", "a.key"].map(|file| dir.join(file).display().to_string());
     let node = |name: &str, cert: &str| {
         let args = ["--name", name, "--listen", "127.0.0.1:0", "--ca", &ca, "--cert", cert, "--key", &key];
