@@ -11,7 +11,7 @@ use crdt_sync::certs::Ca;
 
 use super::error::Failure;
 use super::messages::{Answer, Order, Place, Pulse, Sent, Start};
-use super::oracle::{Expected, mismatch};
+use super::oracle::{Oracle, mismatch};
 use super::process::Process;
 use super::report::Progress;
 
@@ -40,7 +40,7 @@ struct Member {
     process: Process,
     address: SocketAddr,
     /// The state that follows from the region's own writes and the writes that reached it.
-    expected: Expected,
+    expected: Oracle,
     /// The ids of these updates. They show whether the region has applied them.
     known: CausalContext,
 }
@@ -67,7 +67,7 @@ impl Cluster {
             let known: Vec<SocketAddr> = members.values().map(|member: &Member| member.address).collect();
             let any = SocketAddr::from(([127, 0, 0, 1], 0));
             let (process, address) = start_region(&ca, place, any, known, true)?;
-            let (expected, known) = (Expected::default(), CausalContext::default());
+            let (expected, known) = (Oracle::default(), CausalContext::default());
             members.insert(place, Member { process, address, expected, known });
         }
         Ok(Self { ca, members, apart: Place::ALL.into(), writes: 0, progress })
@@ -216,7 +216,7 @@ impl Cluster {
     /// From this call on, each of these regions must show the writes of all of them. Returns the ids of these
     /// updates.
     fn meet(&mut self, group: &[Place]) -> CausalContext {
-        let (mut expected, mut known) = (Expected::default(), CausalContext::default());
+        let (mut expected, mut known) = (Oracle::default(), CausalContext::default());
         for place in group {
             expected.hear(&self.members[place].expected);
             known.union_with(&self.members[place].known);

@@ -9,7 +9,7 @@ use crdt_examples::shop::{Change, View};
 
 /// All writes that a region has seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Expected {
+pub(crate) struct Oracle {
     /// The writes by subject and number.
     writes: BTreeMap<Subject, BTreeMap<u64, Change>>,
     /// Writes that a removal, or a later value of the same field, has replaced.
@@ -25,7 +25,7 @@ enum Subject {
     Order(u64),
 }
 
-impl Expected {
+impl Oracle {
     /// Records a write of the region. Numbers are unique, and later writes have larger ones.
     pub(crate) fn write(&mut self, number: u64, change: &Change) {
         let subject = Subject::of(change);
@@ -117,14 +117,14 @@ mod tests {
     use super::*;
 
     /// Creates a region that has seen these writes.
-    fn region(first: u64, changes: &[Change]) -> Expected {
-        let mut region = Expected::default();
+    fn region(first: u64, changes: &[Change]) -> Oracle {
+        let mut region = Oracle::default();
         (first..).zip(changes).for_each(|(number, change)| region.write(number, change));
         region
     }
 
     /// Returns the region that has the writes of both.
-    fn met(mut a: Expected, mut b: Expected) -> View {
+    fn met(mut a: Oracle, mut b: Oracle) -> View {
         let before = a.clone();
         a.hear(&b);
         b.hear(&before);
@@ -168,7 +168,7 @@ mod tests {
     fn orders_match_a_model_of_number_sets() {
         let opened = |range: std::ops::Range<u64>| range.map(Change::Open).collect::<Vec<_>>();
         let (mut here, mut there) = (region(0, &opened(0..100)), region(0, &opened(0..100)));
-        let change = |region: &mut Expected, from: u64, changes: Vec<Change>| {
+        let change = |region: &mut Oracle, from: u64, changes: Vec<Change>| {
             (from..).zip(&changes).for_each(|(number, change)| region.write(number, change));
         };
         change(&mut here, 1_000, (0..60).map(Change::Close).collect());

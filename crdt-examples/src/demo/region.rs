@@ -19,19 +19,19 @@ const COPY_LIMIT: Duration = Duration::from_secs(20);
 
 /// Carries out orders until they end.
 pub(crate) fn serve() -> ExitCode {
-    match obey_all() {
+    match execute_all() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => cli::fail("gossip-demo: a region", error, cli::FAILED),
     }
 }
 
-fn obey_all() -> io::Result<()> {
+fn execute_all() -> io::Result<()> {
     let (sender, orders) = sync_channel(1);
     thread::spawn(move || pass_on(&sender));
     let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let mut region = Region { runtime, node: None };
     for order in orders {
-        let answer = region.obey(order).unwrap_or_else(Answer::Refused);
+        let answer = region.execute(order).unwrap_or_else(Answer::Refused);
         write_message(&mut stdout().lock(), &answer)?;
     }
     Ok(())
@@ -62,7 +62,7 @@ struct Region {
 }
 
 impl Region {
-    fn obey(&mut self, order: Order) -> Result<Answer, String> {
+    fn execute(&mut self, order: Order) -> Result<Answer, String> {
         if let Order::Start(start) = order {
             let node = self.runtime.block_on(start_node(&start))?;
             let address = node.local_addr();

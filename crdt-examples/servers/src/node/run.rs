@@ -47,7 +47,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
         let node = node.start().await.map_err(text)?;
         let session =
             Session { node: &node, settings, is_service: settings.service || signals::has_no_input() };
-        let ended = session.converse(pages, signals).await;
+        let ended = session.run(pages, signals).await;
         if !node.shutdown().await {
             let _ = session.print("* stopped before every linked node and the file had everything\n");
         }
@@ -61,22 +61,22 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
 /// The listener and the metrics, created before the node.
 struct Pages {
     listener: TcpListener,
-    figures: Figures,
+    metrics: Figures,
 }
 
 impl Pages {
     async fn prepare(address: SocketAddr) -> Result<Self, String> {
         let listener = TcpListener::bind(address).await;
         let listener = listener.map_err(|error| format!("cannot serve HTTP on {address}: {error}"))?;
-        let figures = Figures::default();
-        metrics::set_global_recorder(figures.clone()).map_err(text)?;
-        Ok(Self { listener, figures })
+        let metrics = Figures::default();
+        metrics::set_global_recorder(metrics.clone()).map_err(text)?;
+        Ok(Self { listener, metrics })
     }
 
     /// Starts to serve the pages. Returns their address.
     fn serve(self, node: Node<Shop>) -> Result<SocketAddr, String> {
         let address = self.listener.local_addr().map_err(text)?;
-        tokio::spawn(http::serve(self.listener, node, self.figures));
+        tokio::spawn(http::serve(self.listener, node, self.metrics));
         Ok(address)
     }
 }
@@ -91,7 +91,7 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    async fn converse(&self, pages: Option<Pages>, mut signals: Signals) -> Result<(), String> {
+    async fn run(&self, pages: Option<Pages>, mut signals: Signals) -> Result<(), String> {
         let node = self.node;
         let mut events = node.subscribe();
         let (sender, mut lines) = mpsc::channel(1);
@@ -116,7 +116,7 @@ impl Session<'_> {
                 line = lines.recv(), if has_input => match line {
                     Some(Ok(line)) => match command::parse(&line) {
                         Ok(Some(Command::Quit)) => return Ok(()),
-                        Ok(Some(command)) => self.obey(command)?,
+                        Ok(Some(command)) => self.execute(command)?,
                         Ok(None) => {}
                         Err(error) => self.print(&format!("{}\n", one_line(&error)))?,
                     },
@@ -141,7 +141,7 @@ impl Session<'_> {
         }
     }
 
-    fn obey(&self, command: Command) -> Result<(), String> {
+    fn execute(&self, command: Command) -> Result<(), String> {
         let node = self.node;
         match command {
             Command::Change(change) => {

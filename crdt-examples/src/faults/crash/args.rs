@@ -25,7 +25,7 @@ usage: crash-test [--kills N] [--restores N] [--seed N]
 /// The task that the arguments select.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Task {
-    Storm(Plan),
+    Run(Plan),
     /// Run as one node.
     Member,
     Help,
@@ -57,7 +57,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
         }
     }
     match plan {
-        Plan { kills: 1..=100_000, restores, .. } if restores <= plan.kills => Ok(Task::Storm(plan)),
+        Plan { kills: 1..=100_000, restores, .. } if restores <= plan.kills => Ok(Task::Run(plan)),
         Plan { kills: 1..=100_000, .. } => Err("--restores takes at most as many as --kills".into()),
         Plan { kills, .. } => Err(format!("--kills takes 1 to 100000, not {kills}").into()),
     }
@@ -75,9 +75,9 @@ mod tests {
 
     #[test]
     fn valid_arguments_are_parsed() {
-        assert_eq!(parsed(&[]), Ok(Task::Storm(Plan { kills: 100, restores: 10, seed: 1 })));
+        assert_eq!(parsed(&[]), Ok(Task::Run(Plan { kills: 100, restores: 10, seed: 1 })));
         let plan = Plan { kills: 7, restores: 0, seed: 9 };
-        assert_eq!(parsed(&["--kills=7", "--restores", "0", "--seed", "9"]), Ok(Task::Storm(plan)));
+        assert_eq!(parsed(&["--kills=7", "--restores", "0", "--seed", "9"]), Ok(Task::Run(plan)));
         assert_eq!(parsed(&["-h", "--nonsense"]), Ok(Task::Help));
         assert_eq!(parsed(&[AS_MEMBER]), Ok(Task::Member));
     }

@@ -12,7 +12,7 @@ use self::args::Task;
 
 fn main() -> ExitCode {
     match args::parse(std::env::args_os().skip(1)) {
-        Ok(Task::Storm(plan)) => match run::rage(&plan) {
+        Ok(Task::Run(plan)) => match run::execute(&plan) {
             Ok(report) => {
                 print!("{report}");
                 ExitCode::SUCCESS

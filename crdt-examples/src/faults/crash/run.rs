@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Three nodes and their stores.
-struct Storm {
+struct Run {
     cluster: Cluster,
     dir: PathBuf,
     /// The address of each node, after its first start.
@@ -40,10 +40,10 @@ pub(crate) struct Report {
 }
 
 /// Runs the plan and checks the result.
-pub(crate) fn rage(plan: &Plan) -> Result<Report, String> {
+pub(crate) fn execute(plan: &Plan) -> Result<Report, String> {
     let dir = std::env::temp_dir().join(format!("crdt-crash-test-{}", std::process::id()));
     fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
-    let report = Storm::new(&dir, plan.seed).and_then(|mut storm| storm.rage(plan));
+    let report = Run::new(&dir, plan.seed).and_then(|mut run| run.execute(plan));
     match &report {
         Ok(_) => fs::remove_dir_all(&dir).map_err(text)?,
         Err(_) => eprintln!("crash-test: the databases are in {}", dir.display()),
@@ -51,15 +51,15 @@ pub(crate) fn rage(plan: &Plan) -> Result<Report, String> {
     report
 }
 
-impl Storm {
+impl Run {
     fn new(dir: &Path, seed: u64) -> Result<Self, String> {
         let (cluster, dir) = (Cluster::new(&NAMES)?, dir.to_owned());
-        let mut storm = Self { cluster, dir, addresses: [None; 3], copied: [false; 3], dice: seed | 1 << 63 };
-        (0..3).try_for_each(|node| storm.start(node))?;
-        Ok(storm)
+        let mut run = Self { cluster, dir, addresses: [None; 3], copied: [false; 3], dice: seed | 1 << 63 };
+        (0..3).try_for_each(|node| run.start(node))?;
+        Ok(run)
     }
 
-    fn rage(&mut self, plan: &Plan) -> Result<Report, String> {
+    fn execute(&mut self, plan: &Plan) -> Result<Report, String> {
         let begun = Instant::now();
         let (mut restores, mut clones) = (0, 0);
         for kill in 0..plan.kills {

@@ -55,12 +55,12 @@ pub(crate) struct Start {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Said {
+pub(crate) enum Report {
     /// The host is up, with this memory in kB.
     Ready {
         after: Duration,
         memory: u64,
-        resting: usize,
+        evicted: usize,
     },
     /// These notes are in the store, each with its document, and so are the sales of a seat in these documents.
     Wrote {
@@ -90,17 +90,17 @@ pub(crate) fn serve() -> Result<(), String> {
         exit(0)
     });
     let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    runtime.map_err(text)?.block_on(obey(orders))
+    runtime.map_err(text)?.block_on(follow_orders(orders))
 }
 
-async fn obey(mut orders: Receiver<Order>) -> Result<(), String> {
+async fn follow_orders(mut orders: Receiver<Order>) -> Result<(), String> {
     let Some(Order::Start(start)) = orders.recv().await else { return Err("no order to start".to_owned()) };
     let begun = Instant::now();
     let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(text)?;
     let store = RedbStore::open(&start.data).map_err(text)?;
     let host = Host::builder().listen(start.listen).identity(identity).peers(&start.peers);
     let host = host.keep_all().store(store).start().await.map_err(text)?;
-    say(&Said::Ready { after: begun.elapsed(), memory: memory(), resting: host.resting() })?;
+    report(&Report::Ready { after: begun.elapsed(), memory: memory(), evicted: host.resting() })?;
     let mut next = start.first;
     while let Some(mut order) = orders.recv().await {
         if matches!(order, Order::Work) {
@@ -115,7 +115,7 @@ async fn obey(mut orders: Receiver<Order>) -> Result<(), String> {
             Order::SellOut(documents) => sell_out(&host, &documents).await?,
             Order::Start(_) | Order::Work | Order::Stop => {}
         }
-        say(&Said::Done { memory: memory() })?;
+        report(&Report::Done { memory: memory() })?;
     }
     Ok(())
 }
@@ -165,7 +165,7 @@ async fn work(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
     for show in &shows {
         store(show).await?;
     }
-    say(&Said::Wrote { notes, sold })?;
+    report(&Report::Wrote { notes, sold })?;
     Ok(first + BATCH)
 }
 
@@ -176,7 +176,7 @@ async fn show(host: &Host, documents: u64) -> Result<(), String> {
             .read(|show| (show.notes.iter().copied().collect::<Vec<_>>(), show.seats.value() as u64))
             .map_err(text)?;
         notes.sort_unstable();
-        say(&Said::Document { number, notes, seats })?;
+        report(&Report::Document { number, notes, seats })?;
     }
     Ok(())
 }
@@ -193,7 +193,7 @@ async fn sell_out(host: &Host, documents: &[u64]) -> Result<(), String> {
         let sold: Vec<u64> = shows.iter().filter(sells).map(|(number, _)| *number).collect();
         if !sold.is_empty() {
             last = Instant::now();
-            say(&Said::Wrote { notes: Vec::new(), sold })?;
+            report(&Report::Wrote { notes: Vec::new(), sold })?;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -207,8 +207,8 @@ fn memory() -> u64 {
     line.trim().trim_end_matches(" kB").parse().unwrap_or_default()
 }
 
-fn say(said: &Said) -> Result<(), String> {
-    write_message(&mut stdout().lock(), said).map_err(text)
+fn report(report: &Report) -> Result<(), String> {
+    write_message(&mut stdout().lock(), report).map_err(text)
 }
 
 fn text(error: impl ToString) -> String {

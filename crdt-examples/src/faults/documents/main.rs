@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     if !(1..=1_000_000).contains(&plan.documents) {
         return cli::fail("documents-test", "--documents takes 1 to 1000000", cli::BAD_ARGUMENTS);
     }
-    end(run::rage(&plan))
+    end(run::execute(&plan))
 }
 
 fn number(args: &mut Parser) -> Result<u64, lexopt::Error> {

@@ -12,7 +12,7 @@ use crdt_examples::process::Process;
 use crdt_sync::certs::Ca;
 
 use super::Plan;
-use super::host::{Order, SEATS, Said, Start};
+use super::host::{Order, Report, SEATS, Start};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// How long the hosts may take to become equal.
@@ -28,8 +28,8 @@ struct Record {
 }
 
 impl Record {
-    fn hear(&mut self, said: Said) {
-        if let Said::Wrote { notes, sold } = said {
+    fn add(&mut self, report: Report) {
+        if let Report::Wrote { notes, sold } = report {
             notes
                 .into_iter()
                 .for_each(|(number, note)| _ = self.notes.entry(number).or_default().insert(note));
@@ -38,7 +38,7 @@ impl Record {
     }
 }
 
-struct Storm {
+struct Run {
     ca: Ca,
     place: PathBuf,
     listen: Vec<SocketAddr>,
@@ -50,52 +50,51 @@ struct Storm {
 /// The notes and free seats of each document.
 type View = BTreeMap<u64, (Vec<u64>, u64)>;
 
-pub(crate) fn rage(plan: &Plan) -> Result<(), String> {
+pub(crate) fn execute(plan: &Plan) -> Result<(), String> {
     let place = std::env::temp_dir().join(format!("documents-test-{}", std::process::id()));
     std::fs::create_dir_all(&place).map_err(text)?;
-    let result = rage_in(plan, place.clone());
+    let result = execute_in(plan, place.clone());
     let _ = std::fs::remove_dir_all(place);
     result
 }
 
-fn rage_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
+fn execute_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
     // The sockets are closed before the hosts start, and keep their ports for all starts.
     let sockets = NAMES.map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
     let listen = sockets.into_iter().map(|socket| socket?.local_addr()).collect::<Result<_, _>>();
     let (ca, listen) = (Ca::generate("shows").map_err(text)?, listen.map_err(text)?);
-    let mut storm =
-        Storm { ca, place, listen, documents: plan.documents, starts: 0, record: Record::default() };
-    let mut members = (0..NAMES.len()).map(|at| storm.start(at)).collect::<Result<Vec<_>, _>>()?;
+    let mut run = Run { ca, place, listen, documents: plan.documents, starts: 0, record: Record::default() };
+    let mut hosts = (0..NAMES.len()).map(|at| run.start(at)).collect::<Result<Vec<_>, _>>()?;
 
     let begun = Instant::now();
-    storm.run(&mut members[0], &Order::Fill)?;
+    run.run(&mut hosts[0], &Order::Fill)?;
     println!("{} documents created in {:.1?}", plan.documents, begun.elapsed());
-    storm.settle(&mut members)?;
+    run.settle(&mut hosts)?;
 
-    for member in &mut members {
-        member.send(&Order::Work).map_err(gone)?;
+    for host in &mut hosts {
+        host.send(&Order::Work).map_err(gone)?;
     }
     for kill in 0..plan.kills as usize {
         sleep(Duration::from_millis(500 + 300 * (kill as u64 % 5)));
         let at = kill % NAMES.len();
-        let last: Vec<Said> = members[at].kill().map_err(text)?;
-        last.into_iter().for_each(|said| storm.record.hear(said));
-        members[at] = storm.start(at)?;
-        members[at].send(&Order::Work).map_err(gone)?;
+        let last: Vec<Report> = hosts[at].kill().map_err(text)?;
+        last.into_iter().for_each(|report| run.record.add(report));
+        hosts[at] = run.start(at)?;
+        hosts[at].send(&Order::Work).map_err(gone)?;
     }
-    for member in &mut members {
-        storm.run(member, &Order::Stop)?;
+    for host in &mut hosts {
+        run.run(host, &Order::Stop)?;
     }
-    let notes: usize = storm.record.notes.values().map(BTreeSet::len).sum();
+    let notes: usize = run.record.notes.values().map(BTreeSet::len).sum();
     println!("{notes} writes acknowledged, {} kills", plan.kills);
-    let view = storm.settle(&mut members)?;
-    storm.check(&view)?;
-    storm.sell_out(&mut members, &view)?;
+    let view = run.settle(&mut hosts)?;
+    run.check(&view)?;
+    run.sell_out(&mut hosts, &view)?;
     println!("nothing is lost, and every seat was sold once");
     Ok(())
 }
 
-impl Storm {
+impl Run {
     fn start(&mut self, at: usize) -> Result<Process, String> {
         let identity = self.ca.issue(NAMES[at]).map_err(text)?;
         let mut peers = self.listen.clone();
@@ -111,39 +110,39 @@ impl Storm {
             documents: self.documents,
             first: self.starts << 32,
         };
-        let mut member = spawn()?;
-        member.send(&Order::Start(start)).map_err(gone)?;
-        match member.receive(Duration::MAX).map_err(|_| format!("{} ended by itself", NAMES[at]))? {
-            Said::Ready { after, memory, resting } => {
-                println!("{} started in {after:.1?} with {resting} documents and {memory} kB", NAMES[at]);
-                Ok(member)
+        let mut host = spawn()?;
+        host.send(&Order::Start(start)).map_err(gone)?;
+        match host.receive(Duration::MAX).map_err(|_| format!("{} ended by itself", NAMES[at]))? {
+            Report::Ready { after, memory, evicted } => {
+                println!("{} started in {after:.1?} with {evicted} documents and {memory} kB", NAMES[at]);
+                Ok(host)
             }
             other => Err(format!("{} said {other:?}", NAMES[at])),
         }
     }
 
     /// Gives an order, and waits until it is done.
-    fn run(&mut self, member: &mut Process, order: &Order) -> Result<View, String> {
-        member.send(order).map_err(gone)?;
-        self.wait(member)
+    fn run(&mut self, host: &mut Process, order: &Order) -> Result<View, String> {
+        host.send(order).map_err(gone)?;
+        self.wait(host)
     }
 
-    fn wait(&mut self, member: &Process) -> Result<View, String> {
+    fn wait(&mut self, host: &Process) -> Result<View, String> {
         let mut view = View::new();
         loop {
-            match member.receive(Duration::MAX).map_err(|_| "a host ended by itself".to_owned())? {
-                Said::Done { .. } => return Ok(view),
-                Said::Document { number, notes, seats } => _ = view.insert(number, (notes, seats)),
-                said => self.record.hear(said),
+            match host.receive(Duration::MAX).map_err(|_| "a host ended by itself".to_owned())? {
+                Report::Done { .. } => return Ok(view),
+                Report::Document { number, notes, seats } => _ = view.insert(number, (notes, seats)),
+                report => self.record.add(report),
             }
         }
     }
 
     /// Waits until all hosts show the same.
-    fn settle(&mut self, members: &mut [Process]) -> Result<View, String> {
+    fn settle(&mut self, hosts: &mut [Process]) -> Result<View, String> {
         let begun = Instant::now();
         loop {
-            let views = members.iter_mut().map(|member| self.run(member, &Order::Show));
+            let views = hosts.iter_mut().map(|host| self.run(host, &Order::Show));
             let mut views = views.collect::<Result<Vec<_>, _>>()?;
             let differ = |number: &u64| views.iter().any(|view| view.get(number) != views[0].get(number));
             let differing: Vec<u64> = (0..self.documents).filter(differ).collect();
@@ -176,15 +175,15 @@ impl Storm {
         Ok(())
     }
 
-    fn sell_out(&mut self, members: &mut [Process], view: &View) -> Result<(), String> {
+    fn sell_out(&mut self, hosts: &mut [Process], view: &View) -> Result<(), String> {
         let sample: Vec<u64> = (0..self.documents.min(SAMPLE)).collect();
         let before: u64 = sample.iter().map(|number| view[number].1).sum();
         self.record.sold.clear();
-        for member in &mut *members {
-            member.send(&Order::SellOut(sample.clone())).map_err(gone)?;
+        for host in &mut *hosts {
+            host.send(&Order::SellOut(sample.clone())).map_err(gone)?;
         }
-        for member in &*members {
-            self.wait(member)?;
+        for host in &*hosts {
+            self.wait(host)?;
         }
         let sold: u64 = self.record.sold.values().sum();
         println!("{sold} of {before} seats sold in {} documents", sample.len());

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use lexopt::{Error, Parser, ValueExt};
 
-use super::scenarios::{SCENES, Scene};
+use super::scenarios::{SCENARIOS, Scenario};
 
 /// The argument with which the test starts itself again in a network namespace. The old namespace follows. It
 /// is not for users.
@@ -34,10 +34,10 @@ Without a scene all are played, at the same time:
 #[derive(Debug, PartialEq)]
 pub(crate) enum Task {
     /// Enter a new network namespace.
-    Enter(Vec<&'static Scene>),
+    Enter(Vec<&'static Scenario>),
     /// Run the scenes there.
     Play {
-        scenes: Vec<&'static Scene>,
+        scenes: Vec<&'static Scenario>,
         outside: OsString,
     },
     /// Run as one node.
@@ -48,7 +48,7 @@ pub(crate) enum Task {
 
 pub(crate) fn help() -> String {
     let mut help = HELP.to_owned();
-    for scene in SCENES {
+    for scene in SCENARIOS {
         // Writing to a string cannot fail.
         let _ = writeln!(help, "  {:<12} {}", scene.name, scene.what);
     }
@@ -71,7 +71,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
         }
     }
     if scenes.is_empty() {
-        scenes.extend(SCENES);
+        scenes.extend(SCENARIOS);
     }
     Ok(match left {
         Some(outside) => Task::Play { scenes, outside },
@@ -79,8 +79,8 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
     })
 }
 
-fn scene(name: &str) -> Result<&'static Scene, Error> {
-    let found = SCENES.iter().find(|scene| scene.name == name);
+fn scene(name: &str) -> Result<&'static Scenario, Error> {
+    let found = SCENARIOS.iter().find(|scene| scene.name == name);
     found.ok_or_else(|| format!("there is no scene {name:?}").into())
 }
 
@@ -96,11 +96,11 @@ mod tests {
 
     #[test]
     fn valid_arguments_are_parsed() {
-        let all: Vec<&Scene> = SCENES.iter().collect();
+        let all: Vec<&Scenario> = SCENARIOS.iter().collect();
         assert_eq!(parsed(&[]), Ok(Task::Enter(all)));
-        assert_eq!(parsed(&[SCENES[1].name]), Ok(Task::Enter(vec![&SCENES[1]])));
-        let play = Task::Play { scenes: vec![&SCENES[0]], outside: "net:[1]".into() };
-        assert_eq!(parsed(&[LEFT, "net:[1]", SCENES[0].name]), Ok(play));
+        assert_eq!(parsed(&[SCENARIOS[1].name]), Ok(Task::Enter(vec![&SCENARIOS[1]])));
+        let play = Task::Play { scenes: vec![&SCENARIOS[0]], outside: "net:[1]".into() };
+        assert_eq!(parsed(&[LEFT, "net:[1]", SCENARIOS[0].name]), Ok(play));
         assert_eq!(parsed(&["-h", "--nonsense"]), Ok(Task::Help));
         assert_eq!(parsed(&[AS_MEMBER]), Ok(Task::Node));
     }
@@ -115,6 +115,6 @@ mod tests {
 
     #[test]
     fn the_help_names_every_scene() {
-        assert!(SCENES.iter().all(|scene| help().contains(scene.name)), "{}", help());
+        assert!(SCENARIOS.iter().all(|scene| help().contains(scene.name)), "{}", help());
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crdt_examples::faults::writer::{Cluster, Place, RANGE, Said, View};
 
-use super::scenarios::Scene;
+use super::scenarios::Scenario;
 use super::topology::{Network, address};
 
 pub(crate) const TOKYO: usize = 0;
@@ -37,7 +37,7 @@ pub(crate) struct Stage {
 
 impl Stage {
     /// Starts all nodes and waits until they are linked.
-    pub(crate) fn set(number: usize, scene: &Scene) -> Result<Self, String> {
+    pub(crate) fn set(number: usize, scene: &Scenario) -> Result<Self, String> {
         let dir = format!("crdt-network-test-{}-{}", std::process::id(), scene.name);
         let dir = std::env::temp_dir().join(dir);
         fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use super::args::LEFT;
-use super::scenarios::Scene;
+use super::scenarios::Scenario;
 
 /// The file in which the kernel identifies the network namespace of a process.
 const OWN: &str = "/proc/self/ns/net";
@@ -17,7 +17,7 @@ const WAYS: [&[&str]; 2] = [&["--net"], &["--user", "--map-root-user", "--net"]]
 
 /// Restarts this program in a network namespace of its own. Returns only if that is impossible, with the
 /// reason.
-pub(crate) fn enter(scenes: &[&Scene]) -> String {
+pub(crate) fn enter(scenes: &[&Scenario]) -> String {
     let mut reason = String::new();
     for way in WAYS {
         match Command::new("unshare").args(way).args(["sh", "-c", PROBE]).output() {
@@ -30,7 +30,7 @@ pub(crate) fn enter(scenes: &[&Scene]) -> String {
 }
 
 #[cfg(unix)]
-fn become_inside(way: &[&str], scenes: &[&Scene]) -> String {
+fn become_inside(way: &[&str], scenes: &[&Scenario]) -> String {
     use std::os::unix::process::CommandExt;
     let (program, outside) = match (std::env::current_exe(), fs::read_link(OWN)) {
         (Ok(program), Ok(outside)) => (program, outside),
@@ -42,7 +42,7 @@ fn become_inside(way: &[&str], scenes: &[&Scene]) -> String {
 }
 
 #[cfg(not(unix))]
-fn become_inside(_: &[&str], _: &[&Scene]) -> String {
+fn become_inside(_: &[&str], _: &[&Scenario]) -> String {
     "this is not Linux".to_owned()
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crdt_examples::faults::writer::Sums;
 
 use super::cluster::Stage;
-use super::scenarios::Scene;
+use super::scenarios::Scenario;
 
 /// The result of one scene.
 struct Played {
@@ -22,7 +22,7 @@ struct Played {
 }
 
 /// Runs the scenes, and prints a line for each success.
-pub(crate) fn play(scenes: &[&Scene]) -> Result<(), String> {
+pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
     let begun = Instant::now();
     let played = play_all(scenes);
     println!("{:<12} {:>8} {:>8} {:>8}  what happened", "scene", "whole in", "redials", "shown");
@@ -50,7 +50,7 @@ pub(crate) fn play(scenes: &[&Scene]) -> Result<(), String> {
 }
 
 /// Runs each scene in a thread of its own, because scenes mostly wait.
-fn play_all(scenes: &[&Scene]) -> Vec<Result<Played, String>> {
+fn play_all(scenes: &[&Scenario]) -> Vec<Result<Played, String>> {
     let done = AtomicUsize::new(0);
     thread::scope(|scope| {
         let act = |(number, scene)| {
@@ -67,7 +67,7 @@ fn play_all(scenes: &[&Scene]) -> Vec<Result<Played, String>> {
     })
 }
 
-fn act(number: usize, scene: &Scene) -> Result<Played, String> {
+fn act(number: usize, scene: &Scenario) -> Result<Played, String> {
     let mut stage = Stage::set(number, scene)?;
     let played = act_on(&mut stage, scene);
     match &played {
@@ -77,7 +77,7 @@ fn act(number: usize, scene: &Scene) -> Result<Played, String> {
     played
 }
 
-fn act_on(stage: &mut Stage, scene: &Scene) -> Result<Played, String> {
+fn act_on(stage: &mut Stage, scene: &Scenario) -> Result<Played, String> {
     let made = stage.made()?;
     (scene.play)(stage)?;
     let healed = stage.is_whole()?;

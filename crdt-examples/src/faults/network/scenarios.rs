@@ -15,7 +15,7 @@ const LONG: Duration = Duration::from_millis(2_500);
 const SHORT: Duration = Duration::from_millis(500);
 
 /// One change to the network.
-pub(crate) struct Scene {
+pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// The description for people.
     pub(crate) what: &'static str,
@@ -26,32 +26,32 @@ pub(crate) struct Scene {
 }
 
 /// All scenes, in the order of the report.
-pub(crate) const SCENES: &[Scene] = &[
-    Scene::new("cut", "the line between the sites is cut, and mended", cut),
-    Scene::new("flapping", "the line comes and goes, twenty times", flapping),
-    Scene::new("unplugged", "one host's own interface goes down, and up again", unplugged),
-    Scene::new("one-way", "packets of london to tokyo vanish, the others arrive", one_way),
-    Scene::new("no-route", "tokyo and london have no route to each other", no_route),
-    Scene { ballast: 3_000, ..Scene::new("narrow", "the line fails over to a narrower one", narrow) },
-    Scene::new("renumbered", "london gets another address", renumbered),
-    Scene::new("swapped", "osaka and london swap their addresses, and swap back", swapped),
-    Scene::new("paused", "london's process stands still", paused),
-    Scene::new("moved", "london is killed while cut off, and starts on another address", moved),
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    Scenario::new("cut", "the line between the sites is cut, and mended", cut),
+    Scenario::new("flapping", "the line comes and goes, twenty times", flapping),
+    Scenario::new("unplugged", "one host's own interface goes down, and up again", unplugged),
+    Scenario::new("one-way", "packets of london to tokyo vanish, the others arrive", one_way),
+    Scenario::new("no-route", "tokyo and london have no route to each other", no_route),
+    Scenario { ballast: 3_000, ..Scenario::new("narrow", "the line fails over to a narrower one", narrow) },
+    Scenario::new("renumbered", "london gets another address", renumbered),
+    Scenario::new("swapped", "osaka and london swap their addresses, and swap back", swapped),
+    Scenario::new("paused", "london's process stands still", paused),
+    Scenario::new("moved", "london is killed while cut off, and starts on another address", moved),
 ];
 
-impl Scene {
+impl Scenario {
     const fn new(name: &'static str, what: &'static str, play: fn(&mut Stage) -> Result<(), String>) -> Self {
         Self { name, what, ballast: 0, play }
     }
 }
 
-impl fmt::Debug for Scene {
+impl fmt::Debug for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl PartialEq for Scene {
+impl PartialEq for Scenario {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
     }

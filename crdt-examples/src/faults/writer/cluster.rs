@@ -36,7 +36,7 @@ impl Cluster {
     /// # Errors
     /// If the certificates cannot be made.
     pub fn new(names: &[&str]) -> Result<Self, String> {
-        let ca = Ca::generate("scribes").map_err(text)?;
+        let ca = Ca::generate("writers").map_err(text)?;
         let member = |name: &&str| {
             let identity = ca.issue(name).map_err(text)?;
             Ok::<_, String>(Member { identity, process: None, start: 0 })

@@ -45,10 +45,10 @@ pub fn serve() -> Result<(), String> {
     });
     let runtime =
         runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(text)?;
-    runtime.block_on(obey(orders))
+    runtime.block_on(follow_orders(orders))
 }
 
-async fn obey(mut orders: mpsc::Receiver<Order>) -> Result<(), String> {
+async fn follow_orders(mut orders: mpsc::Receiver<Order>) -> Result<(), String> {
     let Some(Order::Start(start)) = orders.recv().await else { return Err("no order to start".to_owned()) };
     let node = start_node(&start).await?;
     say(&Said::Started(node.local_addr()))?;
