@@ -1,7 +1,7 @@
 //! The memory of nodes, measured by a counting allocator.
 
 use std::alloc::System;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::Command;
 use std::time::Duration;
 
 use cap::Cap;
@@ -11,10 +11,25 @@ use crdt_sync::proto::{Config, Engine, Now, PeerId, Record, Stored};
 #[global_allocator]
 static HEAP: Cap<System> = Cap::new(System, usize::MAX);
 
-/// The tests run one after the other, because they share one heap.
-fn turn() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+/// Returns true in a process that runs this test alone. Otherwise runs the test in such a process, and returns false.
+///
+/// The allocator counts all threads. A lock is not enough, because the harness allocates when other tests begin or end.
+fn is_alone() -> bool {
+    const ALONE: &str = "CRDT_SYNC_TEST_ALONE";
+    if std::env::var_os(ALONE).is_some() {
+        return true;
+    }
+    let thread = std::thread::current();
+    let test = thread.name().expect("the harness names the thread after its test");
+    let mut child = Command::new(std::env::current_exe().expect("the test itself can be run"));
+    let output = child.args(["--exact", test, "--test-threads=1"]).env(ALONE, "1").output().expect("it runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        printed.contains("test result: ok. 1 passed"),
+        "{printed}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    false
 }
 
 fn seed(number: u64) -> [u8; 32] {
@@ -26,7 +41,9 @@ fn seed(number: u64) -> [u8; 32] {
 /// Many documents have a few keys.
 #[test]
 fn an_engine_with_one_key_takes_a_few_kilobytes() {
-    let _turn = turn();
+    if !is_alone() {
+        return;
+    }
     let (now, before) = (Now::default(), HEAP.allocated());
     let engine = Engine::<LwwMap<String, u64>>::new(Config::new("small"), seed(1), now);
     let mut engine = Box::new(engine.expect("a configuration that works"));
@@ -92,7 +109,9 @@ fn short_log() -> Config {
 /// The document, the applied updates and the updates that the log has dropped each take about 22 bytes for an id.
 #[test]
 fn a_node_takes_little_for_replica_ids_that_are_quiet() {
-    let _turn = turn();
+    if !is_alone() {
+        return;
+    }
     let (now, mut disk) = (Now::default(), Stored::default());
     let mut new = Set::recover(short_log(), seed(2), now, &disk).expect("an empty store");
     let mut old = old_node(&short_log());
@@ -116,7 +135,9 @@ fn a_node_takes_little_for_replica_ids_that_are_quiet() {
 /// Each start of a node that writes adds a replica id. The node stores the quiet ids once for all peers.
 #[test]
 fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
-    let _turn = turn();
+    if !is_alone() {
+        return;
+    }
     let mut now = Now::default();
     let mut node = old_node(&short_log());
     let mut peer = Set::new(short_log(), seed(2), now).expect("a configuration that works");
@@ -139,7 +160,9 @@ fn a_resting_document_takes_little_memory() {
     use crdt_sync::{Host, certs::Ca};
 
     const DOCUMENTS: u64 = 100_000;
-    let _turn = turn();
+    if !is_alone() {
+        return;
+    }
     let mut store = MemoryStore::default();
     for at in 0..DOCUMENTS {
         let document =
@@ -149,7 +172,6 @@ fn a_resting_document_takes_little_memory() {
     let identity = Ca::generate("test").and_then(|ca| ca.issue("server")).expect("a name");
     let before = HEAP.allocated();
     let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity).store(store).keep_all();
-    // Its end frees the memory of all tasks before the next test counts.
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let host = runtime.block_on(host.start()).expect("a host starts on loopback");
     let taken = HEAP.allocated() - before;

@@ -1,15 +1,16 @@
 //! Many handshakes at once.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use crdt_sync::certs::Ca;
 use crdt_sync::{Connections, Identity, Node};
 use quinn::{Connection, ConnectionError};
+use tokio::time::Instant;
 
 use crate::net::proxy::Proxy;
 use crate::net::raw;
-use crate::net::support::{LIMIT, Set, add, eager, loopback, peers, start, until};
+use crate::net::support::{LIMIT, Set, add, eager, loopback, pace, peers, start, until};
 
 /// A member that has connected and then stops answering.
 async fn stuck(ca: &Ca, a: &Node<Set>) -> Result<(quinn::Endpoint, Connection), ConnectionError> {
@@ -30,8 +31,9 @@ fn counts(node: &Node<Set>) -> Connections {
     node.status().unwrap().connections
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn under_load_an_address_is_proved_and_then_turned_away_before_any_handshake() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = narrow(&ca, 2).await;
     let linked = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
@@ -57,8 +59,9 @@ async fn under_load_an_address_is_proved_and_then_turned_away_before_any_handsha
     until("it is in", || peers(&late) == 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn many_nodes_behind_one_address_connect_despite_the_handshake_limit() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = narrow(&ca, 2).await;
     let mut crowd = Vec::new();
@@ -79,8 +82,9 @@ fn expired(ca: &Ca, name: &str) -> Identity {
 }
 
 /// Certificates of a whole fleet expire, and all nodes dial without a pause. This has caused real outages.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_hundred_that_dial_without_a_pause_with_expired_certificates_cost_a_few_handshakes_a_second() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = Node::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
     let a = a.start().await.unwrap();
@@ -110,8 +114,9 @@ async fn a_hundred_that_dial_without_a_pause_with_expired_certificates_cost_a_fe
     a.wait_for(&token, LIMIT).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_an_expired_certificate_dials_less_and_less_often() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let server = raw::server(&expired(&ca, "x"), Arc::default(), raw::ALPN);
     let proxy = Proxy::before(server.local_addr().unwrap(), 1).await;

@@ -9,7 +9,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::MemoryStore;
 use crdt_sync::{Access, Host, HostBuilder, LinkError, Node, NodeError, Notice, OpenError, UpdateError};
 
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, pace, until};
 
 #[derive(Crdt)]
 pub(crate) struct Board {
@@ -37,8 +37,9 @@ pub(crate) fn cards(board: &Node<Board>) -> usize {
     board.read(|board| board.cards.len()).expect("not from within")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn documents_of_any_type_share_one_link_and_stay_apart() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let server = host(&ca, "server", &[]).await;
     let phone = host(&ca, "phone", &[&server]).await;
@@ -157,8 +158,9 @@ async fn opening_and_forgetting_have_clear_errors() {
     assert_eq!(again.update(|votes| votes.add(1)).unwrap_err(), NodeError::Stopped);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn silent_documents_leave_memory_and_return_with_the_next_change() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let server = host(&ca, "server", &[]).await;
     let phone = host(&ca, "phone", &[&server]).await;
@@ -183,8 +185,9 @@ async fn silent_documents_leave_memory_and_return_with_the_next_change() {
     assert_eq!(here.status().unwrap().engine.replicas, 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_server_keeps_documents_without_their_type_for_devices_that_never_meet() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let store = MemoryStore::default();
     let one = builder(&ca, "one", &[]).keep_all().store(store.clone()).start().await.unwrap();
@@ -215,8 +218,9 @@ async fn a_server_keeps_documents_without_their_type_for_devices_that_never_meet
     assert_eq!(cards(&again.open::<Board>("a").await.unwrap()), 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_peer_reads_and_writes_only_permitted_documents() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let is_anna_trusted = Arc::new(AtomicBool::new(true));
     let trust = is_anna_trusted.clone();

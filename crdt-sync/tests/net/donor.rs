@@ -6,8 +6,8 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::{Config, Event};
-use crdt_sync::{Identity, Node, Notice};
+use crdt_sync::proto::Config;
+use crdt_sync::{Identity, Node};
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
 use crate::net::support::{LIMIT, Set, add, eager, loopback, peers, until};
@@ -85,14 +85,11 @@ async fn a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_write
     other.cut(None);
     until("the donor is alone", || peers(&other) == 0).await;
 
-    // The transfer from the donor takes a second.
+    // Each element has more than 100 bytes, so less than half of them pass.
     let proxy = Proxy::before(donor_at, 1).await;
-    proxy.weather(Weather { bytes_per_second: 500_000.0, ..FAIR });
+    proxy.weather(Weather { bytes_per_second: 500_000.0, bytes_back: 100 * SIZE as u64 / 2, ..FAIR });
     let new = run(ca.issue("new").unwrap(), loopback(), &[proxy.address, other.local_addr()]).await;
-    let mut told = new.subscribe();
-    let merged =
-        async { while !matches!(told.next().await, Some(Notice::Event(Event::WalkMerged { .. }))) {} };
-    tokio::time::timeout(LIMIT, merged).await.expect("the walk begins");
+    until("the walk begins", || new.read(|set| set.len()) != Ok(0)).await;
     add(&new, "written in the middle");
     let before = new.read(|set| set.len()).unwrap();
     donor.0.kill().unwrap();

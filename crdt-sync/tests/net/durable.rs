@@ -1,6 +1,5 @@
 //! The data of a node after a restart, and its behaviour while its disk fails.
 
-use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -10,7 +9,7 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError, StoreFault};
 use crdt_sync::{Health, Identity, Node, Notice, Reason, StartError, Subscription, WaitError};
 
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, peers, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, pace, peers, until};
 
 const SOON: Duration = Duration::from_millis(300);
 
@@ -57,8 +56,9 @@ async fn told(told: &mut Subscription<Set>) -> Health {
     tokio::time::timeout(LIMIT, next).await.expect("nobody is told")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_failing_store_is_told_and_everything_else_goes_on_until_it_works() {
+    pace();
     let names = Names::new();
     let disk = FaultyStore::default();
     let a = start(names.issue("a"), disk.clone(), &[]).await;
@@ -92,8 +92,9 @@ async fn a_failing_store_is_told_and_everything_else_goes_on_until_it_works() {
     assert_eq!(health(&a), Health::Healthy);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_peer_with_a_store_counts_when_its_store_has_it() {
+    pace();
     let names = Names::new();
     let disk = FaultyStore::default();
     let a = start(names.issue("a"), MemoryStore::default(), &[]).await;
@@ -133,10 +134,11 @@ async fn a_crash_loses_nothing_that_was_acknowledged_here_or_there() {
     a.replicated(&replicated, 1, LIMIT).await.unwrap();
     drop(a);
     until("a is gone", || peers(&b) == 0).await;
-    disk.fail(None);
+    // The last write of the dropped node may still run. It fails on the old disk.
+    let disk = disk.as_of(0);
     let a = start(names.issue("a"), disk.clone(), &[]).await;
     assert!(has(&a, "durable") && !has(&a, "replicated"), "before it meets anybody");
-    drop(a);
+    a.shutdown().await;
     let a = start(names.issue("a"), disk, &[&b]).await;
     until("its past is back", || has(&a, "replicated")).await;
 }
@@ -202,24 +204,16 @@ async fn a_disk_that_hangs_is_told_and_keeps_no_shutdown_from_its_end() {
     let is_blocked = || matches!(a.readiness().reasons[..], [Reason::StoreBlocked { .. }]);
     until("it is noticed", is_blocked).await;
     assert!(!a.readiness().is_ready() && has(&a, "second"));
-    let begun = std::time::Instant::now();
-    assert!(!a.shutdown().await, "the second is not in the store");
-    let took = begun.elapsed();
+    let stopped = tokio::time::timeout(LIMIT, a.shutdown()).await;
     drop(let_go);
-    assert!(took < LIMIT / 4, "{took:?}");
+    assert_eq!(stopped, Ok(false), "it ends, and the second is not in the store");
 }
 
 mod file {
     use crdt_sync::store::RedbStore;
 
     use super::*;
-
-    /// Returns a separate path for each test.
-    fn path(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("crdt-sync-net-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        dir.join(name)
-    }
+    use crate::store::file::path;
 
     fn open(path: &PathBuf) -> RedbStore {
         RedbStore::open(path).expect("a store")
@@ -245,7 +239,6 @@ mod file {
         let b = start(names.issue("b"), MemoryStore::default(), &[&a]).await;
         b.wait_for(&again.token, LIMIT).await.unwrap();
         assert_eq!(b.fingerprint(), a.fingerprint());
-        fs::remove_file(path).unwrap();
     }
 
     /// The test does not wait for the writes; `shutdown` does.
@@ -259,8 +252,6 @@ mod file {
         assert!(a.shutdown().await);
         let again = start(names.issue("a"), open(&path), &[]).await;
         assert_eq!(again.read(|set| set.len()), Ok(1_000), "while a handle of the old one is still there");
-        drop((a, again));
-        fs::remove_file(path).unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -279,6 +270,5 @@ mod file {
         let refused = builder.store(open(&path)).start().await.map(|_| ()).expect_err("another type");
         assert!(matches!(refused, StartError::Recover { .. }), "{refused}");
         assert_eq!(RedbStore::open(&path).unwrap().load(), Ok::<_, StoreError>(before));
-        fs::remove_file(path).unwrap();
     }
 }

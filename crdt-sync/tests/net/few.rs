@@ -6,7 +6,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{Builder, MemberState, Node, WaitError};
 
-use crate::net::support::{LIMIT, Set, add, eager, loopback, until};
+use crate::net::support::{LIMIT, Set, add, eager, loopback, pace, until};
 
 const NODES: usize = 12;
 
@@ -29,8 +29,9 @@ fn links(node: &Node<Set>) -> usize {
 }
 
 /// One of the nodes links to all members, as nodes of earlier versions do.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_call_gets_as_many_replicas_as_there_are_members_and_spare_links_end() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let mut nodes = vec![builder(&ca, "seed", None).few_links().start().await.unwrap()];
     for number in 2..NODES {

@@ -273,12 +273,15 @@ async fn costs_a_window(a: &Node<Set>, b: &Node<Set>) {
         token = Some(add(a, &format!("{n} {}", "x".repeat(200_000))));
     }
     b.wait_for(&token.unwrap(), LIMIT).await.unwrap();
+    let waiting = || {
+        let links = a.status().unwrap().links;
+        links.iter().find(|link| link.name == "mallory").unwrap().waiting_bytes
+    };
+    until("the stream takes no more", || waiting() > 0).await;
     let frames = sent().frames_sent;
     // The window of the stream, the send window and one batch, but not the 9.6 MB of `b`.
     assert!(frames * 200_000 < 5 << 20, "{frames} frames were worked out for a peer that reads nothing");
     assert!(sent().bytes_sent < 2 << 20);
-    let status = a.status().unwrap();
-    let waiting = status.links.iter().find(|link| link.name == "mallory").unwrap().waiting_bytes;
-    assert!((1..=300_000).contains(&waiting), "{waiting} bytes: one frame, and the stream takes no more");
+    assert!(waiting() <= 300_000, "{} bytes are more than one frame", waiting());
     assert_eq!(known(a, "mallory").unwrap().lag_updates, Some(48));
 }

@@ -11,7 +11,7 @@ use crdt_sync::{GoneForGood, Host, Node, Replicated};
 
 use crate::net::documents::{Board, builder, cards, host, put};
 use crate::net::raw::{Member, Speech, framed};
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, pace, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retired_host_is_refused_after_all_others_restarted() {
@@ -37,8 +37,9 @@ async fn a_retired_host_is_refused_after_all_others_restarted() {
 }
 
 /// The units of a host that never returns are sold by another one, in each document.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_units_in_named_documents_of_a_retired_host_are_sold_by_others() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let slow = |name, peers: &[&Host]| {
         let mut net = eager();
@@ -122,8 +123,9 @@ async fn a_server_keeps_documents_of_any_type_without_opening_them() {
 }
 
 /// Both servers had the document when they were linked again, so no conversation began.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_change_after_a_new_link_reaches_the_other_server_too() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let one = builder(&ca, "one", &[]).keep_all().start().await.unwrap();
     let two = builder(&ca, "two", &[&one]).keep_all().start().await.unwrap();
@@ -195,8 +197,9 @@ async fn a_restored_backup_of_many_documents_needs_little_memory() {
 }
 
 /// A large document is on its way while others change. They arrive long before it is complete.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn small_documents_overtake_a_large_one_on_the_same_link() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let server = host(&ca, "server", &[]).await;
     let phone = host(&ca, "phone", &[&server]).await;

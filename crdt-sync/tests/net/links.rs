@@ -1,6 +1,5 @@
 //! Connections that are opened, lost, opened from both sides, and opened again.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use crdt_sync::certs::{Ca, Identity};
@@ -9,20 +8,19 @@ use crdt_sync::{KnownPeer, LinkError, LinkState, NetConfig, Node, NodeError};
 
 use crate::net::raw::Member;
 use crate::net::support::{
-    LIMIT, Set, add, cluster, eager, has, known, loopback, peers, refused, start, start_mortal, until,
+    LIMIT, Set, add, builder, cluster, eager, has, known, loopback, pace, peers, refused, reserved, start,
+    start_mortal, start_when_free, until,
 };
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn all_pairs_that_dial_at_once_keep_one_connection_each() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let ports: Vec<SocketAddr> = {
-        let sockets: Vec<_> = (0..4).map(|_| std::net::UdpSocket::bind(loopback()).unwrap()).collect();
-        sockets.iter().map(|socket| socket.local_addr().unwrap()).collect()
-    };
+    let ports = [(); 4].map(|()| reserved());
     let mut nodes = Vec::new();
     for (name, port) in ["a", "b", "c", "d"].into_iter().zip(&ports) {
         let others: Vec<_> = ports.iter().copied().filter(|other| other != port).collect();
-        nodes.push(start(ca.issue(name).unwrap(), *port, &others).await);
+        nodes.push(start_when_free(&|| builder(&ca, name).listen(*port).peers(&others)).await);
     }
     for node in &nodes {
         until("three peers", || peers(node) == 3 && node.status().unwrap().links.len() == 3).await;
@@ -96,18 +94,17 @@ async fn healing_does_not_wait_for_the_pause_between_attempts_to_dial() {
     until("b dialled at once", || peers(&a) == 1 && peers(&b) == 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn healing_ends_the_pause_of_peers_that_were_never_reached() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let late = std::net::UdpSocket::bind(loopback()).unwrap();
-    let address = late.local_addr().unwrap();
+    let address = reserved();
     let mut net = patient();
     net.handshake_timeout = Duration::from_millis(100);
     let b = Node::<Set>::builder().listen(loopback()).identity(ca.issue("b").unwrap()).net(net);
     let b = b.peers([address]).start().await.unwrap();
     until("b waits", || b.status().unwrap().peers[0].state == LinkState::Pausing).await;
-    drop(late);
-    let a = start(ca.issue("a").unwrap(), address, &[]).await;
+    let a = start_when_free(&|| builder(&ca, "a").listen(address)).await;
     assert_eq!(b.status().unwrap().peers[0].state, LinkState::Pausing);
     b.heal();
     until("linked", || peers(&a) == 1 && peers(&b) == 1).await;
@@ -130,8 +127,9 @@ async fn a_node_that_was_killed_comes_back_and_gets_its_past() {
     assert_eq!(a.fingerprint(), b.fingerprint());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn of_two_living_nodes_of_one_name_the_first_stays() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let first = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
@@ -170,24 +168,18 @@ async fn a_second_node_of_ones_own_name_is_refused_by_both() {
     assert_eq!((peers(&first), peers(&second)), (0, 0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_dropped_leaves_its_port_though_it_was_dialling() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
-    let builder = || Node::<Set>::builder().identity(ca.issue("a").unwrap());
+    let (address, peer) = (reserved(), nobody.local_addr().unwrap());
     let mut net = patient();
     net.handshake_timeout = Duration::from_millis(100);
-    let node = builder().listen(loopback()).peers([nobody.local_addr().unwrap()]).net(net);
-    let node = node.start().await.unwrap();
-    let address = node.local_addr();
+    let node = start_when_free(&|| builder(&ca, "a").listen(address).peers([peer]).net(net.clone())).await;
     until("the pause began", || node.status().unwrap().peers[0].state == LinkState::Pausing).await;
     drop(node);
-    let again = async {
-        while builder().listen(address).start().await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(tokio::time::timeout(LIMIT, again).await.is_ok(), "the port is still taken");
+    start_when_free(&|| builder(&ca, "a").listen(address)).await;
 }
 
 /// Its peers do not wait for the idle timeout. The node itself knows no address to dial.
@@ -206,17 +198,8 @@ async fn a_seed_that_was_killed_and_started_again_is_linked_at_once() {
     first.wait_for(&add(&a, "first life"), LIMIT).await.unwrap();
     runtime.shutdown_background();
     drop(first);
-    let again = || Node::<Set>::builder().listen(address).identity(same()).net(net.clone()).start();
-    let second = async {
-        loop {
-            // The port becomes free a moment later.
-            if let Ok(node) = again().await {
-                return node;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let second = tokio::time::timeout(LIMIT, second).await.expect("the port is free");
+    let again = || Node::builder().listen(address).identity(same()).net(net.clone());
+    let second = start_when_free(&again).await;
     second.wait_for(&add(&a, "second life"), LIMIT).await.unwrap();
     assert!(has(&second, "first life"));
 }
@@ -227,7 +210,7 @@ async fn a_node_that_was_killed_and_started_again_replaces_its_dead_connection()
     // Only an answer shows whether a peer is alive, because connections outlast the test.
     let mut net = eager();
     net.idle_timeout = Duration::from_secs(600);
-    net.keep_alive = Duration::from_secs(15);
+    net.keep_alive = Duration::from_secs(300);
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net.clone());
     let a = a.start().await.unwrap();
     let (runtime, b) = start_mortal(ca.issue("b").unwrap(), a.local_addr(), net.clone());
@@ -244,16 +227,18 @@ async fn a_node_that_was_killed_and_started_again_replaces_its_dead_connection()
     runtime.shutdown_background();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_link_on_which_nothing_is_said_outlives_the_silence_that_ends_one() {
+    pace();
     let mut net = eager();
     (net.idle_timeout, net.keep_alive) = (Duration::from_secs(1), Duration::from_millis(250));
     is_kept_in_silence(&net, &net).await;
 }
 
 /// The lower idle timeout ends the link, and each side knows only its own.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_quiet_link_is_kept_though_one_side_bears_silence_for_longer() {
+    pace();
     let (mut short, mut long) = (eager(), eager());
     (short.idle_timeout, short.keep_alive) = (Duration::from_secs(1), Duration::from_millis(500));
     (long.idle_timeout, long.keep_alive) = (Duration::from_secs(600), Duration::from_secs(300));

@@ -1,22 +1,24 @@
 //! Members that find each other through a common peer.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
-use crdt_sync::{Identity, Node};
 
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, until};
+use crate::net::support::{
+    LIMIT, Set, add, builder, eager, has, loopback, pace, reserved, start_when_free, until,
+};
 
 /// Starts a node that dials all members it learns of. It soon helps if other members do not reconnect.
-async fn social(identity: Identity, listen: SocketAddr, peers: &[SocketAddr]) -> Node<Set> {
+async fn social(ca: &Ca, name: &str, listen: SocketAddr, peers: &[SocketAddr]) -> Node<Set> {
     let mut net = eager();
     net.dial_members = true;
     let mut config = Config::new("test");
     config.missed_after = Duration::from_millis(500);
-    let node = Node::builder().listen(listen).identity(identity).peers(peers).net(net).config(config);
-    node.start().await.expect("a node starts on loopback")
+    let node = || builder(ca, name).listen(listen).peers(peers).net(net.clone()).config(config.clone());
+    start_when_free(&node).await
 }
 
 fn links(node: &Node<Set>) -> Vec<String> {
@@ -40,14 +42,15 @@ async fn all_have(nodes: &[Node<Set>], writer: usize, element: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_that_know_one_seed_find_each_other_and_outlive_it() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let seed = social(ca.issue("seed").unwrap(), loopback(), &[]).await;
+    let seed = social(&ca, "seed", reserved(), &[]).await;
     let known = [seed.local_addr()];
     let mut nodes = vec![seed];
     for name in ["a", "b", "c"] {
-        nodes.push(social(ca.issue(name).unwrap(), loopback(), &known).await);
+        nodes.push(social(&ca, name, reserved(), &known).await);
     }
     all_linked(&nodes).await;
     nodes.remove(0).shutdown().await;
@@ -60,42 +63,42 @@ async fn nodes_that_know_one_seed_find_each_other_and_outlive_it() {
     let old = b.local_addr();
     assert_ne!(old, place);
     drop(b);
-    until("the port is free", || UdpSocket::bind(old).is_ok()).await;
-    nodes.push(social(ca.issue("b").unwrap(), old, &known).await);
+    nodes.push(social(&ca, "b", old, &known).await);
     all_linked(&nodes).await;
     all_have(&nodes, 2, "from the second life").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_seed_that_returns_elsewhere_is_found_though_another_member_has_its_address() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let seed = social(ca.issue("seed").unwrap(), loopback(), &[]).await;
+    let seed = social(&ca, "seed", reserved(), &[]).await;
     let known = [seed.local_addr()];
-    let a = social(ca.issue("a").unwrap(), loopback(), &known).await;
-    let b = social(ca.issue("b").unwrap(), loopback(), &known).await;
+    let a = social(&ca, "a", loopback(), &known).await;
+    let b = social(&ca, "b", loopback(), &known).await;
     let mut nodes = vec![a, b, seed];
     all_linked(&nodes).await;
     nodes.pop().unwrap().shutdown().await;
     // Another node now has the address of the seed, and knows no peers.
-    until("the port is free", || UdpSocket::bind(known[0]).is_ok()).await;
-    nodes.push(social(ca.issue("heir").unwrap(), known[0], &[]).await);
+    nodes.push(social(&ca, "heir", known[0], &[]).await);
     all_linked(&nodes).await;
     // The seed returns at another address, and knows one of the nodes.
     let anybody = [nodes[1].local_addr()];
-    nodes.push(social(ca.issue("seed").unwrap(), loopback(), &anybody).await);
+    nodes.push(social(&ca, "seed", loopback(), &anybody).await);
     all_linked(&nodes).await;
     all_have(&nodes, 3, "from the seed").await;
     let refused: u64 = nodes.iter().map(|node| node.status().unwrap().connections.refused).sum();
     assert_eq!(refused, 0, "an old address is nobody's fault");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_members_that_are_wanted_are_dialled() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let seed = social(ca.issue("seed").unwrap(), loopback(), &[]).await;
+    let seed = social(&ca, "seed", reserved(), &[]).await;
     let known = [seed.local_addr()];
-    let a = social(ca.issue("a").unwrap(), loopback(), &known).await;
-    let _b = social(ca.issue("b").unwrap(), loopback(), &known).await;
+    let a = social(&ca, "a", loopback(), &known).await;
+    let _b = social(&ca, "b", loopback(), &known).await;
     // A node that links only to configured peers is dialled by the others, unless they refuse it.
     let shy = Node::<Set>::builder().listen(loopback()).identity(ca.issue("shy").unwrap()).net(eager());
     a.revoke("shy");
@@ -112,13 +115,14 @@ async fn only_members_that_are_wanted_are_dialled() {
     until("a dialled it", || links(&a) == ["b", "seed", "shy"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removed_member_is_dialled_again_only_after_it_was_added() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     // This member dials nobody.
     let shy = Node::<Set>::builder().listen(loopback()).identity(ca.issue("shy").unwrap()).net(eager());
     let shy = shy.start().await.unwrap();
-    let a = social(ca.issue("a").unwrap(), loopback(), &[shy.local_addr()]).await;
+    let a = social(&ca, "a", loopback(), &[shy.local_addr()]).await;
     until("a found it", || links(&a) == ["shy"]).await;
     assert!(a.remove_peer(shy.local_addr()) && !a.remove_peer(shy.local_addr()));
     assert_eq!(links(&a), ["shy"], "an open link stays");

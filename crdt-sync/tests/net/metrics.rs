@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use metrics::{
@@ -10,7 +9,7 @@ use metrics::{
 };
 
 use crate::net::raw;
-use crate::net::support::{add, loopback, peers, start, until};
+use crate::net::support::{LIMIT, add, loopback, pace, peers, start, until};
 
 /// Values by metric and node.
 #[derive(Clone, Default)]
@@ -90,8 +89,9 @@ impl Recorder for Figures {
 }
 
 /// Like the Prometheus exporter, the recorder keeps the highest value of a counter.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_starts_again_in_the_same_process_counts_on() {
+    pace();
     let figures = Figures::default();
     let _recording = metrics::set_default_local_recorder(&figures);
     let ca = Ca::generate("test").unwrap();
@@ -115,8 +115,9 @@ async fn a_node_that_starts_again_in_the_same_process_counts_on() {
 }
 
 /// Runs on one thread, because the recorder is set for one thread.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_recorder_is_given_the_figures_of_every_node() {
+    pace();
     let figures = Figures::default();
     let _recording = metrics::set_default_local_recorder(&figures);
     let ca = Ca::generate("test").unwrap();
@@ -124,7 +125,7 @@ async fn a_recorder_is_given_the_figures_of_every_node() {
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
     until("linked", || peers(&a) == 1 && peers(&b) == 1).await;
     let tokens = ["x", "y", "z"].map(|element| add(&a, element));
-    b.wait_for(&tokens[2], Duration::from_secs(10)).await.unwrap();
+    b.wait_for(&tokens[2], LIMIT).await.unwrap();
     b.freeze().unwrap();
     let stranger = raw::endpoint(raw::anonymous());
     if let Ok(connection) = stranger.connect(a.local_addr(), "node.crdt").unwrap().await {

@@ -192,8 +192,8 @@ async fn a_shutdown_that_leaves_data_nowhere_says_so() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_runtime_is_gone_refuses_writes_and_can_be_shut_down() {
     let ca = Ca::generate("test").unwrap();
-    let nobody = std::net::UdpSocket::bind(loopback()).unwrap().local_addr().unwrap();
-    let (runtime, a) = start_mortal(ca.issue("a").unwrap(), nobody, eager());
+    let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
+    let (runtime, a) = start_mortal(ca.issue("a").unwrap(), nobody.local_addr().unwrap(), eager());
     let token = add(&a, "x");
     let waits = {
         let (a, token) = (a.clone(), token.clone());
@@ -256,8 +256,9 @@ fn a_certificate_can_be_valid_for_as_long_as_years_have_four_digits() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_shut_down_leaves_its_rights_to_another() {
     let ca = Ca::generate("test").unwrap();
-    let builder =
-        |name: &str| Node::<BoundedCounter>::builder().listen(loopback()).identity(ca.issue(name).unwrap());
+    let builder = |name: &str| {
+        Node::<BoundedCounter>::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager())
+    };
     let tokyo = builder("tokyo").start().await.unwrap();
     let london = builder("london").peers([tokyo.local_addr()]).start().await.unwrap();
     let up = |node: &Node<BoundedCounter>| {
@@ -279,7 +280,7 @@ async fn a_client_from_another_network_gets_no_answer() {
     let shut = builder("a").allow_from(["192.0.2.0/24"]).start().await.unwrap();
     let open = builder("b").allow_from(["192.0.2.0/24", "127.0.0.1"]).start().await.unwrap();
     let c = start(ca.issue("c").unwrap(), loopback(), &[shut.local_addr(), open.local_addr()]).await;
-    until("one takes it", || peers(&open) == 1).await;
+    until("one takes it", || peers(&open) == 1 && peers(&c) > 0).await;
     until("the other is silent", || shut.status().unwrap().connections.turned_away > 0).await;
     assert_eq!((peers(&c), shut.status().unwrap().connections.incoming), (1, 0));
 }

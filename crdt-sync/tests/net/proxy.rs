@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crdt_sync::sim::SimRng;
 use rand::{RngExt, SeedableRng};
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
 
 use crate::net::support::loopback;
 
@@ -25,6 +26,8 @@ pub(crate) struct Weather {
     /// Whether packets from the dialling node are lost. `cut_back` does the same for packets to it.
     pub(crate) cut_there: bool,
     pub(crate) cut_back: bool,
+    /// All packets to the dialling node are lost after this many bytes.
+    pub(crate) bytes_back: u64,
     /// Bytes per second in each direction. Further packets wait for up to a tenth of a second.
     pub(crate) bytes_per_second: f64,
     /// The delay of each packet. The order stays.
@@ -38,6 +41,7 @@ pub(crate) const FAIR: Weather = Weather {
     longest: usize::MAX,
     cut_there: false,
     cut_back: false,
+    bytes_back: u64::MAX,
     bytes_per_second: f64::INFINITY,
     distance: Duration::ZERO,
 };
@@ -171,7 +175,7 @@ impl Network {
 
 async fn arrive(mut arriving: mpsc::UnboundedReceiver<Far>) {
     while let Some(Far { due, packet, socket, to }) = arriving.recv().await {
-        tokio::time::sleep_until(due.into()).await;
+        tokio::time::sleep_until(due).await;
         let _ = socket.send_to(&packet, to).await;
     }
 }
@@ -183,6 +187,7 @@ impl State {
             self.weather;
         self.longest_seen = self.longest_seen.max(len);
         self.bytes_seen[way as usize] += len as u64;
+        let cut_back = cut_back || self.bytes_seen[Way::Back as usize] > self.weather.bytes_back;
         let cut = if way == Way::There { cut_there } else { cut_back };
         if cut || len > longest || self.rng.random_bool(lost) {
             return Vec::new();

@@ -11,7 +11,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::net::raw::{self, alert};
-use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, pace, peers, refused, start, until};
 
 /// Checks that no data passes if the stranger dials, or is dialled.
 async fn is_refused(stranger: impl Fn(&Ca) -> Identity) {
@@ -120,8 +120,9 @@ async fn told_by(a: &Node<Set>, tls: rustls::ClientConfig) -> Option<u64> {
     alert(&refused)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_trusts_anybody_is_refused_for_its_own_certificate() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).revoked(["bad"]);
     let a = a.start().await.unwrap();
@@ -204,9 +205,9 @@ fn names_and_files_that_cannot_work_are_refused() {
 
 #[test]
 fn programs_that_start_together_in_one_directory_share_an_authority() {
-    let dir = std::env::temp_dir().join(format!("crdt-sync-certs-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().to_owned();
     let first = Ca::generate("test").unwrap();
-    std::fs::create_dir_all(&dir).unwrap();
     // The first program has begun to write the authority.
     let mut key = std::fs::File::create(dir.join("ca.key")).unwrap();
     key.lock().unwrap();
@@ -238,5 +239,4 @@ fn programs_that_start_together_in_one_directory_share_an_authority() {
     let new = dir.join("made/by/it");
     let made = Ca::open(&new, "test").unwrap();
     assert_eq!(Ca::open(&new, "test").unwrap().cert_pem(), made.cert_pem());
-    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -7,21 +7,24 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{ConflictKind, KnownPeer, LinkError, LinkState, Node, Reason, Replicated};
 
+use crate::net::proxy::{FAIR, Proxy, Weather};
 use crate::net::support::{
-    LIMIT, Set, add, cluster, eager, known, loopback, peers, start, start_mortal, until,
+    LIMIT, Set, add, builder, cluster, eager, impatient, known, loopback, pace, peers, reserved, start,
+    start_when_free, until,
 };
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_status_has_the_state_and_the_last_error_of_each_peer() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
-    let reserved = std::net::UdpSocket::bind(loopback()).unwrap().local_addr().unwrap();
+    let own = reserved();
     let mut net = eager();
     net.handshake_timeout = Duration::from_millis(100);
-    let b = Node::<Set>::builder().listen(reserved).identity(ca.issue("b").unwrap()).net(net);
-    let b = b.peers([a.local_addr(), nobody.local_addr().unwrap(), reserved]).peers(["no address:1"]);
-    let b = b.start().await.unwrap();
+    let seeds = [a.local_addr(), nobody.local_addr().unwrap(), own];
+    let b = || builder(&ca, "b").listen(own).net(net.clone()).peers(seeds).peers(["no address:1"]);
+    let b = start_when_free(&b).await;
     let seed = |at: usize| b.status().unwrap().peers[at].clone();
     until("a is up", || seed(0).state == LinkState::Up && seed(0).lag_updates == Some(0)).await;
     until("nobody answers", || seed(1).last_error == Some(LinkError::Timeout)).await;
@@ -34,11 +37,12 @@ async fn the_status_has_the_state_and_the_last_error_of_each_peer() {
     assert!(matches!(seed(1).state, LinkState::Dialling | LinkState::Pausing));
     assert!(seed(1).name.is_none() && seed(1).since_heard.is_none() && seed(1).since_error.is_some());
     let seen = known(&a, "b").unwrap();
-    assert_eq!((seen.state, seen.configured, seen.address), (LinkState::Up, None, Some(reserved)));
+    assert_eq!((seen.state, seen.configured, seen.address), (LinkState::Up, None, Some(own)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_link_that_is_cut_and_healed_counts_as_a_reconnect_of_both() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
@@ -66,17 +70,19 @@ async fn a_link_that_is_cut_and_healed_counts_as_a_reconnect_of_both() {
     assert!(b.dialled >= 1 && a.incoming >= 1 && a.dialled + b.dialled >= 2, "{a:?} {b:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_silent_peer_shows_before_its_connection_is_lost() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
-    let (runtime, b) = start_mortal(ca.issue("b").unwrap(), a.local_addr(), eager());
+    let proxy = Proxy::before(a.local_addr(), 1).await;
+    let b = builder(&ca, "b").net(impatient()).peers([proxy.address]).start().await.unwrap();
     let token = add(&b, "x");
     a.wait_for(&token, LIMIT).await.unwrap();
     let silent = |a: &Node<Set>| a.status().unwrap().links.first().map(|link| link.since_heard);
     until("nothing came for a moment", || silent(&a).unwrap() > Duration::from_millis(300)).await;
     until("it keeps the link alive", || silent(&a).unwrap() < Duration::from_millis(100)).await;
-    runtime.shutdown_background();
+    proxy.weather(Weather { cut_there: true, cut_back: true, ..FAIR });
     until("it is silent", || silent(&a).is_some_and(|silent| silent > Duration::from_millis(1_200))).await;
     assert_eq!(known(&a, "b").unwrap().state, LinkState::Up, "it sent something twice a second");
     until("it is lost", || matches!(known(&a, "b").unwrap().last_error, Some(LinkError::Lost { .. }))).await;
@@ -112,8 +118,9 @@ async fn a_node_that_lost_its_peers_is_ready_and_says_so() {
     assert!(!nodes[1].readiness().is_ready());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_node_is_not_ready_before_it_has_asked_its_peers() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
     let mut net = eager();
@@ -139,10 +146,13 @@ async fn the_end_of_a_certificate_is_told_weeks_ahead_and_after() {
     assert!(ends <= now + 60 * DAY && ends > now + 59 * DAY);
     let short = node(20 * DAY).await.readiness();
     assert!(short.is_ready());
+    assert_eq!(short.reasons.iter().map(Reason::name).collect::<Vec<_>>(), ["certificate_ends"]);
     assert_eq!(short.to_string(), "ready, but the node's certificate ends in 19 days");
 
     let brief = node(Duration::from_secs(2)).await;
-    assert_eq!(reasons(&brief), ["certificate_ends"]);
+    let (first, ends) = (reasons(&brief), brief.status().unwrap().certificate_ends.unwrap());
+    // A busy machine can take until the end of the certificate to get here.
+    assert!(first == ["certificate_ends"] || SystemTime::now() >= ends, "{first:?}");
     until("it ends", || reasons(&brief) == ["certificate_ended"]).await;
     add(&brief, "x");
     assert!(brief.readiness().is_ready(), "it reads and writes");
@@ -243,15 +253,20 @@ async fn the_list_of_conflicts_has_a_bound_and_their_count_does_not() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn frames_that_wait_for_the_document_are_counted() {
     let nodes = cluster(&["a", "b"]).await;
-    let (keeps, writes) = (nodes[0].clone(), nodes[1].clone());
-    let kept = tokio::task::spawn_blocking(move || {
-        keeps.read(|_| {
-            add(&writes, "x");
-            std::thread::sleep(Duration::from_millis(500));
-        })
-    });
-    kept.await.unwrap().unwrap();
-    let inbound = nodes[0].status().unwrap().inbound;
-    assert!(inbound.most >= 1 && inbound.waited > Duration::from_millis(100), "{inbound:?}");
+    let inbound = || nodes[0].status().unwrap().inbound;
+    // The scheduler decides when a frame arrives. One of them arrives during a read.
+    let waits_during_a_read = || {
+        let before = inbound().waited;
+        let read = nodes[0].read(|_| {
+            add(&nodes[1], "x");
+            std::thread::sleep(Duration::from_millis(300));
+        });
+        read.unwrap();
+        // The wait counts when it ends.
+        std::thread::sleep(Duration::from_millis(20));
+        inbound().waited > before + Duration::from_millis(100)
+    };
+    until("a frame waits", waits_during_a_read).await;
+    assert!(inbound().most >= 1, "{:?}", inbound());
     until("nothing waits", || nodes[0].status().unwrap().inbound.waiting == 0).await;
 }

@@ -1,11 +1,14 @@
 //! Nodes on loopback, and helpers that wait with a deadline.
+//!
+//! A busy machine can stop a thread for seconds. A test with a shorter time limit runs on a paused clock: see [`pace`].
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use crdt_core::OrSet;
 use crdt_sync::certs::Ca;
-use crdt_sync::{Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Subscription};
+use crdt_sync::{Builder, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, StartError, Subscription};
 
 pub(crate) type Set = OrSet<String>;
 
@@ -16,16 +19,74 @@ pub(crate) fn loopback() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
 }
 
-/// Settings with short pauses between dials, so that tests are fast.
+/// Returns an address for a node that starts later, or more than once. Start it with [`start_when_free`].
+///
+/// The port is below those that systems give to sockets with port 0. A TCP listener with the same number keeps
+/// other tests and other runs away from it, until the process ends.
+pub(crate) fn reserved() -> SocketAddr {
+    static CLAIMS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
+    for port in 20_000..32_000 {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        if let Ok(claim) = TcpListener::bind(address)
+            && UdpSocket::bind(address).is_ok()
+        {
+            CLAIMS.lock().unwrap().push(claim);
+            return address;
+        }
+    }
+    unreachable!("all ports are taken")
+}
+
+/// Starts a node as soon as its port is free. A node that was dropped releases its port a moment later.
+pub(crate) async fn start_when_free(builder: &(dyn Fn() -> Builder<Set> + Sync)) -> Node<Set> {
+    let started = async {
+        loop {
+            match builder().start().await {
+                Err(StartError::Listen { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
+                started => return started.expect("a node starts on loopback"),
+            }
+        }
+    };
+    tokio::time::timeout(LIMIT, started).await.expect("the port is still taken")
+}
+
+/// Advances the clock of a `#[tokio::test(start_paused = true)]` in steps of one millisecond.
+///
+/// Nodes and QUIC read this clock. It moves only when no task has work, so the load of the machine does not change
+/// any duration. Without the steps, it would jump to the next timeout while a packet is on its way.
+pub(crate) fn pace() {
+    tokio::spawn(async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            // Gives the operating system time to deliver the packets of this step.
+            std::thread::sleep(Duration::from_micros(100));
+        }
+    });
+}
+
+/// Settings with short pauses between dials, so that tests are fast. Their timeouts outlast the stalls of a busy
+/// machine.
 pub(crate) fn eager() -> NetConfig {
     let mut net = NetConfig::default();
     net.dial_backoff_min = Duration::from_millis(20);
     net.dial_backoff_max = Duration::from_millis(200);
-    net.idle_timeout = Duration::from_secs(2);
+    net.drain_timeout = LIMIT / 3;
     net.keep_alive = Duration::from_millis(500);
     // The tests decide which nodes are linked.
     net.dial_members = false;
     net
+}
+
+/// Settings with which a silent connection ends after two seconds.
+pub(crate) fn impatient() -> NetConfig {
+    let mut net = eager();
+    net.idle_timeout = Duration::from_secs(2);
+    net
+}
+
+/// Returns a builder for a node with the settings of [`eager`].
+pub(crate) fn builder(ca: &Ca, name: &str) -> Builder<Set> {
+    Node::builder().listen(loopback()).identity(ca.issue(name).expect("a name")).net(eager())
 }
 
 pub(crate) async fn start(identity: Identity, listen: SocketAddr, peers: &[SocketAddr]) -> Node<Set> {
@@ -47,14 +108,15 @@ pub(crate) async fn cluster(names: &[&str]) -> Vec<Node<Set>> {
     nodes
 }
 
-/// Starts a node on its own runtime. If the runtime is dropped, the node ends without a goodbye.
+/// Starts a node on its own runtime, at a [`reserved`] address. If the runtime is dropped, the node ends without a
+/// goodbye.
 pub(crate) fn start_mortal(
     identity: Identity,
     peer: SocketAddr,
     net: NetConfig,
 ) -> (tokio::runtime::Runtime, Node<Set>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let node = Node::builder().listen(loopback()).identity(identity).peers([peer]).net(net);
+    let node = Node::builder().listen(reserved()).identity(identity).peers([peer]).net(net);
     let node = runtime.spawn(async move { node.start().await.expect("a node starts on loopback") });
     let node = tokio::task::block_in_place(|| runtime.block_on(node)).unwrap();
     (runtime, node)

@@ -4,7 +4,6 @@ use std::fmt::{Debug, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
@@ -14,7 +13,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, peers, until};
+use crate::net::support::{Set, add, eager, has, loopback, pace, peers, until};
 
 /// Log lines with the fields of their spans.
 #[derive(Clone, Default)]
@@ -43,12 +42,7 @@ impl Log {
 
     /// Waits until at least `times` lines contain all of these words.
     async fn tells(&self, times: usize, words: &[&str]) {
-        let waited = async {
-            while self.with(words) < times {
-                tokio::time::sleep(Duration::from_millis(2)).await
-            }
-        };
-        assert!(tokio::time::timeout(LIMIT, waited).await.is_ok(), "{words:?}: {:#?}", self.lines().told);
+        until(&format!("{words:?}"), || self.with(words) >= times).await;
     }
 
     /// Returns the number of lines that contain all of these words.
@@ -74,6 +68,8 @@ impl Subscriber for Log {
     fn event(&self, event: &Event<'_>) {
         let mut line = event.metadata().level().to_string();
         event.record(&mut Fields(&mut line));
+        // The harness shows these lines if the test fails.
+        println!("{line}");
         let mut lines = self.lines();
         let spans: Vec<String> = lines.entered.iter().map(|span| lines.spans[*span].clone()).collect();
         lines.told.push(line + &spans.concat());
@@ -101,8 +97,9 @@ fn builder(identity: Identity, seeds: &[SocketAddr]) -> Builder<Set> {
 }
 
 /// Runs on one thread, because the subscriber is set for one thread.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_log_has_the_documented_events() {
+    pace();
     let log = Log::default();
     let _listening = tracing::subscriber::set_default(log.clone());
     // With a single subscriber, events that first occur on a thread without one would stay disabled
@@ -136,7 +133,7 @@ async fn the_log_has_the_documented_events() {
     log.tells(1, &["WARN refused", "peer=a", "node=b"]).await;
     log.tells(1, &["INFO peer down", "peer=b", "node=a"]).await;
 
-    let begun = std::time::Instant::now();
+    let begun = tokio::time::Instant::now();
     let before = a.status().unwrap().connections.incoming_failed;
     let stranger = builder(other.issue("x").unwrap(), &[a.local_addr()]).start().await.unwrap();
     let turned_away = || a.status().unwrap().connections.incoming_failed - before;
@@ -163,8 +160,13 @@ fn every_line_that_a_node_writes_is_in_the_documentation() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src");
     let documentation = std::fs::read_to_string(src.join("lib.rs")).unwrap();
     let mut found = 0;
-    for file in std::fs::read_dir(src.join("net")).unwrap() {
-        let code = std::fs::read_to_string(file.unwrap().path()).unwrap();
+    let mut paths = vec![src.join("net")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let code = std::fs::read_to_string(path).unwrap();
         for message in ["error", "warn", "info"].iter().flat_map(|name| messages(&code, name)) {
             assert!(documentation.contains(&format!("`{message}`")), "{message}");
             found += 1;

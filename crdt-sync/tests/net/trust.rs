@@ -7,7 +7,9 @@ use crdt_sync::{Identity, LinkError, LinkState, Node, ReloadError};
 use quinn::ConnectionError;
 
 use crate::net::raw;
-use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
+use crate::net::support::{
+    LIMIT, Set, add, builder, eager, has, impatient, known, loopback, pace, peers, refused, start, until,
+};
 
 /// The time limit for closing a link after a change of trust.
 const SECOND: Duration = Duration::from_secs(1);
@@ -29,8 +31,9 @@ fn trusting(authorities: &[&Ca], shown: &Identity) -> Identity {
     Identity::from_pem(&trusted, shown.cert_pem(), shown.key_pem()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_revoked_peer_is_out_within_a_second_and_stays_out_until_it_is_reinstated() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let (a, b) = pair(&ca).await;
     let mut told = a.subscribe();
@@ -122,8 +125,9 @@ async fn the_authority_of_a_running_cluster_is_replaced_in_three_rounds() {
     assert_eq!(peers(&outdated), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_peer_whose_authority_is_not_trusted_any_more_is_out_within_a_second() {
+    pace();
     let (old, new) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
     let (a, b) = pair(&old).await;
     a.reload(new.issue("a").unwrap()).unwrap();
@@ -137,13 +141,19 @@ async fn a_peer_whose_authority_is_not_trusted_any_more_is_out_within_a_second()
     until("b has a certificate of the new one", || peers(&a) == 1 && peers(&b) == 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_certificate_that_expires_ends_its_connections_until_it_is_renewed() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let short = ca.issue_for("b", SystemTime::now(), Duration::from_secs(3)).unwrap();
-    let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
+    // A node checks the certificates of its peers once in each idle timeout.
+    let a = builder(&ca, "a").net(impatient()).start().await.unwrap();
+    // Certificates follow the clock of the system. The link must exist before this one expires.
+    let short = ca.issue_for("b", SystemTime::now(), Duration::from_secs(6)).unwrap();
     let b = start(short, loopback(), &[a.local_addr()]).await;
     until("linked", || peers(&a) == 1).await;
+    let ends = b.status().unwrap().certificate_ends.unwrap();
+    // The paused clock stands still during this sleep.
+    std::thread::sleep((ends + SECOND).duration_since(SystemTime::now()).unwrap_or_default());
     until("it expires", || a.status().unwrap().links.is_empty()).await;
     let Some(LinkError::Untrusted { reason }) = known(&a, "b").unwrap().last_error else {
         panic!("it was not told")

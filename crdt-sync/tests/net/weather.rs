@@ -1,20 +1,24 @@
 //! Real packets through a bad network.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{LinkState, Node};
+use tokio::time::Instant;
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
-use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, start, start_mortal, until};
+use crate::net::support::{
+    LIMIT, Set, add, builder, eager, has, impatient, known, loopback, pace, peers, reserved, start,
+    start_mortal, start_when_free, until,
+};
 
 /// Starts two nodes. The second dials the first through a proxy.
 async fn two_and_a_proxy(seed: u64) -> (Node<Set>, Node<Set>, Proxy) {
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let proxy = Proxy::before(a.local_addr(), seed).await;
-    let b = start(ca.issue("b").unwrap(), loopback(), &[proxy.address]).await;
+    let b = builder(&ca, "b").net(impatient()).peers([proxy.address]).start().await.unwrap();
     until("linked", || peers(&a) == 1 && peers(&b) == 1).await;
     (a, b, proxy)
 }
@@ -29,8 +33,9 @@ fn shown(node: &Node<Set>) -> Vec<String> {
 
 /// Three packets of ten are lost, one arrives twice and two arrive late. After that, no packet arrives for
 /// longer than a connection lives.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_write_and_removal_gets_through_a_storm_and_an_outage() {
+    pace();
     let (a, b, proxy) = two_and_a_proxy(1).await;
     let storm = Weather { lost: 0.3, doubled: 0.1, late: 0.2, ..FAIR };
     proxy.weather(storm);
@@ -60,8 +65,9 @@ async fn every_write_and_removal_gets_through_a_storm_and_an_outage() {
 }
 
 /// A tunnel drops long packets without an error: from the beginning, or suddenly after they had passed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_path_that_swallows_long_packets_slows_a_link_and_does_not_cut_it() {
+    pace();
     let narrow = Weather { longest: 1_250, ..FAIR };
     let long = |n: usize| format!("{n} {}", "x".repeat(20_000));
     for wide_at_first in [false, true] {
@@ -69,7 +75,7 @@ async fn a_path_that_swallows_long_packets_slows_a_link_and_does_not_cut_it() {
         let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
         let proxy = Proxy::before(a.local_addr(), 2).await;
         proxy.weather(if wide_at_first { FAIR } else { narrow });
-        let b = start(ca.issue("b").unwrap(), loopback(), &[proxy.address]).await;
+        let b = builder(&ca, "b").net(impatient()).peers([proxy.address]).start().await.unwrap();
         until("linked", || peers(&a) == 1 && peers(&b) == 1).await;
         let token = add(&a, &long(0));
         b.wait_for(&token, LIMIT).await.unwrap();
@@ -89,8 +95,9 @@ async fn a_path_that_swallows_long_packets_slows_a_link_and_does_not_cut_it() {
 }
 
 /// The address of a peer changes several times during a connection.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_peer_whose_address_changes_keeps_its_connection_and_its_name() {
+    pace();
     let (a, b, proxy) = two_and_a_proxy(3).await;
     let mut address = known(&a, "b").unwrap().address;
     for n in 0..3 {
@@ -107,8 +114,9 @@ async fn a_peer_whose_address_changes_keeps_its_connection_and_its_name() {
 }
 
 /// First `y` appears at the address of `x`, then `x` at the address of `y`. Only `a` dials.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn peers_that_have_swapped_their_addresses_are_both_found() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let x = start(ca.issue("x").unwrap(), loopback(), &[]).await;
     let y = start(ca.issue("y").unwrap(), loopback(), &[]).await;
@@ -131,12 +139,13 @@ async fn peers_that_have_swapped_their_addresses_are_both_found() {
 
 /// The configured address of a peer leads to the node itself for a while. This happens if hosts have swapped
 /// addresses, or if a name was looked up too early.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_address_that_led_back_to_the_node_itself_is_dialled_again() {
+    pace();
     let ca = Ca::generate("test").unwrap();
-    let own = std::net::UdpSocket::bind(loopback()).unwrap().local_addr().unwrap();
+    let own = reserved();
     let proxy = Proxy::before(own, 6).await;
-    let a = start(ca.issue("a").unwrap(), own, &[proxy.address]).await;
+    let a = start_when_free(&|| builder(&ca, "a").listen(own).peers([proxy.address])).await;
     until("it meets itself", || a.status().unwrap().peers[0].state == LinkState::Own).await;
     let b = start(ca.issue("b").unwrap(), loopback(), &[]).await;
     proxy.lead_to(b.local_addr());
@@ -144,8 +153,9 @@ async fn an_address_that_led_back_to_the_node_itself_is_dialled_again() {
 }
 
 /// Packets from `b` to `a` are lost, but packets from `a` to `b` arrive. `c` is linked to both.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_way_that_is_cut_in_one_direction_is_given_up_and_others_pass_everything_on() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let c = start(ca.issue("c").unwrap(), loopback(), &[a.local_addr()]).await;
@@ -182,18 +192,18 @@ async fn a_node_that_stood_still_goes_on_and_nobody_else_does_suffer() {
     (net.idle_timeout, net.keep_alive) = (Duration::from_secs(1), Duration::from_millis(250));
     let (runtime, b) = start_mortal(ca.issue("b").unwrap(), a.local_addr(), net);
     until("all are linked", || peers(&a) == 2).await;
-    let stalled = Instant::now();
-    runtime.spawn(async { std::thread::sleep(Duration::from_millis(1_800)) });
+    let (release, stall) = std::sync::mpsc::sync_channel::<()>(0);
+    runtime.spawn(async move { stall.recv_timeout(2 * LIMIT) });
     add(&b, "written while nothing moves");
-    let (mut n, mut lost) = (0, false);
-    while stalled.elapsed() < Duration::from_millis(1_700) {
-        let token = add(&a, &format!("meanwhile {n}"));
-        c.wait_for(&token, LIMIT).await.unwrap();
-        lost |= peers(&a) == 1;
-        n += 1;
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    assert!(lost, "a does not wait for it");
+    let others_go_on = async {
+        for n in (0..).take_while(|_| peers(&a) == 2) {
+            c.wait_for(&add(&a, &format!("meanwhile {n}")), LIMIT).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, others_go_on).await.expect("a does not wait for it");
+    c.wait_for(&add(&a, "without b"), LIMIT).await.unwrap();
+    drop(release);
     until("it is back", || peers(&a) == 2 && has(&a, "written while nothing moves")).await;
     until("it has everything", || a.fingerprint() == b.fingerprint()).await;
     assert_eq!(made(&c), 1);
@@ -202,8 +212,9 @@ async fn a_node_that_stood_still_goes_on_and_nobody_else_does_suffer() {
 
 /// A state transfer uses a slow link for seconds. Reports of the donor do not wait behind all the data that
 /// the transport could buffer.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn reports_do_not_wait_behind_a_walk_on_a_slow_link() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let mut config = Config::new("test");
     (config.max_update_bytes, config.log_bytes) = (64 << 10, 64 << 10);
@@ -232,8 +243,9 @@ async fn reports_do_not_wait_behind_a_walk_on_a_slow_link() {
 
 /// A packet takes 100 ms. The congestion window of the new connection grows with each round trip. The send
 /// window has to follow it while one long frame is written, or the transfer takes 7 s.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_long_first_update_over_a_long_path_takes_a_few_round_trips() {
+    pace();
     let (a, b, proxy) = two_and_a_proxy(9).await;
     proxy.weather(Weather { distance: Duration::from_millis(100), ..FAIR });
     let begun = Instant::now();

@@ -74,7 +74,6 @@ fn every_store_keeps_documents_apart() {
     keeps_documents_apart(&mut FaultyStore::default());
     let path = path("documents.redb");
     keeps_documents_apart(&mut RedbStore::open(&path).unwrap());
-    std::fs::remove_file(path).unwrap();
 }
 
 #[test]
@@ -98,5 +97,4 @@ fn a_file_with_a_thousand_documents_still_holds_the_one_without_a_name() {
     drop(store);
     let bytes = std::fs::metadata(&path).unwrap().len();
     assert!(bytes < 3 << 20, "{bytes} bytes");
-    std::fs::remove_file(path).unwrap();
 }

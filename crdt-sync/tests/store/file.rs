@@ -8,11 +8,12 @@ use crdt_core::{Dot, OrSet, ReplicaId};
 use crdt_sync::proto::{Batch, Config, Engine, Now, Record, RecoverError, Snapshot};
 use crdt_sync::store::{RedbStore, Store, StoreFault};
 use redb::{Database, TableDefinition};
+use tempfile::TempDir;
 
+/// Returns a path in the temporary folder of the running test. The folder ends with the thread of the test.
 pub(crate) fn path(name: &str) -> PathBuf {
-    let dir = std::env::temp_dir().join(format!("crdt-sync-store-{}", std::process::id()));
-    fs::create_dir_all(&dir).unwrap();
-    dir.join(name)
+    thread_local!(static FOLDER: TempDir = TempDir::new().unwrap());
+    FOLDER.with(|folder| folder.path().join(name))
 }
 
 #[test]
@@ -24,7 +25,6 @@ fn a_file_that_is_no_store_is_named_and_left_as_it_is() {
     assert!(matches!(error.fault, StoreFault::NotAStore { .. }), "{error}");
     assert!(error.to_string().contains("notes.txt") && error.to_string().contains("choose another path"));
     assert_eq!(fs::read(&text).unwrap(), before);
-    fs::remove_file(text).unwrap();
 }
 
 #[test]
@@ -39,7 +39,6 @@ fn a_database_of_another_program_is_left_as_it_is() {
     let error = RedbStore::open(&path).map(|_| ()).expect_err("somebody else's");
     assert!(matches!(error.fault, StoreFault::NotAStore { .. }), "{error}");
     assert!(Database::open(&path).is_ok(), "they can still open it");
-    fs::remove_file(path).unwrap();
 }
 
 #[test]
@@ -65,7 +64,6 @@ fn a_file_that_is_cut_short_is_an_error_and_left_as_it_is() {
         );
         assert_eq!(fs::read(&path).unwrap(), bytes[..len], "{len}");
     }
-    fs::remove_file(path).unwrap();
 }
 
 /// The file of a running node is removed or replaced. The store must not report writes to it as durable,
@@ -95,7 +93,6 @@ fn a_file_that_is_no_longer_at_its_path_acknowledges_nothing() {
     let error = store.commit(&batch).expect_err("another file");
     assert_eq!(error.fault, StoreFault::Replaced);
     assert_eq!(store.commit(&batch).expect_err("and again").fault, StoreFault::Replaced);
-    fs::remove_file(path).unwrap();
 }
 
 fn len(path: &std::path::Path) -> u64 {
@@ -131,8 +128,6 @@ fn a_copy_of_an_open_store_has_everything_committed_before() {
     assert!(store.copy_to(&copy).is_err(), "a copy replaces no file");
     assert_eq!(RedbStore::open(&copy).and_then(|mut copy| copy.load()), Ok(before));
     assert_eq!(store.load().unwrap().records.len(), 21);
-    drop(store);
-    [path, copy].iter().for_each(|file| fs::remove_file(file).unwrap());
 }
 
 /// The pieces of a state are written between the records. The last piece removes these records.
@@ -162,7 +157,6 @@ fn compacting_frees_space_and_keeps_all_data() {
     store.commit(&Batch::default()).unwrap();
     drop(store);
     assert_eq!(RedbStore::open(&path).and_then(|mut store| store.load()), Ok(held));
-    fs::remove_file(path).unwrap();
 }
 
 /// The state is missing, but records remain. The store refuses to write to such a file. Otherwise the lost
@@ -180,5 +174,4 @@ fn records_without_a_state_are_not_taken_for_an_empty_store() {
     let refused = Engine::<OrSet<u64>>::recover(Config::new("file"), [1; 32], Now::default(), &stored);
     let Err(RecoverError::Corrupt { reason }) = refused else { panic!("taken for an empty store") };
     assert!(reason.contains("without a state"), "{reason}");
-    fs::remove_file(path).unwrap();
 }

@@ -4,7 +4,7 @@
 //! case, it also writes under a limit on the size of its files.
 #![cfg(unix)]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use crdt_core::OrSet;
@@ -110,17 +110,16 @@ fn a_full_disk_refuses_and_nothing_acknowledged_is_lost() {
     if let Ok(dir) = std::env::var(CHILD) {
         return child(dir.as_ref());
     }
-    let dir: PathBuf = std::env::temp_dir().join(format!("crdt-sync-full-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).expect("there is a place for temporary files");
-    if let Some(said) = in_a_small_file_system(&dir) {
+    let folder = tempfile::tempdir().expect("there is a place for temporary files");
+    let dir = folder.path();
+    if let Some(said) = in_a_small_file_system(dir) {
         assert!(acknowledged(&said) > 10 && said.contains("recovered"), "{said}");
     }
-    let acknowledged = acknowledged(&under_a_limit(&dir));
+    let acknowledged = acknowledged(&under_a_limit(dir));
     let (mut store, mut engine) = open(&dir.join("full.redb")).expect("it is whole");
     let lost = (0..acknowledged)
         .find(|n| !engine.doc().iter().any(|element| element.starts_with(&format!("{n:06}"))));
     assert!(acknowledged > 10 && lost.is_none(), "{lost:?} of {acknowledged}");
     write(&mut engine, acknowledged + 1);
     persist(&mut engine, &mut store).expect("without a limit");
-    std::fs::remove_dir_all(dir).expect("it is ours");
 }

@@ -10,7 +10,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
 
-use crate::net::support::LIMIT;
+use crate::net::support::{LIMIT, eager};
 use crate::store::file::path;
 
 /// A store on a slow disk that counts its commits.
@@ -37,16 +37,9 @@ impl Store for Counted {
     }
 }
 
-/// Returns the number of bytes that this process has written to disks.
-fn written() -> u64 {
-    let io = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
-    let line = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-    line.and_then(|bytes| bytes.parse().ok()).unwrap_or_default()
-}
-
 async fn start(ca: &Ca, name: &str, store: Counted, peers: &[&Node<OrSet<u64>>]) -> Node<OrSet<u64>> {
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
-    let builder = Node::builder().listen("127.0.0.1:0".parse().unwrap()).peers(peers);
+    let builder = Node::builder().listen("127.0.0.1:0".parse().unwrap()).peers(peers).net(eager());
     let builder = builder.identity(ca.issue(name).expect("a name")).store(store);
     builder.start().await.expect("a node starts")
 }
@@ -76,8 +69,6 @@ async fn a_receiver_gathers_updates_until_their_writer_waits_for_a_copy() {
     a.replicated(&token, 1, LIMIT).await.expect("it does not wait for an hour");
     assert_eq!(b.status().unwrap().engine.durable, Some(50));
     assert!(b.shutdown().await && a.shutdown().await);
-    drop((a, b));
-    paths.into_iter().for_each(|path| std::fs::remove_file(path).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,7 +81,6 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
     let store = RedbStore::options().longest_wait(Duration::from_secs(3600)).open(&path).expect("a store");
     let ca = Ca::generate("shop").expect("a name");
     let node = start(&ca, "a", Counted(store, commits.clone()), &[]).await;
-    let before = written();
     for element in 0..100 {
         node.update(|set| set.insert(element)).expect("a small write");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -98,10 +88,6 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
     let gathered = commits.load(Ordering::Relaxed);
     assert!(gathered <= 3, "{gathered} commits for 100 updates");
     node.durable(&node.token().unwrap(), LIMIT).await.expect("it does not wait for an hour");
-    let all = commits.load(Ordering::Relaxed);
-    eprintln!("{} bytes written in {all} commits", written() - before);
     node.update(|set| set.insert(100)).expect("a small write");
     assert!(node.shutdown().await, "it does not wait either");
-    drop(node);
-    std::fs::remove_file(path).unwrap();
 }

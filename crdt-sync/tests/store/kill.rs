@@ -8,6 +8,8 @@ use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now};
 use crdt_sync::store::{RedbStore, Store};
 
+use crate::store::file::path;
+
 /// The file of the child, and the first element that it writes.
 const CHILD: &str = "CRDT_SYNC_KILLED_CHILD";
 const FROM: &str = "CRDT_SYNC_KILLED_FROM";
@@ -72,7 +74,7 @@ fn a_killed_process_finds_everything_acknowledged() {
         return child(path.as_ref(), from.parse().expect("a number"));
     }
     let kills: u64 = std::env::var(KILLS).map_or(12, |kills| kills.parse().expect("a number"));
-    let path = std::env::temp_dir().join(format!("crdt-sync-kill-{}.redb", std::process::id()));
+    let path = path("killed.redb");
     let (mut from, mut acknowledged) = (0, Vec::new());
     for kill in 0..kills {
         let before = kill_one(&path, from, 1 + kill as usize % 9);
@@ -84,5 +86,4 @@ fn a_killed_process_finds_everything_acknowledged() {
         from = engine.doc().iter().max().map_or(0, |last| last + 1).max(before);
     }
     assert!(acknowledged.len() as u64 >= kills);
-    std::fs::remove_file(path).unwrap();
 }

@@ -154,6 +154,4 @@ fn an_empty_file_is_replaced_where_it_is_and_keeps_its_rights() {
     fs::set_permissions(&target, PermissionsExt::from_mode(0o600)).unwrap();
     drop(RedbStore::open(&link).expect("an empty file"));
     assert_eq!(target.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    fs::remove_file(link).unwrap();
-    fs::remove_file(target).unwrap();
 }

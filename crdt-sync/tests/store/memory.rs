@@ -94,5 +94,4 @@ fn a_start_from_a_store_takes_little_more_memory_than_the_data() {
     let (without, with) = (run(Path::new("")), run(&path));
     eprintln!("{without} kB without a store, {with} kB with one");
     assert!(with * 10 <= without * 13, "{with} kB with a store, {without} kB without");
-    std::fs::remove_file(path).unwrap();
 }

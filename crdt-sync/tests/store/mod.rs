@@ -4,7 +4,7 @@
 mod changed;
 mod disk;
 mod documents;
-mod file;
+pub(crate) mod file;
 mod full;
 mod gather;
 mod kill;

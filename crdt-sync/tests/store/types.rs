@@ -7,6 +7,7 @@ use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Node, OpenError, Replicated, StartError};
 
+use crate::net::support::eager;
 use crate::store::file::path;
 
 #[derive(Crdt)]
@@ -30,7 +31,7 @@ struct Tagged {
 }
 
 async fn start<T: Replicated>(file: &str) -> Result<Node<T>, StartError> {
-    let node = Node::builder().listen(([127, 0, 0, 1], 0).into());
+    let node = Node::builder().listen(([127, 0, 0, 1], 0).into()).net(eager());
     let node = node.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
     node.store(RedbStore::open(path(file)).unwrap()).start().await
 }
@@ -56,7 +57,7 @@ async fn a_node_refuses_a_file_whose_fields_have_moved_and_names_the_remedy() {
 }
 
 async fn host() -> Host {
-    let host = Host::builder().listen(([127, 0, 0, 1], 0).into());
+    let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).net(eager());
     let host = host.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
     host.store(RedbStore::open(path("typed.redb")).unwrap()).start().await.unwrap()
 }
