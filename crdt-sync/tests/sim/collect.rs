@@ -10,6 +10,8 @@ use crdt_core::{Dot, LwwMap};
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{Cluster, SimConfig, SimRng};
 
+use crate::size;
+
 type Settings = LwwMap<u8, u32>;
 
 const KEYS: u8 = 12;
@@ -130,7 +132,8 @@ impl History {
 #[test]
 fn removed_keys_are_forgotten_and_stay_removed_in_random_histories() {
     let mut collected = 0;
-    for seed in 0..40 {
+    let seeds = size(10, 40);
+    for seed in 0..seeds {
         let mut history = History::new(seed);
         history.play();
         history.check(seed);
@@ -144,5 +147,5 @@ fn removed_keys_are_forgotten_and_stay_removed_in_random_histories() {
         }
         collected += history.collected;
     }
-    assert!(collected > 200, "{collected}: removals were forgotten between the faults, too");
+    assert!(collected > 5 * seeds, "{collected}: removals were forgotten between the faults, too");
 }

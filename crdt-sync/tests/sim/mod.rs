@@ -14,7 +14,6 @@ mod spread;
 use std::collections::BTreeSet;
 use std::env;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::thread;
 use std::time::Duration;
 
 use crdt_core::OrSet;
@@ -22,6 +21,8 @@ use crdt_sync::proto::Event;
 use crdt_sync::sim::{Cluster, Plan, SimConfig};
 
 use history::{History, Tally};
+
+use crate::size;
 
 /// Log sizes in bytes. These logs are too short for groups, or long enough for all updates.
 const SHORT: [usize; 4] = [1024, 1024, 2048, 1 << 20];
@@ -60,31 +61,24 @@ fn run(seed: u64, config: SimConfig, plan: &Plan) -> Tally {
     }
 }
 
-/// Runs a quarter of the seeds, or all of them if `ALL_HISTORIES` is set.
+/// Takes the first quarter of the seeds, or all of them if `ALL_HISTORIES` is set.
 fn run_many(seeds: u64, config: &SimConfig, plan: &Plan) -> Tally {
     let share = if env::var_os("ALL_HISTORIES").is_some() { 1 } else { 4 };
     run_all(seeds / share, config, plan)
 }
 
-/// Runs all seeds on two threads.
+/// Runs the seeds with logs that have no groups.
 fn run_all(seeds: u64, config: &SimConfig, plan: &Plan) -> Tally {
     run_logs(seeds, config, SHORT, plan)
 }
 
 fn run_logs(seeds: u64, config: &SimConfig, logs: [usize; 4], plan: &Plan) -> Tally {
-    let tally = |parity: u64| {
-        let mut tally = Tally::default();
-        (0..seeds).filter(|seed| seed % 2 == parity).for_each(|seed| {
-            tally.merge(&run(seed, cluster(seed, config.clone(), logs), plan));
-        });
-        tally
-    };
-    thread::scope(|scope| {
-        let odd = scope.spawn(|| tally(1));
-        let mut even = tally(0);
-        even.merge(&odd.join().unwrap_or_else(|panic| resume_unwind(panic)));
-        even
-    })
+    let mut tally = Tally::default();
+    // The step shares no factor with the cycles of two and three in `cluster`, so a sample has all their settings.
+    for seed in (0..seeds).step_by(size(5, 1)) {
+        tally.merge(&run(seed, cluster(seed, config.clone(), logs), plan));
+    }
+    tally
 }
 
 /// Returns a network with slow but reliable streams. State transfers take seconds, so writes, cuts and
@@ -100,7 +94,8 @@ fn slow() -> SimConfig {
 /// Checks that each event occurred often enough. Otherwise the runs prove little. The floors are for this many runs.
 fn assert_reached(tally: &Tally, runs: u64, floors: &[(&str, u64)]) {
     for (what, least) in floors {
-        let least = least * tally.of("runs") / runs;
+        // The counts of a small sample vary more.
+        let least = (least * tally.of("runs") / runs / size(2, 1)).max(1);
         assert!(tally.of(what) >= least, "{what}: {} of {least} in {tally:#?}", tally.of(what));
     }
 }
@@ -244,15 +239,16 @@ fn groups_on_disks_that_crash_and_fail_lose_nothing_acknowledged() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
+    const SEEDS: u64 = size(5, 20);
     let trace = |seed: u64| {
         let mut history = History::new(cluster(seed, SimConfig::hostile(0), SHORT), seed);
         history.play(&Plan::default());
         history.cluster.trace_hash()
     };
-    let traces: Vec<u64> = (0..20).map(trace).collect();
-    assert_eq!(traces, (0..20).map(trace).collect::<Vec<_>>());
+    let traces: Vec<u64> = (0..SEEDS).map(trace).collect();
+    assert_eq!(traces, (0..SEEDS).map(trace).collect::<Vec<_>>());
     let different: BTreeSet<u64> = traces.into_iter().collect();
-    assert_eq!(different.len(), 20, "other seeds give other traces");
+    assert_eq!(different.len() as u64, SEEDS, "other seeds give other traces");
 }
 
 /// Two of four nodes are cut off from the others. Faults and writes on the others must not change the events

@@ -11,6 +11,7 @@ use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{Cluster, Links, SimConfig, SimRng};
 
 use super::oracle::{Effect, Oracle};
+use crate::size;
 
 #[derive(Crdt)]
 pub(crate) struct Site {
@@ -256,7 +257,7 @@ impl Month {
 #[test]
 fn after_a_month_of_operation_every_node_has_all_writes_and_no_link_is_refused() {
     let shapes = [(3, Links::All), (4, Links::Pairs(vec![(0, 1), (1, 2), (2, 3)])), (6, Links::Rings(2))];
-    for (seed, (nodes, links)) in shapes.into_iter().enumerate() {
+    for (seed, (nodes, links)) in shapes.into_iter().enumerate().take(size(1, 3)) {
         let mut month = Month::new(nodes, links, seed as u64);
         for day in 0..31 {
             month.day(day);

@@ -9,6 +9,8 @@ use crdt_core::{Crdt, Dot, List, LwwMap, OrMap, OrSet, OrSetEditor, PnCounter, T
 use crdt_sync::sim::{Act, Cluster, Failure, Plan, Report, SimConfig, SimRng, explore, play};
 use rand::RngExt;
 
+use crate::size;
+
 #[derive(Crdt)]
 pub(crate) struct Shop {
     sold: PnCounter,
@@ -68,10 +70,14 @@ fn plausible(shop: &Shop) -> Result<(), String> {
 fn a_struct_of_ones_own_converges_in_hostile_networks() {
     let mut config = SimConfig::hostile(3);
     (config.engine.max_update_bytes, config.engine.log_bytes) = (1024, 1024);
-    let report = explore::<Shop, _>(&config, &Plan::default(), 0..100, write, plausible);
+    let runs = size(25, 100);
+    let report = explore::<Shop, _>(&config, &Plan::default(), 0..runs, write, plausible);
     let report = report.unwrap_or_else(|failure| unreachable!("{failure}"));
-    assert_eq!(report.runs, 100);
-    assert!(report.writes > 1_500 && report.walks > 20 && report.duplicates > 500, "{report:?}");
+    assert_eq!(report.runs, runs);
+    assert!(
+        report.writes > 15 * runs && report.walks > runs / 5 && report.duplicates > 5 * runs,
+        "{report:?}"
+    );
 }
 
 /// Counters and replaced values are merged into groups. Every increment must count once.

@@ -11,6 +11,8 @@ use crdt_sync::proto::GoneForGood;
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{Cluster, SimConfig, SimRng};
 
+use crate::size;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 struct History {
@@ -122,7 +124,8 @@ impl History {
 #[test]
 fn no_unit_is_sold_twice_or_stranded_when_members_are_retired() {
     let (mut retired, mut left) = (0, 0);
-    for seed in 0..100 {
+    let seeds: u64 = size(25, 100);
+    for seed in 0..seeds {
         let mut history = History::new(seed);
         history.play();
         history.check(seed);
@@ -134,5 +137,5 @@ fn no_unit_is_sold_twice_or_stranded_when_members_are_retired() {
         retired += history.retired.len();
         left += stock;
     }
-    assert!(retired > 50 && left > 300, "{retired} members retired, {left} units left");
+    assert!(retired as u64 > seeds / 2 && left > 3 * seeds, "{retired} members retired, {left} units left");
 }

@@ -7,6 +7,8 @@ use crdt_core::{Dot, OrSet};
 use crdt_sync::proto::Event;
 use crdt_sync::sim::{Cluster, Links, SimConfig};
 
+use crate::size;
+
 /// The delivery figures for one minute of writes.
 #[derive(Clone, Copy, Debug)]
 struct Minute {
@@ -62,7 +64,7 @@ fn minute(
 /// A median of 0.29 s means that all writers share one tree.
 #[test]
 fn updates_spread_fast_and_once_where_each_of_a_hundred_nodes_has_eight_links() {
-    let mut config = SimConfig::quic(100);
+    let mut config = SimConfig::quic(size(24, 100));
     config.links = Links::Rings(4);
     let minutes = minutes(config, 20, Duration::from_millis(1_000), 2);
     assert!(minutes[1].spread.0 <= Duration::from_millis(250), "{minutes:?}");
