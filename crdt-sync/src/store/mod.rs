@@ -16,7 +16,7 @@ mod faulty;
 #[cfg(feature = "redb")]
 mod file;
 #[cfg(any(feature = "quic", feature = "sim"))]
-mod heritage;
+mod inherit;
 mod memory;
 #[cfg(feature = "redb")]
 mod named;
@@ -37,7 +37,7 @@ pub use self::error::{StoreError, StoreFault};
 #[cfg(feature = "sim")]
 pub use self::faulty::{DiskFault, FaultyStore};
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use self::heritage::inherit;
+pub(crate) use self::inherit::inherit;
 pub use self::memory::MemoryStore;
 #[cfg(feature = "redb")]
 pub use self::options::RedbOptions;
