@@ -11,6 +11,8 @@
 //! - A store never overwrites a file of another program. It returns an error instead.
 
 mod error;
+#[cfg(feature = "redb")]
+mod faults;
 #[cfg(feature = "sim")]
 mod faulty;
 #[cfg(feature = "redb")]
@@ -24,6 +26,8 @@ mod named;
 mod options;
 #[cfg(feature = "redb")]
 mod redb;
+#[cfg(feature = "redb")]
+mod root;
 #[cfg(feature = "redb")]
 mod starts;
 

@@ -1,42 +1,20 @@
 //! A store in one file.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crdt_core::{Dot, ReplicaId};
-use redb::{
-    Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, ReadableTable, StorageError,
-    TableDefinition, TableError, TableHandle, WriteTransaction,
-};
+use crdt_core::ReplicaId;
+use redb::{Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, WriteTransaction};
 
+use super::faults::{fault, guarded, opening, reading};
 use super::file::{FileId, copy, file_at};
 use super::options::RedbOptions;
+use super::root::{check, decode, encode, load, members, write};
 use super::starts::{self, Place, Unlisted};
 use super::{DocumentInfo, NamedBatch, Store, StoreError, StoreFault, named};
-use crate::proto::{Batch, Record, Snapshot, Stored};
-
-/// By name: the version of the file format, and the number of batches written to the file.
-const META: TableDefinition<'_, &str, u64> = TableDefinition::new("crdt-sync");
-/// The state, in pieces.
-const STATE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("state");
-/// A newer state whose pieces are not all written. When it is complete, it replaces `STATE`.
-const UNFINISHED: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("unfinished");
-/// Records by index: replica id, seq, bytes of the update.
-const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-
-/// The list of members, under one key.
-const MEMBERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("members");
-
-const FORM: &str = "form";
-const COMMITS: &str = "commits";
-const VERSION: u64 = 2;
-/// Bytes before the update in a record.
-const HEAD: usize = 24;
+use crate::proto::{Batch, Stored};
 
 /// Stores the data of a node in one file. Each batch is one transaction.
 ///
@@ -358,169 +336,4 @@ impl Store for RedbStore {
         }
         copy(&self.path, file).map_err(|error| StoreError::new(file.display().to_string(), (&error).into()))
     }
-}
-
-/// Runs a call of the database. A damaged file can make it panic, which becomes an error.
-fn guarded<R>(work: impl FnOnce() -> Result<R, StoreFault>) -> Result<R, StoreFault> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(panicked(panic.as_ref())))
-}
-
-fn panicked(panic: &(dyn Any + Send)) -> StoreFault {
-    let words = panic.downcast_ref::<String>().map(String::as_str);
-    let words = words.or(panic.downcast_ref::<&str>().copied());
-    StoreFault::Damaged { reason: words.unwrap_or("it contradicts itself").to_owned() }
-}
-
-fn opening(error: DatabaseError) -> StoreFault {
-    match error {
-        DatabaseError::DatabaseAlreadyOpen => StoreFault::InUse,
-        DatabaseError::UpgradeRequired(version) => {
-            StoreFault::NotAStore { reason: format!("a database of version {version}") }
-        }
-        DatabaseError::Storage(StorageError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
-            StoreFault::NotAStore { reason: error.to_string() }
-        }
-        error => fault(error.into()),
-    }
-}
-
-fn fault(error: Error) -> StoreFault {
-    match error {
-        Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            StoreFault::Damaged { reason: "the file is cut short".to_owned() }
-        }
-        Error::Io(error) => (&error).into(),
-        Error::PreviousIo => StoreFault::Disk { kind: io::ErrorKind::Other, reason: error.to_string() },
-        Error::Corrupted(reason) => StoreFault::Damaged { reason },
-        error => StoreFault::Damaged { reason: error.to_string() },
-    }
-}
-
-fn reading(error: impl Into<Error>) -> StoreFault {
-    fault(error.into())
-}
-
-fn damaged(reason: &str) -> StoreFault {
-    StoreFault::Damaged { reason: reason.to_owned() }
-}
-
-/// Checks that the database is a store or new. Returns the number of batches written to it.
-fn check(database: &Database) -> Result<u64, StoreFault> {
-    let read = database.begin_read().map_err(reading)?;
-    if read.list_tables().map_err(reading)?.next().is_none() {
-        return Ok(0);
-    }
-    let foreign = |reason: String| StoreFault::NotAStore { reason };
-    let meta = read.open_table(META).map_err(|error| foreign(error.to_string()))?;
-    let number = |name| meta.get(name).map(|found| found.map(|value| value.value())).map_err(reading);
-    match number(FORM)? {
-        Some(VERSION) => Ok(number(COMMITS)?.unwrap_or(0)),
-        Some(version) => Err(foreign(format!("its form is {version}, and this program reads {VERSION}"))),
-        None => Err(foreign("a database without a form".to_owned())),
-    }
-}
-
-fn load(database: &Database) -> Result<Stored, StoreFault> {
-    let read = database.begin_read().map_err(reading)?;
-    if read.list_tables().map_err(reading)?.next().is_none() {
-        return Ok(Stored::default());
-    }
-    let mut stored = Stored { state: pieces(&read)?, ..Stored::default() };
-    // Loads the records even if there is no state. The engine then reports the error.
-    for record in read.open_table(LOG).map_err(reading)?.iter().map_err(reading)? {
-        let (index, bytes) = record.map_err(reading)?;
-        stored.records.push(decode(index.value(), bytes.value())?);
-    }
-    Ok(stored)
-}
-
-/// Returns the list of members. It is empty if none was written.
-fn members(database: &Database) -> Result<Vec<u8>, StoreFault> {
-    let read = database.begin_read().map_err(reading)?;
-    let members = match read.open_table(MEMBERS) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-        opened => opened.map_err(reading)?,
-    };
-    Ok(members.get(MEMBERS.name()).map_err(reading)?.map_or_else(Vec::new, |bytes| bytes.value().to_vec()))
-}
-
-/// Returns the pieces of the last complete state.
-fn pieces(read: &ReadTransaction) -> Result<Vec<Vec<u8>>, StoreFault> {
-    let state = match read.open_table(STATE) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-        opened => opened.map_err(reading)?,
-    };
-    let pieces = state.iter().map_err(reading)?;
-    pieces.map(|piece| Ok(piece.map_err(reading)?.1.value().to_vec())).collect()
-}
-
-/// Writes one transaction and syncs it twice: first its pages, then the root that refers to them.
-///
-/// redb's quick repair stays off. It saves a scan of the file after a crash, but a start reads the whole file
-/// anyway. Each batch would cost 2.7 times as many instructions.
-fn write<R>(
-    database: &Database,
-    batch: &Batch,
-    commits: u64,
-    also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
-) -> Result<R, StoreFault> {
-    let mut write = database.begin_write().map_err(reading)?;
-    write.set_two_phase_commit(true);
-    fill(&write, batch, commits).map_err(fault)?;
-    let result = also(&write).map_err(fault)?;
-    write.commit().map_err(reading)?;
-    Ok(result)
-}
-
-fn fill(write: &WriteTransaction, batch: &Batch, commits: u64) -> Result<(), Error> {
-    let mut meta = write.open_table(META)?;
-    meta.insert(FORM, VERSION)?;
-    meta.insert(COMMITS, commits)?;
-    let mut log = write.open_table(LOG)?;
-    if let Some(snapshot) = &batch.snapshot {
-        add_pieces(write, snapshot)?;
-        if let Some(keep_from) = snapshot.keep_from {
-            log.retain_in(..keep_from, |_, _| false)?;
-            write.delete_table(STATE)?;
-            write.rename_table(UNFINISHED, STATE)?;
-        }
-    }
-    for record in &batch.records {
-        log.insert(record.index, encode(record).as_slice())?;
-    }
-    if let Some(members) = &batch.members {
-        write.open_table(MEMBERS)?.insert(MEMBERS.name(), members.as_slice())?;
-    }
-    Ok(())
-}
-
-/// Adds pieces to the incomplete state.
-fn add_pieces(write: &WriteTransaction, snapshot: &Snapshot) -> Result<(), Error> {
-    if snapshot.first {
-        write.delete_table(UNFINISHED)?;
-    }
-    let mut pieces = write.open_table(UNFINISHED)?;
-    let next = pieces.last()?.map_or(0, |(place, _)| place.value() + 1);
-    for (place, piece) in (next..).zip(&snapshot.pieces) {
-        pieces.insert(place, piece.as_slice())?;
-    }
-    Ok(())
-}
-
-fn encode(record: &Record) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEAD + record.bytes.len());
-    bytes.extend_from_slice(record.number.replica.as_bytes());
-    bytes.extend_from_slice(&record.number.seq.to_le_bytes());
-    bytes.extend_from_slice(&record.bytes);
-    bytes
-}
-
-fn decode(index: u64, bytes: &[u8]) -> Result<Record, StoreFault> {
-    let (id, rest) = bytes.split_first_chunk::<16>().ok_or_else(|| damaged("a short record"))?;
-    let (seq, update) = rest.split_first_chunk::<8>().ok_or_else(|| damaged("a short record"))?;
-    let seq = u64::from_le_bytes(*seq);
-    if seq == 0 || seq > Dot::MAX_SEQ {
-        return Err(damaged("a record without a number"));
-    }
-    Ok(Record { index, number: Dot::new(ReplicaId::from_bytes(*id), seq), bytes: update.into() })
 }
