@@ -39,6 +39,13 @@ pub(super) fn fault(error: Error) -> StoreFault {
         }
         Error::Io(error) => (&error).into(),
         Error::PreviousIo => StoreFault::Disk { kind: io::ErrorKind::Other, reason: error.to_string() },
+        Error::DatabaseClosed => {
+            let reason =
+                "the store was closed during the read, by a shutdown or an error of the disk".to_owned();
+            StoreFault::Disk { kind: io::ErrorKind::Other, reason }
+        }
+        // Compaction reports this during a backup.
+        Error::TransactionInProgress => StoreFault::InUse,
         Error::Corrupted(reason) => StoreFault::Damaged { reason },
         error => StoreFault::Damaged { reason: error.to_string() },
     }

@@ -1,147 +1,192 @@
 //! Creates and opens the file of a store. A new file is created completely or not at all.
 //!
 //! If the power fails while a database is created, its file looks like one of another program. So the store
-//! creates the database in a second file and renames it when it is on the disk. Until then, an empty file is
-//! at the path. The store treats an empty file like a missing one.
+//! creates the database in a second file and renames it when it is on the disk. Until then, an empty file or the
+//! backup is at the path. The store treats an empty file like a missing one.
 
-use std::fs::{self, File};
-use std::io;
-use std::path::Path;
+use std::fs::{self, File, Metadata, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind, Read, Seek};
+use std::path::{Path, PathBuf};
 
-use redb::{Database, DatabaseError};
+use redb::Database;
+use redb::backends::FileBackend;
 
-use super::RedbOptions;
+use super::StoreFault;
+use super::backup::{SIGNATURE, is_backup};
+use super::faults::opening;
 
 /// The device and the inode of a file.
 pub(super) type FileId = (u64, u64);
 
-/// Opens the file. Creates it if it is missing or empty.
-#[cfg(unix)]
-pub(super) fn open_or_make(path: &Path, options: &RedbOptions) -> Result<Database, DatabaseError> {
-    use std::io::ErrorKind;
-
-    match path.metadata() {
-        Ok(file) if file.len() > 0 => {}
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-        _ => making::make(path)?,
-    }
-    let database = options.database().open(path)?;
-    // The process that created the file may have crashed before it synced the directory.
-    making::sync_directory(path)?;
-    Ok(database)
+/// The content of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    /// No file, or an empty one.
+    Nothing,
+    Backup,
+    /// A database, or a file of another program.
+    Other,
 }
 
-/// Other systems cannot lock or replace an open file. So the database is created in place. If the power fails
-/// at that moment, an operator has to remove the file.
-#[cfg(not(unix))]
-pub(super) fn open_or_make(path: &Path, options: &RedbOptions) -> Result<Database, DatabaseError> {
-    options.database().create(path)
+impl Found {
+    pub(super) fn at(path: &Path) -> io::Result<Self> {
+        match File::open(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::Nothing),
+            opened => Self::of(&opened?),
+        }
+    }
+
+    pub(super) fn of(mut file: &File) -> io::Result<Self> {
+        let mut start = Vec::new();
+        match file.take(SIGNATURE.len() as u64).read_to_end(&mut start) {
+            // On Windows, nobody can read a file that another process has locked. The database then reports this.
+            Err(error) if cfg!(windows) && error.raw_os_error() == Some(LOCK_VIOLATION) => {
+                return Ok(Self::Other);
+            }
+            read => read?,
+        };
+        file.rewind()?;
+        Ok(match &start[..] {
+            [] => Self::Nothing,
+            start if is_backup(start) => Self::Backup,
+            _ => Self::Other,
+        })
+    }
+}
+
+/// `ERROR_LOCK_VIOLATION` of Windows.
+const LOCK_VIOLATION: i32 = 33;
+
+/// Returns the options for writing a file. If they create it, only its owner can read it.
+pub(super) fn private() -> OpenOptions {
+    let mut options = File::options();
+    options.read(true).write(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}
+
+/// Creates an empty database at a path with no file or an empty one.
+pub(super) fn make(path: &Path) -> Result<(), StoreFault> {
+    let mut fill = |_: &File, new| {
+        let database = FileBackend::new(new).and_then(|new| Database::builder().create_with_backend(new));
+        database.and_then(Database::close).map_err(opening)
+    };
+    replace(path, Found::Nothing, &mut fill).map(drop)
+}
+
+/// Writes the new file. It gets the old file and the new one.
+type Fill<'a> = &'a mut dyn FnMut(&File, File) -> Result<(), StoreFault>;
+
+/// Replaces the content of a path, if it is as expected. Returns `false` if it is not: another process was faster.
+///
+/// The process that locks the old file writes the new one. It does not use the rest of an interrupted attempt. The new
+/// file gets the permissions of an empty file that an operator has prepared. Otherwise it is private.
+pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bool, StoreFault> {
+    let disk = |error: io::Error| StoreFault::from(&error);
+    if Found::at(path).map_err(disk)? != expected {
+        return Ok(false);
+    }
+    let is_new = !path.exists();
+    let old = match expected {
+        Found::Nothing => private().create(true).truncate(false).open(path),
+        _ => File::open(path),
+    };
+    let old = old.map_err(disk)?;
+    match old.try_lock() {
+        Err(TryLockError::WouldBlock) => return Err(StoreFault::InUse),
+        // On a file system without locks, the database cannot be locked either. NFS locks only writable files.
+        Err(TryLockError::Error(error))
+            if error.kind() != ErrorKind::Unsupported && expected == Found::Nothing =>
+        {
+            return Err(disk(error));
+        }
+        _ => {}
+    }
+    // Follow a symbolic link, so that the rename does not replace it.
+    let (path, like) = (path.canonicalize().map_err(disk)?, old.metadata().map_err(disk)?);
+    if Found::of(&old).map_err(disk)? != expected || file_at(&path) != id(&like) {
+        return Ok(false);
+    }
+    if !like.is_file() {
+        return Err(StoreFault::NotAStore { reason: "not a regular file".to_owned() });
+    }
+    let beside = beside(&path, ".making");
+    let made = lay_out(&beside, &old, (expected == Found::Nothing).then_some(&like), fill);
+    // Other systems cannot replace an open file.
+    let _lock = cfg!(unix).then_some(old);
+    if let Err(fault) = made.and_then(|()| fs::rename(&beside, &path).map_err(disk)) {
+        // The first error is the one that counts.
+        let _ = fs::remove_file(&beside);
+        if is_new {
+            let _ = fs::remove_file(&path);
+        }
+        return Err(named(fault, &beside));
+    }
+    sync_directory(&path).map_err(disk)?;
+    Ok(true)
+}
+
+/// Writes the new file to the disk, with the permissions of `like`.
+fn lay_out(beside: &Path, old: &File, like: Option<&Metadata>, fill: Fill<'_>) -> Result<(), StoreFault> {
+    let disk = |error: io::Error| StoreFault::from(&error);
+    match fs::remove_file(beside) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(disk(error)),
+        _ => {}
+    }
+    let new = private().create_new(true).open(beside).map_err(disk)?;
+    fill(old, new.try_clone().map_err(disk)?)?;
+    if let Some(like) = like {
+        new.set_permissions(like.permissions()).map_err(disk)?;
+    }
+    new.sync_all().map_err(disk)
+}
+
+/// Returns the path with an ending added.
+pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(ending);
+    name.into()
+}
+
+/// Adds the path of the temporary file to an error of the disk.
+fn named(fault: StoreFault, beside: &Path) -> StoreFault {
+    match fault {
+        StoreFault::Disk { kind, reason } => {
+            StoreFault::Disk { kind, reason: format!("making {}: {reason}", beside.display()) }
+        }
+        fault => fault,
+    }
+}
+
+/// Syncs the directory, so that the file still exists after a power failure. Errors are ignored if the
+/// system does not support this, or if the user may not read the directory.
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
+    if !cfg!(unix) {
+        return Ok(());
+    }
+    let path = path.canonicalize()?;
+    let synced = path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all());
+    synced.or_else(|error| match error.kind() {
+        ErrorKind::Unsupported | ErrorKind::InvalidInput | ErrorKind::PermissionDenied => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Identifies the file at this path.
-#[cfg(unix)]
 pub(super) fn file_at(path: &Path) -> Option<FileId> {
-    path.metadata().ok().map(|file| making::id(&file))
+    id(&path.metadata().ok()?)
+}
+
+#[cfg(unix)]
+pub(super) fn id(file: &Metadata) -> Option<FileId> {
+    use std::os::unix::fs::MetadataExt;
+
+    Some((file.dev(), file.ino()))
 }
 
 /// Other systems cannot remove or replace an open file, so no check is necessary.
 #[cfg(not(unix))]
-pub(super) fn file_at(_: &Path) -> Option<FileId> {
+pub(super) fn id(_: &Metadata) -> Option<FileId> {
     None
-}
-
-/// Writes the content of a file to a new one. Leaves nothing behind if that fails.
-pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let (mut from, mut copy) = (File::open(from)?, File::create_new(to)?);
-    let copied = io::copy(&mut from, &mut copy).and_then(|_| copy.sync_all());
-    if copied.is_err() {
-        // The error of the copy is the one that counts.
-        let _ = fs::remove_file(to);
-    }
-    copied
-}
-
-#[cfg(unix)]
-mod making {
-    use std::fs::{self, File, Metadata, TryLockError};
-    use std::io::{self, ErrorKind};
-    use std::os::unix::fs::MetadataExt;
-    use std::path::{Path, PathBuf};
-
-    use redb::{Database, DatabaseError, StorageError};
-
-    use super::{FileId, file_at};
-
-    /// Creates an empty database at a path with no file or an empty one.
-    ///
-    /// The process that locks the empty file creates the database. It does not use the rest of an interrupted
-    /// attempt.
-    pub(super) fn make(path: &Path) -> Result<(), DatabaseError> {
-        let place = File::options().write(true).create(true).truncate(false).open(path)?;
-        match place.try_lock() {
-            Err(TryLockError::WouldBlock) => return Err(DatabaseError::DatabaseAlreadyOpen),
-            // On a file system without locks, the database cannot be locked either.
-            Err(TryLockError::Error(error)) if error.kind() != ErrorKind::Unsupported => {
-                return Err(error.into());
-            }
-            _ => {}
-        }
-        // Follow a symbolic link, so that the rename does not replace it.
-        let path = path.canonicalize()?;
-        let empty = place.metadata()?;
-        if empty.len() > 0 || file_at(&path) != Some(id(&empty)) {
-            // The previous owner of the lock has created the database.
-            return Ok(());
-        }
-        let beside = beside(&path);
-        let made = lay_out(&beside, &empty).and_then(|()| Ok(fs::rename(&beside, &path)?));
-        made.map_err(|error| {
-            let _ = fs::remove_file(&beside);
-            named(error, &beside)
-        })
-    }
-
-    /// Writes an empty database to the disk, with the permissions of the file that it replaces.
-    fn lay_out(beside: &Path, like: &Metadata) -> Result<(), DatabaseError> {
-        match fs::remove_file(beside) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-            _ => {}
-        }
-        drop(Database::builder().create(beside)?);
-        let file = File::open(beside)?;
-        file.set_permissions(like.permissions())?;
-        Ok(file.sync_all()?)
-    }
-
-    /// Returns the path of the temporary file. Nobody would choose this name for a copy.
-    fn beside(path: &Path) -> PathBuf {
-        let mut name = path.as_os_str().to_owned();
-        name.push(".making");
-        name.into()
-    }
-
-    /// Adds the path of the temporary file to an error.
-    fn named(error: DatabaseError, beside: &Path) -> DatabaseError {
-        match error {
-            DatabaseError::Storage(StorageError::Io(error)) => {
-                io::Error::new(error.kind(), format!("making {}: {error}", beside.display())).into()
-            }
-            error => error,
-        }
-    }
-
-    /// Syncs the directory, so that the file still exists after a power failure. Errors are ignored if the
-    /// file system does not support this, or if the user may not read the directory.
-    pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-        let path = path.canonicalize()?;
-        let synced = path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all());
-        synced.or_else(|error| match error.kind() {
-            ErrorKind::Unsupported | ErrorKind::InvalidInput | ErrorKind::PermissionDenied => Ok(()),
-            _ => Err(error),
-        })
-    }
-
-    pub(super) fn id(file: &Metadata) -> FileId {
-        (file.dev(), file.ino())
-    }
 }

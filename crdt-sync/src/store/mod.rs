@@ -10,6 +10,12 @@
 //!   may contain the batch or not. The node then writes it again with the same indices.
 //! - A store never overwrites a file of another program. It returns an error instead.
 
+#[cfg(feature = "redb")]
+mod backup;
+#[cfg(feature = "redb")]
+mod closed;
+#[cfg(feature = "redb")]
+mod entry;
 mod error;
 #[cfg(feature = "redb")]
 mod faults;
@@ -25,9 +31,13 @@ mod named;
 #[cfg(feature = "redb")]
 mod options;
 #[cfg(feature = "redb")]
+mod overlay;
+#[cfg(feature = "redb")]
 mod redb;
 #[cfg(feature = "redb")]
 mod root;
+#[cfg(feature = "redb")]
+mod source;
 #[cfg(feature = "redb")]
 mod starts;
 
@@ -37,6 +47,10 @@ use std::time::Duration;
 
 use crdt_core::ReplicaId;
 
+#[cfg(feature = "redb")]
+pub use self::backup::Backup;
+#[cfg(feature = "redb")]
+pub use self::closed::StoreFile;
 pub use self::error::{StoreError, StoreFault};
 #[cfg(feature = "sim")]
 pub use self::faulty::{DiskFault, FaultyStore};
@@ -46,7 +60,7 @@ pub use self::memory::MemoryStore;
 #[cfg(feature = "redb")]
 pub use self::options::RedbOptions;
 #[cfg(feature = "redb")]
-pub use self::redb::RedbStore;
+pub use self::redb::{Compacted, RedbStore};
 use crate::proto::{Batch, Stored};
 
 /// A summary of a named document, which a store returns without reading the document.
@@ -236,7 +250,19 @@ pub trait Store: Send {
         Ok(())
     }
 
-    /// Writes a copy of everything to a new file, which [`load`](Store::load) of a new store can read.
+    /// Returns all committed data as a backup. The caller writes it later, while the store continues to commit.
+    ///
+    /// Default `None`: the store has only [`copy_to`](Store::copy_to). A store that wraps another one forwards this call.
+    ///
+    /// # Errors
+    ///
+    /// If the data cannot be read.
+    #[cfg(feature = "redb")]
+    fn begin_backup(&mut self) -> Result<Option<Backup>, StoreError> {
+        Ok(None)
+    }
+
+    /// Writes a copy of everything to a new file, from which a new store can be opened.
     ///
     /// Default: the store has no form that a file could hold.
     ///

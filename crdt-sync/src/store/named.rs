@@ -6,9 +6,15 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use redb::{Error, ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
+use redb::{
+    Error, ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, TableError,
+    WriteTransaction,
+};
 
-use super::{DocumentInfo, NamedBatch};
+use super::entry::{Entries, Entry, or_fault, table};
+use super::faults::reading;
+use super::root::decode;
+use super::{DocumentInfo, NamedBatch, StoreFault};
 use crate::proto::{Batch, Record, Snapshot};
 
 /// By name: the number of the document, the generation of its state, its state hash, and whether its
@@ -79,6 +85,35 @@ pub(super) fn members(read: &ReadTransaction, name: &str) -> Result<Vec<u8>, Err
     let Some(row) = documents.get(name)? else { return Ok(Vec::new()) };
     let members = read.open_table(PARTS)?.get((row.value().0, MEMBERS, 0, 0))?;
     Ok(members.map_or_else(Vec::new, |members| members.value().to_vec()))
+}
+
+/// Returns the live data of all documents, sorted by name.
+pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
+    let (Some(documents), Some(parts)) = (table(read, DOCUMENTS)?, table(read, PARTS)?) else {
+        return Ok(Box::new(std::iter::empty()));
+    };
+    let rows = documents.range::<&str>(..).map_err(reading)?;
+    Ok(Box::new(rows.flat_map(move |row| {
+        or_fault(row.map_err(reading).and_then(|(name, row)| entries_of(&parts, name.value(), row.value())))
+    })))
+}
+
+fn entries_of(
+    parts: &ReadOnlyTable<Key, &'static [u8]>,
+    name: &str,
+    (number, generation, state, is_struct): Row,
+) -> Result<Entries<'static>, StoreFault> {
+    let range = |kind, generation| parts.range(all(number, kind, generation)).map_err(reading);
+    let live = range(PIECE, generation)?.chain(range(RECORD, 0)?).chain(range(MEMBERS, 0)?).map(|part| {
+        let (key, bytes) = part.map_err(reading)?;
+        match key.value() {
+            (_, PIECE, ..) => Ok(Entry::Piece(bytes.value().to_vec())),
+            (_, RECORD, _, index) => decode(index, bytes.value()).map(Entry::Record),
+            _ => Ok(Entry::Members(bytes.value().to_vec())),
+        }
+    });
+    let document = Entry::Document { name: name.to_owned(), info: DocumentInfo { state, is_struct } };
+    Ok(Box::new(std::iter::once(Ok(document)).chain(live)))
 }
 
 /// Writes the batches of some documents.

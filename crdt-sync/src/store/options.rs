@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use redb::{Builder, Database};
 
-use super::file::open_or_make;
-use super::{RedbStore, StoreError};
+use super::backup::import_in_place;
+use super::file::{self, Found};
+use super::{RedbStore, StoreError, StoreFault};
 
 /// Settings of a [`RedbStore`], from [`RedbStore::options`].
 ///
@@ -90,11 +91,14 @@ impl RedbOptions {
     ///
     /// If the file is in use, damaged or not a store, or if the disk fails. The file is unchanged.
     pub fn open(self, path: impl AsRef<Path>) -> Result<RedbStore, StoreError> {
+        let path = path.as_ref();
+        prepare(path).map_err(|fault| StoreError::new(path.display().to_string(), fault))?;
+        self.open_existing(path)
+    }
+
+    pub(super) fn open_existing(self, path: &Path) -> Result<RedbStore, StoreError> {
         let options = self.clone();
-        RedbStore::open_by(path.as_ref(), self, move |path, first| match first {
-            true => open_or_make(path, &options),
-            false => options.database().open(path),
-        })
+        RedbStore::open_by(path, self, move |path| options.database().open(path))
     }
 
     pub(super) fn wait(&self) -> Duration {
@@ -115,5 +119,15 @@ impl RedbOptions {
         let mut builder = Database::builder();
         builder.set_cache_size(self.cache_bytes).set_check_integrity_on_open(true);
         builder
+    }
+}
+
+/// Makes a database of a missing file, an empty file or a backup.
+fn prepare(path: &Path) -> Result<(), StoreFault> {
+    match Found::at(path).map_err(|error| StoreFault::from(&error))? {
+        Found::Nothing => file::make(path),
+        Found::Backup => import_in_place(path),
+        // The process that created the file may have crashed before it synced the directory.
+        Found::Other => file::sync_directory(path).map_err(|error| (&error).into()),
     }
 }

@@ -9,11 +9,12 @@ use crdt_core::ReplicaId;
 use redb::{Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, WriteTransaction};
 
 use super::faults::{fault, guarded, opening, reading};
-use super::file::{FileId, copy, file_at};
+use super::file::{FileId, Found, file_at};
 use super::options::RedbOptions;
 use super::root::{check, decode, encode, load, members, write};
+use super::source::Source;
 use super::starts::{self, Place, Unlisted};
-use super::{DocumentInfo, NamedBatch, Store, StoreError, StoreFault, named};
+use super::{Backup, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, named};
 use crate::proto::{Batch, Stored};
 
 /// Stores the data of a node in one file. Each batch is one transaction.
@@ -35,8 +36,8 @@ use crate::proto::{Batch, Stored};
 /// whole file once more, as a start does in any case.
 ///
 /// # Backups
-/// [`Node::back_up`](crate::Node::back_up) copies the file of a running node. Otherwise shut the node down, copy the
-/// file, and start the node again. You can start a node from a copy of any age, because peers send the missing data.
+/// [`Node::back_up`](crate::Node::back_up) writes a [`Backup`] of a running node, and [`StoreFile`](super::StoreFile) one
+/// of a closed file. You can start a node from a copy of any age, because peers send the missing data.
 /// One copy is enough to restore a cluster that has lost all files. A copy does not undo later changes: they return
 /// from any peer that has them.
 ///
@@ -67,13 +68,21 @@ pub struct RedbStore {
     has_begun: bool,
     /// The next transaction lists these starts, so that opening a document needs no transaction of its own.
     unlisted: Unlisted,
-    /// Opens the file, or the replacement in a test. Only the first call may create a new file.
+    /// Opens the file, or the replacement in a test.
     open: Open,
 }
 
-/// Whether a file is opened for the first time.
-pub(super) type First = bool;
-type Open = Box<dyn Fn(&Path, First) -> Result<Database, DatabaseError> + Send>;
+/// The sizes of a file in bytes, from [`RedbStore::compact_file`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Compacted {
+    /// The size before the compaction.
+    pub before: u64,
+    /// The size after it.
+    pub after: u64,
+}
+
+type Open = Box<dyn Fn(&Path) -> Result<Database, DatabaseError> + Send>;
 
 impl fmt::Debug for RedbStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -82,9 +91,11 @@ impl fmt::Debug for RedbStore {
 }
 
 impl RedbStore {
-    /// Opens the file. Creates it if it is missing or empty. The directory must exist and be writable: on
-    /// Unix, the store writes a new file as `NAME.making` and then renames it. On other systems it writes the
-    /// file in place. If the power fails at that moment, remove the file by hand.
+    /// Opens the file. Creates it if it is missing or empty. On Unix, only the owner can read a new file. The directory
+    /// must exist and be writable: the store writes a new file as `NAME.making` and then renames it.
+    ///
+    /// If the file is a [`Backup`], the store replaces it by a file with the same documents, in the same way. The disk
+    /// needs room for both. After an error or a crash, the backup is still there.
     ///
     /// # Errors
     ///
@@ -111,7 +122,7 @@ impl RedbStore {
     ) -> Result<Self, StoreError> {
         let options = RedbOptions::default();
         let database = options.clone();
-        let open = move |_: &Path, _| database.database().create_with_backend(backend());
+        let open = move |_: &Path| database.database().create_with_backend(backend());
         Self::open_by(Path::new(name), options, open)
     }
 
@@ -141,10 +152,37 @@ impl RedbStore {
         })
     }
 
+    /// Shrinks the file of a stopped node, like [`compact`](Self::compact). It works in place, and the file stays the
+    /// original, with its rights of bounded counters.
+    ///
+    /// # Errors
+    ///
+    /// If the file is missing, in use, damaged or not a store, or if the disk fails. No data is lost, and no file is
+    /// created.
+    pub fn compact_file(path: impl AsRef<Path>) -> Result<Compacted, StoreError> {
+        let path = path.as_ref();
+        let failed = |fault| StoreError::new(path.display().to_string(), fault);
+        let size = || path.metadata().map(|file| file.len()).map_err(|error| failed((&error).into()));
+        let before = size()?;
+        if Found::at(path).is_ok_and(|found| found == Found::Backup) {
+            return Err(failed(StoreFault::NotAStore {
+                reason: "a backup, which has no free space".to_owned(),
+            }));
+        }
+        RedbOptions::default().open_existing(path)?.compact()?;
+        Ok(Compacted { before, after: size()? })
+    }
+
+    /// Begins a read transaction over all committed data.
+    fn backup(&mut self) -> Result<Backup, StoreError> {
+        let source = self.database().and_then(|database| guarded(|| Source::of(database)));
+        Ok(Backup::new(self.place(), source.map_err(|fault| self.error(fault))?))
+    }
+
     pub(super) fn open_by(
         path: &Path,
         options: RedbOptions,
-        open: impl Fn(&Path, First) -> Result<Database, DatabaseError> + Send + 'static,
+        open: impl Fn(&Path) -> Result<Database, DatabaseError> + Send + 'static,
     ) -> Result<Self, StoreError> {
         let path = path.to_owned();
         let open = Box::new(open);
@@ -158,15 +196,15 @@ impl RedbStore {
             unlisted: Unlisted::new(),
             open,
         };
-        let (database, commits) = store.reopen(true).map_err(|fault| store.error(fault))?;
+        let (database, commits) = store.reopen().map_err(|fault| store.error(fault))?;
         (store.database, store.commits) = (Some(database), commits);
         store.file = file_at(&store.path);
         Ok(store)
     }
 
-    fn reopen(&self, first: First) -> Result<(Database, u64), StoreFault> {
+    fn reopen(&self) -> Result<(Database, u64), StoreFault> {
         guarded(|| {
-            let database = (self.open)(&self.path, first).map_err(opening)?;
+            let database = (self.open)(&self.path).map_err(opening)?;
             let commits = check(&database)?;
             Ok((database, commits))
         })
@@ -224,7 +262,7 @@ impl RedbStore {
     /// Returns the open file. After an error, opens it again and checks that it has all acknowledged data.
     fn database(&mut self) -> Result<&mut Database, StoreFault> {
         if self.database.is_none() {
-            let (database, commits) = self.reopen(false)?;
+            let (database, commits) = self.reopen()?;
             // There is one more if the failed batch was written completely.
             if commits < self.commits || commits > self.commits + 1 {
                 return Err(StoreFault::Replaced);
@@ -327,13 +365,11 @@ impl Store for RedbStore {
         })
     }
 
+    fn begin_backup(&mut self) -> Result<Option<Backup>, StoreError> {
+        self.backup().map(Some)
+    }
+
     fn copy_to(&mut self, file: &Path) -> Result<(), StoreError> {
-        // Each batch was on the disk when `commit` returned, and no other is written during this call. The copy looks
-        // like the file after a crash.
-        self.database().map(drop).map_err(|fault| self.error(fault))?;
-        if file_at(&self.path) != self.file {
-            return Err(self.error(StoreFault::Replaced));
-        }
-        copy(&self.path, file).map_err(|error| StoreError::new(file.display().to_string(), (&error).into()))
+        self.backup()?.save(file, |_| {}).map(drop)
     }
 }

@@ -6,8 +6,9 @@ use redb::{
     TableHandle, WriteTransaction,
 };
 
-use super::StoreFault;
+use super::entry::{Entries, Entry, table};
 use super::faults::{damaged, fault, reading};
+use super::{DocumentInfo, StoreFault};
 use crate::proto::{Batch, Record, Snapshot, Stored};
 
 /// By name: the version of the file format, and the number of batches written to the file.
@@ -78,6 +79,23 @@ fn pieces(read: &ReadTransaction) -> Result<Vec<Vec<u8>>, StoreFault> {
     pieces.map(|piece| Ok(piece.map_err(reading)?.1.value().to_vec())).collect()
 }
 
+/// Returns the live data. The pieces of an unfinished state are left out, because a start ignores them.
+pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
+    let rows = |definition| -> Result<_, StoreFault> {
+        let rows =
+            table(read, definition)?.map(|table| table.range::<u64>(..)).transpose().map_err(reading)?;
+        Ok(rows.into_iter().flatten().map(|row| row.map_err(reading)))
+    };
+    let pieces = rows(STATE)?.map(|row| Ok(Entry::Piece(row?.1.value().to_vec())));
+    let records = rows(LOG)?.map(|row| row.and_then(|(index, bytes)| decode(index.value(), bytes.value())));
+    let members =
+        table(read, MEMBERS)?.map(|table| table.get(MEMBERS.name())).transpose().map_err(reading)?;
+    let members = members.flatten().map(|members| Ok(Entry::Members(members.value().to_vec())));
+    let document = Ok(Entry::Document { name: String::new(), info: DocumentInfo::default() });
+    let records = records.map(|record| record.map(Entry::Record));
+    Ok(Box::new(std::iter::once(document).chain(pieces).chain(records).chain(members)))
+}
+
 /// Writes one transaction and syncs it twice: first its pages, then the root that refers to them.
 ///
 /// redb's quick repair stays off. It saves a scan of the file after a crash, but a start reads the whole file
@@ -96,7 +114,7 @@ pub(super) fn write<R>(
     Ok(result)
 }
 
-fn fill(write: &WriteTransaction, batch: &Batch, commits: u64) -> Result<(), Error> {
+pub(super) fn fill(write: &WriteTransaction, batch: &Batch, commits: u64) -> Result<(), Error> {
     let mut meta = write.open_table(META)?;
     meta.insert(FORM, VERSION)?;
     meta.insert(COMMITS, commits)?;

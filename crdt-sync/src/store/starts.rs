@@ -18,6 +18,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crdt_core::ReplicaId;
 use redb::{Error, ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
 
+use super::StoreFault;
+use super::entry::{Entries, Entry, table};
+use super::faults::{damaged, reading};
+
 /// By document and replica id: whether its rights belong to the next start.
 const STARTS: TableDefinition<'_, (&str, &[u8]), bool> = TableDefinition::new("starts of documents");
 
@@ -107,16 +111,43 @@ pub(super) fn begin(write: &WriteTransaction, place: Place, is_moved: bool) -> R
         known.insert(name, value)?;
     }
     if is_moved || !is_original {
-        let mut listed = write.open_table(STARTS)?;
-        let all: Vec<(String, Vec<u8>)> = listed
-            .iter()?
-            .map(|entry| entry.map(|(key, _)| (key.value().0.to_owned(), key.value().1.to_vec())))
-            .collect::<Result<_, _>>()?;
-        for (document, id) in &all {
-            listed.insert((document.as_str(), id.as_slice()), is_moved)?;
-        }
+        set_all(write, is_moved)?;
     }
     Ok(next)
+}
+
+/// Marks the file as a copy: the rights of all listed starts belong to the original.
+pub(super) fn disown(write: &WriteTransaction) -> Result<(), Error> {
+    set_all(write, false)
+}
+
+fn set_all(write: &WriteTransaction, are_ours: bool) -> Result<(), Error> {
+    let mut listed = write.open_table(STARTS)?;
+    let all: Vec<(String, Vec<u8>)> = listed
+        .iter()?
+        .map(|entry| entry.map(|(key, _)| (key.value().0.to_owned(), key.value().1.to_vec())))
+        .collect::<Result<_, _>>()?;
+    for (document, id) in &all {
+        listed.insert((document.as_str(), id.as_slice()), are_ours)?;
+    }
+    Ok(())
+}
+
+/// Returns all listed starts for a backup. The entries do not say whose rights they are: a backup is a copy.
+pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
+    let rows = table(read, STARTS)?.map(|table| table.range::<(&str, &[u8])>(..));
+    Ok(Box::new(rows.transpose().map_err(reading)?.into_iter().flatten().map(|row| {
+        let (key, _) = row.map_err(reading)?;
+        let (document, id) = key.value();
+        let id = id.try_into().map_err(|_| damaged("a start without a replica id"))?;
+        Ok(Entry::Start { document: document.to_owned(), id: ReplicaId::from_bytes(id) })
+    })))
+}
+
+/// Lists a start from a backup. Its rights belong to the original.
+pub(super) fn list_of_original(write: &WriteTransaction, document: &str, id: ReplicaId) -> Result<(), Error> {
+    write.open_table(STARTS)?.insert((document, &id.as_bytes()[..]), false)?;
+    Ok(())
 }
 
 /// Returns the ids of the earlier starts of a document.

@@ -1,1 +1,142 @@
-//! Backups and restores.
+//! Backups, restores, and the inspection of closed files.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use crdt_core::{BoundedCounter, Dot, ReplicaId};
+use crdt_sync::Node;
+use crdt_sync::certs::Ca;
+use crdt_sync::proto::{Batch, Record, Snapshot};
+use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Returns a batch with a state of one piece and one record, both of this size.
+fn batch(index: u64, size: usize) -> Batch {
+    let (mut batch, mut snapshot) = (Batch::default(), Snapshot::default());
+    let bytes = vec![index as u8; size];
+    (snapshot.first, snapshot.pieces, snapshot.keep_from) = (true, vec![bytes.clone(), vec![1]], Some(0));
+    batch.records.push(Record {
+        index,
+        number: Dot::new(ReplicaId::from_u128(7), index + 1),
+        bytes: bytes.into(),
+    });
+    (batch.snapshot, batch.members) = (Some(snapshot), Some(vec![index as u8]));
+    batch
+}
+
+fn filled(path: &Path, size: usize) -> RedbStore {
+    let mut store = RedbStore::open(path).unwrap();
+    store.commit(&batch(0, size)).unwrap();
+    let named = [("a", 1), ("b", 2)]
+        .map(|(name, n)| NamedBatch::new(name, DocumentInfo::new(n, n == 1), batch(n, size)));
+    store.commit_documents(&named).unwrap();
+    store
+}
+
+fn content(store: &mut RedbStore) -> impl PartialEq + use<> {
+    let named =
+        ["a", "b"].map(|name| (store.load_document(name).unwrap(), store.document_members(name).unwrap()));
+    (store.load().unwrap(), store.members().unwrap(), store.documents().unwrap(), named)
+}
+
+fn files(dir: &Path) -> usize {
+    fs::read_dir(dir).unwrap().count()
+}
+
+#[test]
+fn a_backup_has_the_data_of_its_beginning_while_commits_go_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = filled(&dir.path().join("store"), 1_100_000);
+    let (before, backup) = (content(&mut store), store.begin_backup().unwrap().unwrap());
+    let (size, mut bytes, mut blocks) = (backup.size().unwrap(), Vec::new(), 0);
+    let commit = |_| {
+        blocks += 1;
+        if blocks % 25 == 1 {
+            store.commit(&batch(blocks, 100_000)).unwrap();
+        }
+    };
+    assert_eq!(backup.write_to(&mut bytes, commit), Ok(size));
+    assert_eq!((bytes.len() as u64, files(dir.path())), (size, 1));
+    let (restored, copied, mut read) = (dir.path().join("restored"), dir.path().join("copied"), 0);
+    RedbStore::restore(&bytes[..], &restored, |bytes| read = bytes).unwrap();
+    assert_eq!(read, size);
+    assert!(RedbStore::restore(&bytes[..], &restored, |_| {}).unwrap_err().to_string().contains("exists"));
+    fs::write(&copied, bytes).unwrap();
+    fs::write(dir.path().join("copied.making"), "the rest of an interrupted import").unwrap();
+    for path in [&restored, &copied, &copied] {
+        assert!(content(&mut RedbStore::open(path).unwrap()) == before);
+    }
+}
+
+#[test]
+fn a_cut_or_changed_backup_is_refused_and_stays_as_it_is() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, mut bytes) = (dir.path().join("store"), Vec::new());
+    drop(filled(&path, 3));
+    StoreFile::open(&path).unwrap().into_backup().write_to(&mut bytes, |_| {}).unwrap();
+    let cut = (1..bytes.len()).map(|length| bytes[..length].to_vec());
+    let changed = (16..bytes.len()).map(|at| [&bytes[..at], &[bytes[at] ^ 4], &bytes[at + 1..]].concat());
+    for (count, bad) in cut.chain(changed).chain([[&bytes[..], &[0]].concat()]).enumerate() {
+        fs::write(&path, &bad).unwrap();
+        let mut errors = vec![StoreFile::open(&path).unwrap_err()];
+        if count % 64 == 0 {
+            errors.push(RedbStore::open(&path).unwrap_err());
+            errors.push(RedbStore::restore(&bad[..], dir.path().join("new"), |_| {}).unwrap_err());
+        }
+        assert!(errors.iter().all(|error| matches!(error.fault, StoreFault::BadBackup { .. })), "{errors:?}");
+        assert_eq!((fs::read(&path).unwrap(), files(dir.path())), (bad, 1));
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn the_file_of_a_crashed_node_is_read_without_a_change_and_new_files_are_private() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name| dir.path().join(name);
+    assert!(StoreFile::open(at("missing")).is_err() && RedbStore::compact_file(at("missing")).is_err());
+    assert_eq!(files(dir.path()), 0);
+    let mut store = filled(&at("store"), 5_000);
+    assert_eq!(StoreFile::open(at("store")).unwrap_err().fault, StoreFault::InUse);
+    let crashed = fs::read(at("store")).unwrap();
+    fs::write(at("crashed"), &crashed).unwrap();
+    let file = StoreFile::open(at("crashed")).unwrap();
+    assert_eq!(RedbStore::open(at("crashed")).unwrap_err().fault, StoreFault::InUse);
+    file.into_backup().save(at("backup"), |_| {}).unwrap();
+    assert!(fs::read(at("crashed")).unwrap() == crashed);
+    // A backup of version 0.1.1 is such a file.
+    RedbStore::restore(&crashed[..], at("restored"), |_| {}).unwrap();
+    let sizes = RedbStore::compact_file(at("restored")).unwrap();
+    assert_eq!(sizes.after, at("restored").metadata().unwrap().len());
+    for name in ["store", "backup", "restored"] {
+        assert_eq!(at(name).metadata().unwrap().permissions().mode() & 0o777, 0o600, "{name}");
+    }
+    for name in ["backup", "restored"] {
+        assert!(content(&mut RedbStore::open(at(name)).unwrap()) == content(&mut store), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_backup_over_its_original_has_no_rights() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, copy) = (dir.path().join("store"), dir.path().join("backup"));
+    let start = async |is_moved| {
+        let node = Node::<BoundedCounter>::builder().listen("127.0.0.1:0".parse().unwrap());
+        let node = node.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
+        node.store(RedbStore::options().moved(is_moved).open(&path).unwrap()).start().await.unwrap()
+    };
+    let tokyo = start(false).await;
+    tokyo.durable(&tokyo.update(|stock| stock.add(100)).unwrap().token, LIMIT).await.unwrap();
+    tokyo.back_up(&copy).await.unwrap();
+    tokyo.try_update(|stock| stock.sub(60)).unwrap();
+    tokyo.shutdown().await;
+    for (is_moved, rights) in [(false, 0), (true, 100)] {
+        fs::write(&path, fs::read(&copy).unwrap()).unwrap();
+        let tokyo = start(is_moved).await;
+        assert_eq!(tokyo.update(|stock| (stock.value(), stock.rights())).unwrap().value, (100, rights));
+        tokyo.shutdown().await;
+    }
+}

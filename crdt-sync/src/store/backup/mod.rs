@@ -1,0 +1,135 @@
+//! Backups: the live data of a store as a stream of bytes.
+
+mod blocks;
+mod encoding;
+mod restore;
+
+use std::fmt;
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+
+use self::blocks::BlockWriter;
+pub(super) use self::blocks::{SIGNATURE, is_backup};
+pub(super) use self::encoding::read;
+pub(super) use self::restore::import_in_place;
+use super::source::Source;
+use super::{StoreError, file};
+
+/// All documents of a store at one moment, ready to be written as a backup.
+///
+/// [`Store::begin_backup`](super::Store::begin_backup) returns one for an open store, and
+/// [`StoreFile::into_backup`](super::StoreFile::into_backup) for a closed file. All methods block, so an async
+/// program calls them in `spawn_blocking`.
+///
+/// A backup has the live data only, with checksums. Writing it needs no temporary file, and memory for one stored
+/// update. To restore it, call [`RedbStore::restore`](super::RedbStore::restore), or copy it to the path of the store
+/// and open that. The result is a copy: it takes over no rights of a [`BoundedCounter`](crdt_core::BoundedCounter).
+///
+/// The store continues to commit while this value exists. But it cannot reuse free space until the value is dropped, so
+/// its file grows with each commit. Give up on a receiver that stops reading. If the store is closed or its disk
+/// fails, the backup fails.
+///
+/// ```
+/// use crdt_sync::store::{RedbStore, StoreFile};
+///
+/// # let dir = std::env::temp_dir().join(format!("crdt-sync-stream-{}", std::process::id()));
+/// # std::fs::create_dir_all(&dir)?;
+/// # drop(RedbStore::open(dir.join("tokyo.redb"))?);
+/// let backup = StoreFile::open(dir.join("tokyo.redb"))?.into_backup();
+/// let (size, mut bytes) = (backup.size()?, Vec::new());
+/// backup.write_to(&mut bytes, |written| eprintln!("{written} of {size} bytes"))?;
+/// assert_eq!(bytes.len() as u64, size);
+///
+/// assert!(RedbStore::restore(&bytes[..20], dir.join("oslo.redb"), |_| {}).is_err(), "it is cut short");
+/// RedbStore::restore(&bytes[..], dir.join("oslo.redb"), |read| eprintln!("{read} of {size} bytes"))?;
+/// # std::fs::remove_dir_all(&dir)?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[must_use = "a backup does nothing until it is written"]
+pub struct Backup {
+    place: String,
+    source: Source,
+}
+
+impl fmt::Debug for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backup").field("of", &self.place).finish_non_exhaustive()
+    }
+}
+
+impl Backup {
+    pub(super) fn new(place: String, source: Source) -> Self {
+        Self { place, source }
+    }
+
+    /// Returns the exact size of the backup in bytes, for a progress bar or a `Content-Length`. Each call reads all
+    /// data once.
+    ///
+    /// # Errors
+    ///
+    /// If the store cannot be read.
+    pub fn size(&self) -> Result<u64, StoreError> {
+        self.write_entries(&mut io::sink(), &self.place).map(blocks::size)
+    }
+
+    /// Writes the backup in blocks of 64 KiB, and flushes the writer. Returns its size in bytes. After each block,
+    /// `progress` gets the number of bytes written so far.
+    ///
+    /// # Errors
+    ///
+    /// If the store cannot be read, or the writer fails. The written bytes then lack the end mark, so no restore
+    /// accepts them.
+    pub fn write_to(self, mut to: impl Write, mut progress: impl FnMut(u64)) -> Result<u64, StoreError> {
+        self.write(&mut to, "the receiver of the backup", &mut progress)
+    }
+
+    /// Writes the backup to a new file, like [`write_to`](Self::write_to), and returns when it is on the disk. On Unix,
+    /// only the owner can read the file.
+    ///
+    /// # Errors
+    ///
+    /// If the file exists or cannot be written, or if the store cannot be read. No new file is left.
+    pub fn save(self, file: impl AsRef<Path>, mut progress: impl FnMut(u64)) -> Result<u64, StoreError> {
+        self.save_at(file.as_ref(), &mut progress)
+    }
+
+    fn save_at(self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<u64, StoreError> {
+        let place = path.display().to_string();
+        let failed = |error: io::Error| StoreError::new(&place, (&error).into());
+        let mut to = file::private().create_new(true).open(path).map_err(failed)?;
+        let saved = self.write(&mut to, &place, progress).and_then(|size| {
+            to.sync_all().and_then(|()| file::sync_directory(path)).map_err(failed)?;
+            Ok(size)
+        });
+        drop(to);
+        if saved.is_err() {
+            // The error of the backup is the one that counts.
+            let _ = fs::remove_file(path);
+        }
+        saved
+    }
+
+    /// `place` is the name of the writer in errors.
+    fn write(
+        self,
+        to: &mut dyn Write,
+        place: &str,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<u64, StoreError> {
+        let failed = |error: io::Error| StoreError::new(place, (&error).into());
+        let mut blocks = BlockWriter::new(to, progress).map_err(failed)?;
+        self.write_entries(&mut blocks, place)?;
+        blocks.finish().map_err(failed)
+    }
+
+    /// Returns the size of the entries.
+    fn write_entries(&self, to: &mut dyn Write, place: &str) -> Result<u64, StoreError> {
+        let mut size = 0;
+        for entry in self.source.entries() {
+            let entry = entry.map_err(|fault| StoreError::new(&self.place, fault))?;
+            size += encoding::write(entry, to).map_err(|error| StoreError::new(place, (&error).into()))?;
+        }
+        Ok(size)
+    }
+}

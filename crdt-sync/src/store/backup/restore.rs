@@ -1,0 +1,168 @@
+//! Builds the file of a store from a backup.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::mem;
+use std::path::Path;
+
+use redb::backends::FileBackend;
+use redb::{Database, Error, WriteTransaction};
+
+use super::{SIGNATURE, encoding, is_backup};
+use crate::proto::{Batch, Snapshot};
+use crate::store::entry::{Entries, Entry};
+use crate::store::faults::{fault, guarded, opening, reading};
+use crate::store::file::{self, Found};
+use crate::store::{NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, named, root, starts};
+
+/// The bytes of one document that wait in memory before they go to the database.
+const GATHERED: usize = 1 << 20;
+
+impl RedbStore {
+    /// Creates the file of a store from a [`Backup`](super::Backup), or from a copy of a store file, such as a backup of
+    /// version 0.1.1. `progress` gets the number of bytes read so far.
+    ///
+    /// The file appears at `path` when it is complete, verified and on the disk. On Unix, only its owner can read it.
+    /// It is marked as a copy, so it takes over no rights of a [`BoundedCounter`](crdt_core::BoundedCounter).
+    ///
+    /// # Errors
+    ///
+    /// [`StoreFault::BadBackup`] if the input is cut short, damaged or no backup. [`StoreFault::Disk`] if reading or
+    /// writing fails, or with [`ErrorKind::AlreadyExists`] if `path` has data: a restore replaces nothing. No new file
+    /// is left.
+    pub fn restore(
+        mut backup: impl Read,
+        path: impl AsRef<Path>,
+        mut progress: impl FnMut(u64),
+    ) -> Result<(), StoreError> {
+        let path = path.as_ref();
+        let mut counted = Counted { from: &mut backup, read: 0, progress: &mut progress };
+        restore(&mut counted, path).map_err(|fault| match fault {
+            StoreFault::BadBackup { .. } => StoreError::new(format!("restoring {}", path.display()), fault),
+            fault => StoreError::new(path.display().to_string(), fault),
+        })
+    }
+}
+
+/// Reports the bytes that were read.
+struct Counted<'a> {
+    from: &'a mut dyn Read,
+    read: u64,
+    progress: &'a mut dyn FnMut(u64),
+}
+
+impl Read for Counted<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(bytes)?;
+        if read > 0 {
+            self.read += read as u64;
+            (self.progress)(self.read);
+        }
+        Ok(read)
+    }
+}
+
+fn restore(from: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
+    let mut start = Vec::new();
+    from.take(SIGNATURE.len() as u64).read_to_end(&mut start).map_err(|error| StoreFault::from(&error))?;
+    if start.is_empty() {
+        return Err(StoreFault::BadBackup { reason: "it is empty".to_owned() });
+    }
+    let mut from = start.as_slice().chain(from);
+    let is_made = file::replace(path, Found::Nothing, &mut |_, new| match is_backup(&start) {
+        true => import(encoding::read(&mut from)?, new),
+        false => copy_database(&mut from, new),
+    })?;
+    if is_made {
+        return Ok(());
+    }
+    let reason = "the file exists, and a restore replaces no data; move it away first".to_owned();
+    Err(StoreFault::Disk { kind: ErrorKind::AlreadyExists, reason })
+}
+
+/// Replaces the backup at this path by a store with its content. After an error or a crash, the backup is still there.
+pub(in crate::store) fn import_in_place(path: &Path) -> Result<(), StoreFault> {
+    file::replace(path, Found::Backup, &mut |backup, new| import(encoding::read(backup)?, new)).map(drop)
+}
+
+fn database_in(file: File) -> Result<Database, StoreFault> {
+    let backend = FileBackend::new(file).map_err(opening)?;
+    RedbOptions::default().database().create_with_backend(backend).map_err(opening)
+}
+
+/// Copies the file of a store, verifies it, and marks it as a copy.
+fn copy_database(from: &mut dyn Read, mut new: File) -> Result<(), StoreFault> {
+    io::copy(from, &mut new).map_err(|error| StoreFault::from(&error))?;
+    let marked = guarded(|| {
+        let database = database_in(new)?;
+        let commits = root::check(&database)?;
+        root::write(&database, &Batch::default(), commits, starts::disown)?;
+        database.close().map_err(opening)
+    });
+    marked.map_err(|fault| match fault {
+        StoreFault::NotAStore { reason } | StoreFault::Damaged { reason } => StoreFault::BadBackup { reason },
+        fault => fault,
+    })
+}
+
+/// Writes the entries to an empty file, in one transaction. The database moves its pages to the file as its cache fills.
+fn import(entries: Entries<'_>, new: File) -> Result<(), StoreFault> {
+    let database = database_in(new)?;
+    let mut write = database.begin_write().map_err(reading)?;
+    write.set_two_phase_commit(true);
+    let mut document = Gathered::default();
+    for entry in entries {
+        document.add(entry?, &write).map_err(fault)?;
+    }
+    document.write(&write, true).map_err(fault)?;
+    write.commit().map_err(reading)?;
+    database.close().map_err(opening)
+}
+
+/// The entries of the current document that are not written yet.
+#[derive(Default)]
+struct Gathered {
+    document: NamedBatch,
+    pieces: Vec<Vec<u8>>,
+    /// Whether the document had any pieces so far.
+    has_state: bool,
+    bytes: usize,
+}
+
+impl Gathered {
+    fn add(&mut self, entry: Entry, write: &WriteTransaction) -> Result<(), Error> {
+        self.bytes += size_of::<Entry>();
+        match entry {
+            Entry::Document { name, info } => {
+                self.write(write, true)?;
+                *self = Self { document: NamedBatch::new(name, info, Batch::default()), ..Self::default() };
+            }
+            Entry::Piece(piece) => {
+                self.bytes += piece.len();
+                self.has_state = true;
+                self.pieces.push(piece);
+            }
+            Entry::Record(record) => {
+                self.bytes += record.bytes.len();
+                self.document.batch.records.push(record);
+            }
+            Entry::Members(members) => self.document.batch.members = Some(members),
+            Entry::Start { document, id } => starts::list_of_original(write, &document, id)?,
+        }
+        if self.bytes >= GATHERED { self.write(write, false) } else { Ok(()) }
+    }
+
+    fn write(&mut self, write: &WriteTransaction, is_last: bool) -> Result<(), Error> {
+        let snapshot =
+            Snapshot { first: false, pieces: mem::take(&mut self.pieces), keep_from: is_last.then_some(0) };
+        self.document.batch.snapshot = self.has_state.then_some(snapshot);
+        if self.document.name.is_empty() {
+            root::fill(write, &self.document.batch, 0)?;
+        } else {
+            named::write(write, std::slice::from_ref(&self.document), root::encode)?;
+        }
+        self.document.batch = Batch::default();
+        self.bytes = 0;
+        Ok(())
+    }
+}

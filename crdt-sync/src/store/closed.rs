@@ -1,0 +1,133 @@
+//! Reads the file of a stopped node, or a backup, and changes no byte of it.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use super::entry::Entry;
+use super::faults::{guarded, opening};
+use super::file::Found;
+use super::overlay::Overlay;
+use super::source::Source;
+use super::{Backup, RedbOptions, StoreError, StoreFault, root};
+use crate::proto::Stored;
+
+/// The file of a stopped [`RedbStore`](super::RedbStore), or a backup, opened for reading only.
+///
+/// No method changes a byte of the file or creates another one, also if its node has crashed. No node can open the file
+/// of a store while this value exists. All methods block.
+///
+/// [`into_backup`](Self::into_backup) begins a backup.
+///
+/// ```
+/// use crdt_sync::store::{RedbStore, StoreFault, StoreFile};
+///
+/// let path = std::env::temp_dir().join(format!("crdt-sync-closed-{}.redb", std::process::id()));
+/// assert!(StoreFile::open(&path).is_err() && !path.exists());
+/// let store = RedbStore::open(&path)?;
+/// assert_eq!(StoreFile::open(&path).expect_err("a node has it").fault, StoreFault::InUse);
+/// drop(store);
+/// assert!(StoreFile::open(&path)?.load("")?.is_some());
+/// # std::fs::remove_file(path).ok();
+/// # Ok::<(), crdt_sync::store::StoreError>(())
+/// ```
+pub struct StoreFile {
+    place: String,
+    source: Source,
+}
+
+impl fmt::Debug for StoreFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoreFile").field("path", &self.place).finish_non_exhaustive()
+    }
+}
+
+/// All stored data of one document.
+#[derive(Default)]
+pub(crate) struct StoredDocument {
+    pub(crate) name: String,
+    pub(crate) stored: Stored,
+}
+
+impl StoreFile {
+    /// Opens the file, and verifies all its checksums. This reads the whole file.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreFault::InUse`] if a node has the file open. [`StoreFault::Disk`] with [`io::ErrorKind::NotFound`] if it is
+    /// missing. Other faults if it is empty, damaged or neither a store nor a backup.
+    pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
+        let place = path.as_ref().display().to_string();
+        let source = open(path.as_ref()).map_err(|fault| StoreError::new(&place, fault))?;
+        Ok(Self { place, source })
+    }
+
+    /// Returns whether the file is a [`Backup`], and not the file of a store.
+    #[must_use]
+    pub fn is_backup(&self) -> bool {
+        matches!(self.source, Source::Backup(_))
+    }
+
+    /// Returns the content of the file as a backup.
+    pub fn into_backup(self) -> Backup {
+        Backup::new(self.place, self.source)
+    }
+
+    /// Returns the data of one document for [`Engine::recover`](crate::proto::Engine::recover), or `None` if the file
+    /// lacks it. The document without a name is `""`, and every file has it. This reads all documents before that one.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read.
+    pub fn load(&mut self, name: &str) -> Result<Option<Stored>, StoreError> {
+        for document in self.documents() {
+            let document = document?;
+            if document.name.as_str() >= name {
+                return Ok((document.name == name).then_some(document.stored));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads one document at a time, sorted by name. The caller stops at the first error.
+    pub(crate) fn documents(&mut self) -> impl Iterator<Item = Result<StoredDocument, StoreError>> {
+        let (place, mut entries) = (&self.place, self.source.entries());
+        let mut current: Option<StoredDocument> = None;
+        std::iter::from_fn(move || {
+            for entry in entries.by_ref() {
+                match (entry, &mut current) {
+                    (Err(fault), _) => return Some(Err(StoreError::new(place, fault))),
+                    (Ok(Entry::Document { name, .. }), current) => {
+                        if let Some(done) = current.replace(StoredDocument { name, ..Default::default() }) {
+                            return Some(Ok(done));
+                        }
+                    }
+                    (Ok(Entry::Piece(piece)), Some(document)) => document.stored.state.push(piece),
+                    (Ok(Entry::Record(record)), Some(document)) => document.stored.records.push(record),
+                    (Ok(Entry::Members(_) | Entry::Start { .. }), _) | (Ok(_), None) => {}
+                }
+            }
+            current.take().map(Ok)
+        })
+    }
+}
+
+fn open(path: &Path) -> Result<Source, StoreFault> {
+    let disk = |error: io::Error| StoreFault::from(&error);
+    let file = File::open(path).map_err(disk)?;
+    match Found::of(&file).map_err(disk)? {
+        Found::Nothing => Err(StoreFault::NotAStore { reason: "it is empty".to_owned() }),
+        Found::Backup => {
+            let source = Source::Backup(file);
+            source.entries().try_for_each(|entry| entry.map(drop))?;
+            Ok(source)
+        }
+        Found::Other => guarded(|| {
+            let overlay = Overlay::new(file).map_err(opening)?;
+            let database = RedbOptions::default().database().create_with_backend(overlay).map_err(opening)?;
+            root::check(&database)?;
+            Source::owning(database)
+        }),
+    }
+}

@@ -1,0 +1,47 @@
+//! The live data of a store as a sequence of entries. Backups and the inspection of closed files read it.
+
+use std::iter;
+
+use crdt_core::ReplicaId;
+use redb::{Error, Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
+
+use super::faults::reading;
+use super::{DocumentInfo, StoreFault};
+use crate::proto::Record;
+
+/// A part of a store. Pieces, records and members belong to the last document before them.
+pub(super) enum Entry {
+    /// Begins a document. The first one has no name and no description.
+    Document {
+        name: String,
+        info: DocumentInfo,
+    },
+    /// A piece of the last complete state.
+    Piece(Vec<u8>),
+    Record(Record),
+    Members(Vec<u8>),
+    /// A replica id of a start of a document.
+    Start {
+        document: String,
+        id: ReplicaId,
+    },
+}
+
+/// Entries that are read on demand. The caller stops at the first error.
+pub(super) type Entries<'a> = Box<dyn Iterator<Item = Result<Entry, StoreFault>> + 'a>;
+
+/// Returns these entries, or only the error.
+pub(super) fn or_fault(entries: Result<Entries<'_>, StoreFault>) -> Entries<'_> {
+    entries.unwrap_or_else(|fault| Box::new(iter::once(Err(fault))))
+}
+
+/// Opens a table. Returns `None` if nothing was ever written to it.
+pub(super) fn table<K: Key, V: Value>(
+    read: &ReadTransaction,
+    table: TableDefinition<'_, K, V>,
+) -> Result<Option<ReadOnlyTable<K, V>>, StoreFault> {
+    match read.open_table(table) {
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        opened => opened.map(Some).map_err(|error| reading(Error::from(error))),
+    }
+}

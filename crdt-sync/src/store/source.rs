@@ -1,0 +1,48 @@
+//! The origins of [entries](super::entry): a transaction of a database, or the file of a backup.
+
+use std::fs::File;
+use std::io::Seek;
+use std::iter;
+
+use redb::{Database, ReadTransaction, ReadableDatabase};
+
+use super::entry::{Entries, or_fault};
+use super::faults::{guarded, reading};
+use super::{StoreFault, backup, named, root, starts};
+
+/// The content of a store at one moment.
+pub(super) enum Source {
+    Database {
+        read: Box<ReadTransaction>,
+        /// Keeps a closed file open. A running store owns its database.
+        _owned: Option<Database>,
+    },
+    Backup(File),
+}
+
+impl Source {
+    pub(super) fn of(database: &Database) -> Result<Self, StoreFault> {
+        Ok(Self::Database { read: Box::new(database.begin_read().map_err(reading)?), _owned: None })
+    }
+
+    pub(super) fn owning(database: Database) -> Result<Self, StoreFault> {
+        let read = Box::new(database.begin_read().map_err(reading)?);
+        Ok(Self::Database { read, _owned: Some(database) })
+    }
+
+    /// Reads all live data from the beginning. The entries of a backup share the position of its file, so the caller
+    /// reads one sequence at a time.
+    pub(super) fn entries(&self) -> Entries<'_> {
+        or_fault(match self {
+            Self::Database { read, .. } => guarded(|| {
+                let mut all = root::entries(read)?.chain(named::entries(read)?).chain(starts::entries(read)?);
+                let next = move || guarded(|| all.next().transpose()).transpose();
+                Ok(Box::new(iter::from_fn(next)) as Entries<'_>)
+            }),
+            Self::Backup(file) => {
+                let mut file = file;
+                file.rewind().map_err(|error| (&error).into()).and_then(|()| backup::read(file))
+            }
+        })
+    }
+}
