@@ -437,6 +437,20 @@ impl<S: Copy> ReplicaIndex<S> {
         })
     }
 
+    /// Calls `each` for the items of [`all_slots`](Self::all_slots), until a call fails. Each caller compiles
+    /// this function again, and a loop is much less code than a `flat_map`.
+    #[cfg(feature = "codec")]
+    pub(super) fn try_for_each_slot<E>(
+        &self,
+        mut each: impl FnMut(u64, S) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for (number, block) in self.range(0..=u64::MAX) {
+            // A `for` loop within a block would move every slot out of the iterator.
+            block.slots(block.bits).try_for_each(|(bit, slot)| each(number * BLOCK + bit, slot))?;
+        }
+        Ok(())
+    }
+
     /// Returns the live dots by block.
     pub(super) fn blocks(&self) -> impl Iterator<Item = (u64, Bits)> + '_ {
         self.range(0..=u64::MAX).map(|(number, block)| (number, block.bits))

@@ -196,10 +196,10 @@ impl<T: Crdt> Doc<T> {
         &self,
         mut each: impl FnMut(Look<'_>, LocalDot, T::Slot) -> Result<(), E>,
     ) -> Result<(), E> {
-        // A `for` loop within a replica index would move every slot out of the iterator.
-        self.sorted_replicas().try_for_each(|(place, replica)| {
-            replica.all_slots().try_for_each(|(seq, slot)| each(self.look(), LocalDot::new(place, seq), slot))
-        })
+        for (place, replica) in self.sorted_replicas() {
+            replica.try_for_each_slot(|seq, slot| each(self.look(), LocalDot::new(place, seq), slot))?;
+        }
+        Ok(())
     }
 
     /// Returns the index of each replica with its position in the id table, in the order of ids.

@@ -85,9 +85,7 @@ impl<T> Slab<T> {
     /// Returns the first slot whose value satisfies `is_such`.
     #[inline]
     pub(super) fn position(&self, is_such: impl Fn(&T) -> bool) -> Option<u32> {
-        let Self::Small(cells) = self else {
-            return self.iter().find(|(_, value)| is_such(value)).map(|(slot, _)| slot);
-        };
+        let Self::Small(cells) = self else { return self.position_in_large(&is_such) };
         let at = cells.iter().position(|cell| matches!(cell, Cell::Full(value) if is_such(value)));
         at.map(|at| at as u32)
     }
@@ -188,6 +186,12 @@ impl<T> Slab<T> {
             Self::Small(cells) => cells.len(),
             Self::Large(large) => large.first.len() + large.pages.room(),
         }
+    }
+
+    /// A large slab has a hash table, so this search is rare. With `dyn`, it is compiled once for all callers.
+    #[cold]
+    fn position_in_large(&self, is_such: &dyn Fn(&T) -> bool) -> Option<u32> {
+        self.iter().find(|(_, value)| is_such(value)).map(|(slot, _)| slot)
     }
 
     /// Converts a small slab into a large one. All slots of a small slab are full at this point.
