@@ -2,8 +2,9 @@
 
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::fmt::Display;
 
 use super::history::History;
 use super::subject::Subject;
@@ -46,8 +47,9 @@ pub(super) fn same_delta<S: Subject>(what: &str, left: &DeltaOf<S>, right: &Delt
     Ok(())
 }
 
-pub(super) fn holds(what: &str, condition: bool) -> Check {
-    if condition { Ok(()) } else { Err(what.into()) }
+/// Fails with the text `what` unless the condition holds. Only a failure formats the text.
+pub(super) fn holds(what: impl Display, condition: bool) -> Check {
+    if condition { Ok(()) } else { Err(what.to_string()) }
 }
 
 /// Collects the states during a history.
@@ -199,7 +201,7 @@ pub(super) fn inflationary<S: Subject>(world: &mut World<'_, S>, history: &Histo
             for part in [x, y] {
                 holds("x ⊔ y lacks dots of x or y", joined.context().is_superset(&part.context()))?;
                 let lost = part.difference(&joined);
-                holds(&format!("x ⊔ y lacks {lost:?} of its parts"), lost.is_empty())?;
+                holds(format_args!("x ⊔ y lacks {lost:?} of its parts"), lost.is_empty())?;
             }
         }
     }
@@ -220,7 +222,7 @@ pub(super) fn set_algebra<S: Subject>(world: &mut World<'_, S>, history: &Histor
             live.extend(live_y.difference(&seen_x));
             let expected = (live, seen_x.union(&seen_y).copied().collect());
             let got = dots::<S>(&joined.to_delta());
-            holds(&format!("x ⊔ y has {got:?}, and should have {expected:?}"), got == expected)?;
+            holds(format_args!("x ⊔ y has {got:?}, and should have {expected:?}"), got == expected)?;
         }
     }
     Ok(())
@@ -250,7 +252,7 @@ impl<S: Subject> Watch<S> for Dead {
         let state = world.nodes[at].doc.to_delta();
         holds("a replica forgot a dot", state.context().is_superset(seen))?;
         let back = state.entries().iter().find(|(dot, _)| dead.contains(*dot));
-        holds(&format!("{:?} is back", back.map(|(dot, _)| *dot)), back.is_none())?;
+        holds(format_args!("{:?} is back", back.map(|(dot, _)| *dot)), back.is_none())?;
         (*seen, *dead) = (state.context(), state.dead().clone());
         Ok(())
     }

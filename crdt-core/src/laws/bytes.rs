@@ -37,7 +37,7 @@ pub(super) fn round_trip<S: Subject>(world: &mut World<'_, S>, history: &History
         let bytes = update.delta.encode().unwrap_or_default();
         let cut =
             (0..bytes.len()).find(|len| DeltaOf::<S>::decode(&bytes[..*len], &Limits::default()).is_ok());
-        holds(&format!("the first {cut:?} bytes of {:?} decode", update.delta), cut.is_none())?;
+        holds(format_args!("the first {cut:?} bytes of {:?} decode", update.delta), cut.is_none())?;
     }
     for node in &world.nodes {
         let whole = node.doc.to_delta();
@@ -110,14 +110,13 @@ impl<S: Subject> Watch<S> for Prints<S> {
         for (other_print, other_bytes, other) in &self.0 {
             let equal = [print == *other_print, bytes == *other_bytes, doc == other];
             let agree = equal == [true; 3] || equal == [false; 3];
-            let what = || {
-                format!(
+            if !agree {
+                return Err(format!(
                     "fingerprints, bytes, states are equal: {equal:?}, of {:?}, {:?}",
                     doc.to_delta(),
                     other.to_delta()
-                )
-            };
-            holds(&if agree { String::new() } else { what() }, agree)?;
+                ));
+            }
         }
         self.0.push((print, bytes, copy(doc)));
         Ok(())

@@ -51,7 +51,7 @@ fn supersedes_seen_only<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Ch
         let first = dots.iter().next().map_or(0, |(first, _)| first);
         dots.runs() == 1 && seen.get(id).is_none_or(|own| own.max() + 1 == first)
     };
-    holds(&format!("an edit uses the dots {new:?}, which have a gap"), new.iter().all(next))
+    holds(format_args!("an edit uses the dots {new:?}, which have a gap"), new.iter().all(next))
 }
 
 fn an_error_changes_nothing<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Check {
@@ -196,7 +196,7 @@ fn minimal<S: Subject>(world: &World<'_, S>, x: &DocOf<S>, least: &DeltaOf<S>, j
     for less in without_an_entry.chain(without_a_dot) {
         let mut other = copy(x);
         world.merge(&mut other, less.clone());
-        holds(&format!("the difference {least:?} is not minimal: {less:?} is enough"), other != *joined)?;
+        holds(format_args!("the difference {least:?} is not minimal: {less:?} is enough"), other != *joined)?;
     }
     Ok(())
 }
@@ -212,7 +212,7 @@ impl<S: Subject> Watch<S> for Walks {
         let (before, after, now) = (S::facts(walk.before), S::facts(walk.whole), S::facts(walk.now));
         let flickers = before.intersection(&after).find(|fact| !now.contains(*fact));
         holds(
-            &format!("{flickers:?} is absent during a walk, although both ends show it"),
+            format_args!("{flickers:?} is absent during a walk, although both ends show it"),
             flickers.is_none(),
         )
     }
