@@ -25,7 +25,9 @@ fn every_module_has_a_row() {
 
 #[test]
 fn a_row_uses_only_rows_above_it() {
-    let root = root_names(tokens_of(&source_dir().join("lib.rs")));
+    let mut root = root_names(tokens_of(&source_dir().join("lib.rs")));
+    // `#[macro_export]` puts this name into the root.
+    root.insert("crdt_laws".to_owned(), "laws".to_owned());
     let mut upward = Vec::new();
     for file in rust_files(&source_dir()) {
         let path = module_path(&file);

@@ -9,96 +9,114 @@
 /// }
 /// # fn main() {}
 /// ```
+///
+/// An optional first line sets the number of [`Histories`](crate::laws::Histories) for each law. The laws
+/// have different histories, so together they reach more hard cases than one law does. The test of the hard
+/// cases therefore plays at least the default number.
+///
+/// ```
+/// crdt_core::crdt_laws! {
+///     histories = crdt_core::laws::Histories::new(12);
+///     set: crdt_core::OrSet<u8>,
+/// }
+/// # fn main() {}
+/// ```
 #[macro_export]
 macro_rules! crdt_laws {
-    ($($name:ident: $subject:ty),+ $(,)?) => {$(
+    ($($name:ident: $subject:ty),+ $(,)?) => {
+        $crate::crdt_laws! {
+            histories = <$crate::laws::Histories as ::core::default::Default>::default();
+            $($name: $subject),+
+        }
+    };
+    (histories = $histories:expr; $($name:ident: $subject:ty),+ $(,)?) => {$(
         mod $name {
             #[allow(unused_imports, reason = "a subject may be spelt with a full path")]
             use super::*;
 
             #[test]
             fn merge_is_commutative() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Commutative).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Commutative).map(|_| ())
             }
 
             #[test]
             fn merge_is_associative() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Associative).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Associative).map(|_| ())
             }
 
             #[test]
             fn merge_is_idempotent() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Idempotent).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Idempotent).map(|_| ())
             }
 
             #[test]
             fn bottom_is_the_identity() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Bottom).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Bottom).map(|_| ())
             }
 
             #[test]
             fn merge_is_inflationary() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Inflationary).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Inflationary).map(|_| ())
             }
 
             #[test]
             fn merge_is_set_algebra_on_dots() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::SetAlgebra).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::SetAlgebra).map(|_| ())
             }
 
             #[test]
             fn a_dead_dot_stays_dead() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::DeadStaysDead).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::DeadStaysDead).map(|_| ())
             }
 
             #[test]
             fn an_edit_is_the_merge_of_its_delta() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::EditIsItsDelta).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::EditIsItsDelta).map(|_| ())
             }
 
             #[test]
             fn deltas_in_any_order_twice_and_grouped_are_the_full_state() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::AnyOrder).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::AnyOrder).map(|_| ())
             }
 
             #[test]
             fn lost_deltas_are_repaired() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::LossIsRepaired).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::LossIsRepaired).map(|_| ())
             }
 
             #[test]
             fn a_difference_is_complete_and_minimal() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Difference).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Difference).map(|_| ())
             }
 
             #[test]
             fn an_edit_travels_on_every_path() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::EveryPath).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::EveryPath).map(|_| ())
             }
 
             #[test]
             fn a_walk_never_hides_data_that_both_ends_show() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Walk).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Walk).map(|_| ())
             }
 
             #[test]
             fn bytes_round_trip() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::RoundTrip).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::RoundTrip).map(|_| ())
             }
 
             #[test]
             fn a_view_is_a_function_of_its_entries() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::View).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::View).map(|_| ())
             }
 
             #[test]
             fn fingerprints_tell_states_apart() -> Result<(), $crate::laws::Broken> {
-                $crate::laws::check::<$subject>($crate::laws::Law::Fingerprint).map(|_| ())
+                $histories.check::<$subject>($crate::laws::Law::Fingerprint).map(|_| ())
             }
 
             #[test]
             fn the_hard_cases_are_reached() -> Result<(), $crate::laws::Broken> {
-                let coverage = $crate::laws::check_coverage::<$subject>()?;
+                let coverage = $histories.max(::core::default::Default::default()).check_coverage::<$subject>()?;
                 println!("{coverage}");
                 Ok(())
             }

@@ -39,8 +39,8 @@
 //! [`check_values`]. The specification computes the value only from the edits and from which edit had seen
 //! which.
 //!
-//! Histories are the same in each run. `PROPTEST_CASES` sets their number for each law, and
-//! `PROPTEST_RNG_SEED` selects others.
+//! Each law gets 48 histories, which are the same in each run. [`Histories`] sets another number in code, and
+//! `PROPTEST_CASES` overrides both. `PROPTEST_RNG_SEED` selects other histories.
 
 mod algebra;
 mod bytes;
@@ -189,7 +189,7 @@ impl fmt::Display for Law {
 /// # Errors
 /// If the law does not hold. The error has the shortest trace found.
 pub fn check<S: Subject>(law: Law) -> Result<Coverage, Broken> {
-    check_merges::<S>(law, Merges::REAL)
+    Histories::default().check::<S>(law)
 }
 
 /// Checks all laws of a type, and that its histories reach its [hard cases](Subject::hard_cases).
@@ -206,15 +206,72 @@ pub fn check_all<S: Subject>() -> Result<Coverage, Broken> {
 /// # Errors
 /// If a hard case was not reached. The checks of this type would then prove little.
 pub fn check_coverage<S: Subject>() -> Result<Coverage, Broken> {
-    let coverage = check::<S>(Law::DeadStaysDead)?;
-    let missed = S::hard_cases().into_iter().find(|case| coverage.of(*case) == 0);
-    let reason = |case: Case| alloc::format!("no history reached {case:?}: {coverage}");
-    missed.map_or(Ok(()), |case| Err(Broken::new::<S>("the hard cases are reached", reason(case))))?;
-    Ok(coverage)
+    Histories::default().check_coverage::<S>()
 }
 
-fn check_merges<S: Subject>(law: Law, merges: Merges<S::Crdt>) -> Result<Coverage, Broken> {
-    report::run::<S>(&law.to_string(), S::edits(), |history, story, coverage| {
+/// The number of histories for each check. Fewer histories take less time, and find fewer faults.
+///
+/// ```
+/// use crdt_core::OrSet;
+/// use crdt_core::laws::{Histories, Law};
+///
+/// let coverage = Histories::new(12).check::<OrSet<String>>(Law::Commutative)?;
+/// assert!(coverage.updates > 0);
+/// # Ok::<(), crdt_core::laws::Broken>(())
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Histories(u32);
+
+impl Histories {
+    /// Creates the number.
+    ///
+    /// # Panics
+    /// If `count` is 0, because every check would then pass.
+    #[must_use]
+    pub const fn new(count: u32) -> Self {
+        assert!(count > 0, "a check needs at least one history");
+        Self(count)
+    }
+
+    /// Runs [`check`] with this many histories.
+    ///
+    /// # Errors
+    /// If the law does not hold.
+    pub fn check<S: Subject>(self, law: Law) -> Result<Coverage, Broken> {
+        check_merges::<S>(law, Merges::REAL, self)
+    }
+
+    /// Runs [`check_coverage`] with this many histories.
+    ///
+    /// # Errors
+    /// If a hard case was not reached.
+    pub fn check_coverage<S: Subject>(self) -> Result<Coverage, Broken> {
+        let coverage = self.check::<S>(Law::DeadStaysDead)?;
+        let Some(missed) = S::hard_cases().into_iter().find(|case| coverage.of(*case) == 0) else {
+            return Ok(coverage);
+        };
+        let reason = alloc::format!("no history reached {missed:?}: {coverage}");
+        Err(Broken::new::<S>("the hard cases are reached", reason))
+    }
+
+    /// Runs [`check_values`] with this many histories.
+    ///
+    /// # Errors
+    /// If a replica shows another value than the specified one.
+    pub fn check_values<S: Specified>(self) -> Result<Coverage, Broken> {
+        oracle::check_values_of::<S>(Merges::REAL, self)
+    }
+}
+
+/// A history contains about twenty steps, so 48 histories are as good as the usual 256 cases of proptest.
+impl Default for Histories {
+    fn default() -> Self {
+        Self(48)
+    }
+}
+
+fn check_merges<S: Subject>(law: Law, merges: Merges<S::Crdt>, count: Histories) -> Result<Coverage, Broken> {
+    report::run::<S>(&law.to_string(), count, S::edits(), |history, story, coverage| {
         let mut world = World::<S>::new(&history.setting, merges, story);
         let check = law.check(&mut world, history, merges);
         coverage.add(&world.coverage);

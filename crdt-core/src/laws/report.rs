@@ -11,6 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use proptest::strategy::{BoxedStrategy, Strategy};
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
 
+use super::Histories;
 use super::coverage::Coverage;
 use super::history::{Blind, History, histories};
 use super::subject::Subject;
@@ -79,20 +80,22 @@ fn short(name: &str) -> String {
 /// Checks the histories of a subject one by one, and returns the trace of the first failure.
 pub(super) fn run<S: Subject>(
     law: &str,
+    count: Histories,
     edits: BoxedStrategy<S::Edit>,
     check: impl Fn(&History, &Story, &mut Coverage) -> Check,
 ) -> Result<Coverage, Broken> {
-    run_blind(law, edits.prop_map(Blind::new).boxed(), &check)
+    run_blind(law, count, edits.prop_map(Blind::new).boxed(), &check)
         .map_err(|(story, reason)| Broken { story, ..Broken::new::<S>(law, reason) })
 }
 
 fn run_blind(
     law: &str,
+    count: Histories,
     edits: BoxedStrategy<Blind>,
     check: &dyn Fn(&History, &Story, &mut Coverage) -> Check,
 ) -> Result<Coverage, (Vec<String>, String)> {
     let (story, coverage) = (Story::default(), RefCell::new(Coverage::default()));
-    let outcome = TestRunner::new(config(law)).run(&histories(edits), |history| {
+    let outcome = TestRunner::new(config(law, count)).run(&histories(edits), |history| {
         check(&history, &story, &mut coverage.borrow_mut()).map_err(TestCaseError::fail)
     });
     match outcome {
@@ -108,14 +111,13 @@ fn run_blind(
 }
 
 /// Uses the same histories in each run, and different ones for each law.
-fn config(law: &str) -> Config {
+fn config(law: &str, count: Histories) -> Config {
     let defaults = Config::default();
     let from_name = law.bytes().fold(0u64, |seed, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
     let rng_seed = match defaults.rng_seed {
         RngSeed::Random => RngSeed::Fixed(from_name),
         chosen @ RngSeed::Fixed(_) => chosen,
     };
-    // A history contains about twenty steps, so 48 histories are as good as the usual 256 cases.
-    let cases = if std::env::var_os("PROPTEST_CASES").is_some() { defaults.cases } else { 48 };
+    let cases = if std::env::var_os("PROPTEST_CASES").is_some() { defaults.cases } else { count.0 };
     Config { cases, rng_seed, failure_persistence: None, max_shrink_iters: 4_000, ..defaults }
 }

@@ -52,7 +52,7 @@ use crate::view::Crdt;
 /// }
 ///
 /// laws::check::<VisitsLaws>(Law::Commutative)?;
-/// laws::check::<OrSet<u8>>(Law::Commutative)?;
+/// laws::check::<OrSet<String>>(Law::Commutative)?;
 /// # Ok::<(), laws::Broken>(())
 /// ```
 pub trait Subject: 'static {

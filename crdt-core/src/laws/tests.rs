@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::oracle::check_values_of;
 use super::world::Merges;
-use super::{Law, check_merges};
+use super::{Histories, Law, check_merges};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
@@ -117,10 +117,15 @@ fn merges<T: Crdt>(fault: Fault) -> Merges<T> {
 /// Returns the checks that fail, each with the length of its trace.
 fn caught(fault: Fault) -> impl Iterator<Item = (String, usize)> {
     type Set = OrSet<u8>;
-    let laws =
-        Law::ALL.into_iter().map(move |law| (law.to_string(), check_merges::<Set>(law, merges(fault))));
-    let values =
-        move || ("values are as specified".to_owned(), check_values_of::<Set>(merges(fault)).map(drop));
+    let laws = Law::ALL
+        .into_iter()
+        .map(move |law| (law.to_string(), check_merges::<Set>(law, merges(fault), Histories::default())));
+    let values = move || {
+        (
+            "values are as specified".to_owned(),
+            check_values_of::<Set>(merges(fault), Histories::default()).map(drop),
+        )
+    };
     let checks = laws.map(|(law, checked)| (law, checked.map(drop))).chain(core::iter::once_with(values));
     checks.filter_map(|(law, checked)| Some((law, checked.err()?.story().len())))
 }
@@ -145,7 +150,9 @@ fn every_merge_that_is_wrong_on_purpose_is_caught() {
 
 #[test]
 fn a_failure_is_told_as_a_story_of_replicas() {
-    let broken = check_merges::<OrSet<u8>>(Law::DeadStaysDead, merges(OldEntryComesBack)).unwrap_err();
+    let broken =
+        check_merges::<OrSet<u8>>(Law::DeadStaysDead, merges(OldEntryComesBack), Histories::default())
+            .unwrap_err();
     let text = broken.to_string();
     println!("{text}");
     assert!(text.starts_with("OrSet<u8> breaks the law \"a dead dot stays dead\":\n"), "{text}");
@@ -153,4 +160,26 @@ fn a_failure_is_told_as_a_story_of_replicas() {
     assert!(broken.story().iter().any(|line| line.contains(": Insert(")), "{text}");
     assert!(broken.story().iter().any(|line| line.contains(" <- ")), "{text}");
     assert!(broken.reason().ends_with("is back"), "{text}");
+}
+
+#[test]
+fn a_check_plays_48_histories_or_the_chosen_number() {
+    type Set = OrSet<u8>;
+    let played = [
+        super::check::<Set>(Law::Walk),
+        super::check_coverage::<Set>(),
+        super::check_values::<Set>(),
+        Histories::new(3).check::<Set>(Law::Walk),
+        Histories::new(20).check_coverage::<Set>(),
+        Histories::new(5).check_values::<Set>(),
+    ];
+    let overridden = std::env::var("PROPTEST_CASES").ok().map(|cases| cases.parse().unwrap());
+    let expected = [48, 48, 48, 3, 20, 5].map(|count| overridden.unwrap_or(count));
+    assert_eq!(played.map(|coverage| coverage.unwrap().histories), expected);
+}
+
+#[test]
+#[should_panic(expected = "at least one history")]
+fn a_check_without_histories_is_refused() {
+    let _ = Histories::new(0);
 }

@@ -10,6 +10,7 @@ use proptest::prelude::*;
 
 pub use past::{Act, Event, Past};
 
+use super::Histories;
 use super::coverage::Coverage;
 use super::report::{self, Broken};
 use super::subject::Subject;
@@ -28,7 +29,7 @@ use replay::Replay;
 /// use crdt_core::PnCounter;
 /// use crdt_core::laws::check_values;
 ///
-/// check_values::<OrMap<u8, PnCounter>>()?;
+/// check_values::<OrMap<String, PnCounter>>()?;
 /// # Ok::<(), crdt_core::laws::Broken>(())
 /// ```
 pub trait Specified: Subject {
@@ -69,11 +70,14 @@ pub trait Specified: Subject {
 /// # Errors
 /// If a replica shows another value. The error has the shortest trace found.
 pub fn check_values<S: Specified>() -> Result<Coverage, Broken> {
-    check_values_of::<S>(Merges::REAL)
+    Histories::default().check_values::<S>()
 }
 
-pub(super) fn check_values_of<S: Specified>(merges: Merges<S::Crdt>) -> Result<Coverage, Broken> {
-    report::run::<S>("values are as specified", S::specified_edits(), |history, story, coverage| {
+pub(super) fn check_values_of<S: Specified>(
+    merges: Merges<S::Crdt>,
+    count: Histories,
+) -> Result<Coverage, Broken> {
+    report::run::<S>("values are as specified", count, S::specified_edits(), |history, story, coverage| {
         let mut history = history.clone();
         history.setting.causal = true;
         history.setting.observing = false;
