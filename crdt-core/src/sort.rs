@@ -72,6 +72,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::laws::seeded())]
+
         #[test]
         fn the_shared_sort_equals_the_stable_sort_of_the_standard_library(mut items: Vec<(u8, u8)>) {
             let mut expected = items.clone();

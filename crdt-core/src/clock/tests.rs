@@ -97,6 +97,8 @@ fn check((context, model): &Modelled, (other, other_model): &Modelled) {
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     #[test]
     fn packed_and_shared_contexts_are_the_sets_of_their_dots(steps in steps()) {
         let mut all: [Modelled; 3] = Default::default();

@@ -268,6 +268,8 @@ fn a_counter_of_the_widest_amounts_comes_back() {
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     #[test]
     fn numbers_round_trip_in_their_shortest_form(number: u128, small: u64) {
         for number in [number, small.into(), u128::from(small) & 0xff] {

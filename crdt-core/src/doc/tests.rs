@@ -55,6 +55,8 @@ fn play(steps: &[(u32, u64, bool)]) -> (Index<u64>, BTreeMap<u32, BTreeSet<u64>>
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     #[test]
     fn an_index_finds_every_live_dot_and_no_other(steps in steps(), first in 0u64..900, len in 0u64..400) {
         let (index, live) = play(&steps);
@@ -119,6 +121,8 @@ proptest! {
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     /// A comparison of replica indexes skips most of their blocks. They must agree exactly if the dots do.
     #[test]
     fn indexes_agree_when_their_dots_do(steps in sparse(), more in sparse(), few in 0usize..40, backwards: bool) {
@@ -204,6 +208,8 @@ fn blocks(dots: impl IntoIterator<Item = Dot>) -> BTreeSet<(ReplicaId, u64)> {
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     #[test]
     fn a_comparison_finds_all_that_differs_and_little_else(
         (here, there) in (steps(), steps()),

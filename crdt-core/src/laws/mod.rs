@@ -60,6 +60,8 @@ pub use oracle::{Act, Event, Past, Specified, check_values};
 /// The crate that generates the edits. Use this re-export, so that both sides have the same version.
 pub use proptest;
 pub use report::Broken;
+#[cfg(test)]
+pub(crate) use report::seeded;
 pub use subject::{Sample, SampleKey, Subject};
 pub use subjects::{
     BoundedEdit, CounterEdit, FlagEdit, ListEdit, LwwMapEdit, MapEdit, RegisterEdit, SetEdit, TextEdit,

@@ -121,3 +121,10 @@ fn config(law: &str, count: Histories) -> Config {
     let cases = if std::env::var_os("PROPTEST_CASES").is_some() { defaults.cases } else { count.0 };
     Config { cases, rng_seed, failure_persistence: None, max_shrink_iters: 4_000, ..defaults }
 }
+
+/// Returns the settings for the property tests of this crate. Their cases are the same in each run, unless
+/// `PROPTEST_RNG_SEED` selects others.
+#[cfg(test)]
+pub(crate) fn seeded() -> Config {
+    Config { rng_seed: RngSeed::Fixed(0), ..Config::default() }
+}

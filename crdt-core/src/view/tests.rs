@@ -335,6 +335,8 @@ fn a_slab_with_many_changes_needs_memory_for_its_content_only() {
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     /// Runs below and above the size at which the hash table begins, with reused slots and long chains.
     #[test]
     fn a_keyed_store_is_a_map_of_ordered_lists(steps in steps()) {

@@ -178,6 +178,8 @@ fn order(len: usize, choices: &[prop::sample::Index]) -> Vec<usize> {
 }
 
 proptest! {
+    #![proptest_config(crate::laws::seeded())]
+
     #[test]
     fn any_order_is_read_and_one_is_written(
         writes in prop::collection::vec(("[ab]{0,3}", 0u8..128), 1..20),
