@@ -1,12 +1,16 @@
 //! The tests of the public API. They are one program, so that the generic code of each type is compiled once.
 
+mod bounds;
 mod conformance;
 mod derive;
 mod golden;
 mod json;
 mod kit;
+mod layering;
 mod named;
+mod size;
 mod text;
+mod timing;
 mod types;
 mod undo;
 mod upgrade;

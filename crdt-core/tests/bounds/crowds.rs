@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{Limits, Wire, Writer};
@@ -12,17 +12,7 @@ use crdt_core::{
 use proptest::prelude::*;
 
 use super::samples::{Visit, each};
-use super::shared_turn;
-
-/// The number of entries in a small crowd, and the factor of the large one.
-const FEW: usize = 2_000;
-const TIMES: usize = 10;
-
-/// At linear cost, the large crowd takes as long as `TIMES` small ones. At quadratic cost, it takes ten times
-/// as long. Other programs on the machine disturb both measurements, so one success in several tries is
-/// enough.
-const MOST: u32 = 3;
-const TRIES: usize = 5;
+use crate::timing::{no_square, time};
 
 struct Crowds;
 
@@ -38,24 +28,16 @@ impl Visit for Crowds {
     }
 }
 
-/// Compares the time for a large crowd with the time for small ones.
-pub(super) fn no_square(name: &str, time: impl Fn(usize) -> Duration) {
-    let tries = (0..TRIES).map(|_| ((0..TIMES).map(|_| time(FEW)).sum::<Duration>(), time(TIMES * FEW)));
-    let slow: Vec<_> = tries.take_while(|(few, many)| *many > MOST * *few).collect();
-    assert!(slow.len() < TRIES, "{name}: {TIMES} times {FEW}, and {TIMES} times as many, took {slow:?}");
-}
-
 /// Decodes a crowd, transfers its state, encodes it, and merges its removal.
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
 fn come_and_go<T: Wire>(crowd: &[u8], gone: &[u8], size: usize) -> Duration {
-    let begun = Instant::now();
-    let mut doc = Doc::<T>::decode(crowd, &Limits::default()).unwrap();
-    let chunk = doc.walk(&CausalContext::default(), 0).next_chunk(&doc, size, usize::MAX, |_| 0).unwrap();
-    assert_eq!(chunk.entries().len(), size);
-    comes_back(&doc, crowd);
-    doc.merge(Delta::decode(gone, &Limits::default()).unwrap());
-    assert_eq!(doc.live_len(), 0);
-    begun.elapsed()
+    time(|| {
+        let mut doc = Doc::<T>::decode(crowd, &Limits::default()).unwrap();
+        let chunk = doc.walk(&CausalContext::default(), 0).next_chunk(&doc, size, usize::MAX, |_| 0).unwrap();
+        assert_eq!(chunk.entries().len(), size);
+        comes_back(&doc, crowd);
+        doc.merge(Delta::decode(gone, &Limits::default()).unwrap());
+        assert_eq!(doc.live_len(), 0);
+    })
 }
 
 /// Checks the bytes of a document. As a delta, they must equal `crowd`. As a document, they may differ if it
@@ -83,22 +65,21 @@ fn crowd_of(entries: &[Vec<u8>]) -> Vec<u8> {
 
 /// Decodes a crowd, encodes it, copies it, and removes its entries one by one, oldest first. `check` gets the
 /// first dot that still exists.
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
 fn fade<T: Wire + Debug>(entries: &[Vec<u8>], check: impl Fn(&T, usize)) -> Duration {
     let crowd = crowd_of(entries);
-    let begun = Instant::now();
-    let mut doc = Doc::<T>::decode(&crowd, &Limits::default()).unwrap();
-    comes_back(&doc, &crowd);
-    let mut copy = Doc::<T>::default();
-    copy.merge_from(&doc);
-    assert_eq!(copy.encode().unwrap(), doc.encode().unwrap());
-    for first in 1..=entries.len() {
-        check(&doc, first);
-        let gone = [&crowd[..18], &[0, 1], &number(first - 1), &[0]].concat();
-        doc.merge(Delta::decode(&gone, &Limits::default()).unwrap());
-    }
-    assert_eq!(doc.live_len(), 0);
-    begun.elapsed()
+    time(|| {
+        let mut doc = Doc::<T>::decode(&crowd, &Limits::default()).unwrap();
+        comes_back(&doc, &crowd);
+        let mut copy = Doc::<T>::default();
+        copy.merge_from(&doc);
+        assert_eq!(copy.encode().unwrap(), doc.encode().unwrap());
+        for first in 1..=entries.len() {
+            check(&doc, first);
+            let gone = [&crowd[..18], &[0, 1], &number(first - 1), &[0]].concat();
+            doc.merge(Delta::decode(&gone, &Limits::default()).unwrap());
+        }
+        assert_eq!(doc.live_len(), 0);
+    })
 }
 
 /// Returns the bytes of a delta that removes `many` dots after the first `first` ones.
@@ -107,16 +88,15 @@ fn gone(first: usize, many: usize) -> Vec<u8> {
 }
 
 /// Decodes a crowd, encodes it, reads it, and removes it in one step.
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
 fn come<T: Wire>(entries: &[Vec<u8>], read: impl Fn(&Doc<T>)) -> Duration {
     let crowd = crowd_of(entries);
-    let begun = Instant::now();
-    let mut doc = Doc::<T>::decode(&crowd, &Limits::default()).unwrap();
-    comes_back(&doc, &crowd);
-    read(&doc);
-    doc.merge(Delta::decode(&gone(0, entries.len()), &Limits::default()).unwrap());
-    assert_eq!(doc.live_len(), 0);
-    begun.elapsed()
+    time(|| {
+        let mut doc = Doc::<T>::decode(&crowd, &Limits::default()).unwrap();
+        comes_back(&doc, &crowd);
+        read(&doc);
+        doc.merge(Delta::decode(&gone(0, entries.len()), &Limits::default()).unwrap());
+        assert_eq!(doc.live_len(), 0);
+    })
 }
 
 /// Returns a position below `size`, in an order unrelated to that of the dots.
@@ -127,7 +107,6 @@ fn mixed(at: usize, size: usize) -> usize {
 
 #[test]
 fn many_entries_of_a_register_take_linear_time_for_any_stamps() {
-    let _turn = shared_turn();
     no_square("a register", |size| {
         let entries = (0..size).map(|at| [&(mixed(at, size) as u64).to_be_bytes()[..], &[7]].concat());
         come::<LwwRegister<u8>>(&entries.collect::<Vec<_>>(), |register| {
@@ -138,7 +117,6 @@ fn many_entries_of_a_register_take_linear_time_for_any_stamps() {
 
 #[test]
 fn many_entries_of_a_counter_take_linear_time_for_any_runs() {
-    let _turn = shared_turn();
     // A map checks after each change if the value shows anything.
     no_square("hidden runs in a map", |size| {
         let entries = (0..size).map(|at| [&[7][..], &run(mixed(at, size), 0, 0)].concat());
@@ -160,32 +138,30 @@ fn counted(size: usize) -> Doc<PnCounter> {
 }
 
 /// Counts and resets, by the replica that wrote the runs and by another one.
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
 fn edit(counter: &mut Doc<PnCounter>, size: usize) -> Duration {
-    let begun = Instant::now();
-    let _ = counter.update(&mut replica(7), |counter| counter.add(1));
-    assert_eq!(counter.value(), size as i128 + 1);
-    let _ = counter.update(&mut replica(9), |counter| counter.reset());
-    assert_eq!((counter.value(), counter.live_len()), (0, size));
-    let _ = counter.update(&mut replica(7), |counter| counter.add(1));
-    assert_eq!((counter.value(), counter.live_len()), (1, 1));
-    begun.elapsed()
+    time(|| {
+        let _ = counter.update(&mut replica(7), |counter| counter.add(1));
+        assert_eq!(counter.value(), size as i128 + 1);
+        let _ = counter.update(&mut replica(9), |counter| counter.reset());
+        assert_eq!((counter.value(), counter.live_len()), (0, size));
+        let _ = counter.update(&mut replica(7), |counter| counter.add(1));
+        assert_eq!((counter.value(), counter.live_len()), (1, 1));
+    })
 }
 
 /// A counter has one run for every start of every replica that counted. So honest counters have many runs.
 #[test]
 fn an_increment_does_not_cost_more_if_others_have_counted() {
-    let _turn = shared_turn();
     no_square("counting on", |size| count_on(&mut counted(size), size));
 }
 
 /// Another replica counts, a tenth as often as there are runs.
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
 fn count_on(counter: &mut Doc<PnCounter>, size: usize) -> Duration {
-    let (begun, mut me) = (Instant::now(), replica(9));
-    (0..size / 10).for_each(|_| drop(counter.update(&mut me, |counter| counter.add(1))));
-    assert_eq!((counter.value(), counter.live_len()), ((size + size / 10) as i128, size + 1));
-    begun.elapsed()
+    let mut me = replica(9);
+    time(|| {
+        (0..size / 10).for_each(|_| drop(counter.update(&mut me, |counter| counter.add(1))));
+        assert_eq!((counter.value(), counter.live_len()), ((size + size / 10) as i128, size + 1));
+    })
 }
 
 fn replica(id: u8) -> Replica {
@@ -257,7 +233,7 @@ fn check_edits(sums: &Doc<OrMap<u8, PnCounter>>, shown: Option<i128>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(crate::size::cases(24))]
 
     #[test]
     fn counters_add_up_while_many_entries_come_and_go(
@@ -315,7 +291,6 @@ fn fade_map(size: usize, stamp: fn(u32) -> u64) -> Duration {
 
 #[test]
 fn many_entries_of_a_key_take_linear_time_for_any_stamps() {
-    let _turn = shared_turn();
     no_square("falling stamps", |size| fade_map(size, |n| u64::from(u32::MAX - n)));
     no_square("rising stamps", |size| fade_map(size, u64::from));
     no_square("any stamps", |size| fade_map(size, |n| u64::from(n).wrapping_mul(0x9e37_79b9_7f4a_7c15)));
@@ -323,12 +298,10 @@ fn many_entries_of_a_key_take_linear_time_for_any_stamps() {
 
 #[test]
 fn many_entries_of_an_element_take_linear_time_for_any_order_of_removal() {
-    let _turn = shared_turn();
     no_square("a set", |size| fade::<OrSet<u8>>(&vec![vec![42]; size], |set, _| assert!(set.contains(&42))));
 }
 
 #[test]
 fn many_entries_at_one_path_take_linear_time_for_every_type() {
-    let _turn = shared_turn();
     each(&mut Crowds);
 }

@@ -1,35 +1,34 @@
-//! A counting allocator.
+//! Counts the allocations of the calling thread. Other tests and the test harness have their own threads, so
+//! they cannot change a count.
 
-use std::alloc::System;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-use cap::Cap;
-
-#[global_allocator]
-static HEAP: Cap<System> = Cap::new(System, usize::MAX);
-
-static TURN: RwLock<()> = RwLock::new(());
-
-/// Runs a test alone, because all tests share one heap.
-pub(crate) fn turn() -> RwLockWriteGuard<'static, ()> {
-    TURN.write().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Runs a test that counts no memory beside others of its kind.
-pub(crate) fn shared_turn() -> RwLockReadGuard<'static, ()> {
-    TURN.read().unwrap_or_else(PoisonError::into_inner)
-}
+use allocation_counter::{AllocationInfo, measure};
 
 /// Returns the total number of bytes that `make` allocated, and its result.
 pub(crate) fn requested<R>(make: impl FnOnce() -> R) -> (usize, R) {
-    let before = HEAP.total_allocated();
-    let made = make();
-    (HEAP.total_allocated() - before, made)
+    let (counts, made) = counted(make);
+    (counts.bytes_total.try_into().unwrap(), made)
 }
 
 /// Returns the number of heap bytes that the result of `make` uses, and the result.
 pub(crate) fn held<R>(make: impl FnOnce() -> R) -> (usize, R) {
-    let before = HEAP.allocated();
-    let made = make();
-    (HEAP.allocated() - before, made)
+    let (counts, made) = counted(make);
+    (counts.bytes_current.try_into().expect("`make` frees no more than it allocates"), made)
+}
+
+fn counted<R>(make: impl FnOnce() -> R) -> (AllocationInfo, R) {
+    let mut made = None;
+    let counts = measure(|| made = Some(make()));
+    (counts, made.unwrap())
+}
+
+#[test]
+fn a_count_has_the_allocations_of_this_thread_only() {
+    const MIB: usize = 1 << 20;
+    let allocate = || {
+        drop(std::hint::black_box(vec![1u8; MIB]));
+        let other = std::thread::scope(|scope| scope.spawn(|| vec![1u8; 8 * MIB]).join().unwrap());
+        (vec![1u8; 2 * MIB], other)
+    };
+    let nearest_mib = |bytes: usize| (bytes + MIB / 2) / MIB;
+    assert_eq!([requested(allocate).0, held(allocate).0].map(nearest_mib), [3, 2]);
 }

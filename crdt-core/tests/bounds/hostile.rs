@@ -5,8 +5,8 @@ use std::fmt::{Debug, Write};
 use crdt_core::codec::{DecodeError, Limits, Wire};
 use crdt_core::{Delta, Doc, Dot};
 
+use super::requested;
 use super::samples::{Visit, each};
-use super::{requested, turn};
 
 /// Returns replacements and insertions for a byte: the limits of ranges, heads of MessagePack values that
 /// claim to be long, numbers of 64 and 128 bits, and nested values.
@@ -76,7 +76,6 @@ fn survive<T: Wire + Debug>(name: &str, bytes: &[u8]) {
 
 #[test]
 fn bytes_that_lie_are_refused_or_harmless_for_every_type() {
-    let _turn = turn();
     each(&mut Hostile);
-    crate::text::samples::each(&mut Hostile);
+    super::text::samples::each(&mut Hostile);
 }

@@ -1,12 +1,11 @@
 //! Repeated ranges in the questions or answers of a peer must cost no more than one of them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crdt_core::codec::{Limits, Writer};
 use crdt_core::{Doc, OrSet, Past, Span};
 
-use super::crowds::no_square;
-use super::shared_turn;
+use crate::timing::{no_square, time};
 
 /// Creates a document with one live and one removed dot in each of `blocks` blocks.
 fn sparse(blocks: usize) -> Doc<OrSet<u8>> {
@@ -23,23 +22,20 @@ fn sparse(blocks: usize) -> Doc<OrSet<u8>> {
     Doc::decode(&bytes.into_bytes(), &Limits::default()).unwrap()
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
 fn ask_and_answer(blocks: usize) -> Duration {
     let doc = sparse(blocks);
     let past = Past::new(doc.context(), 1);
     let all = vec![Span { first: 0, blocks: u64::MAX, hash: 1 }; blocks];
     let mut walk = doc.walk(&doc.context(), 0);
     assert!(!walk.compare(1, 2).is_empty());
-    let begun = Instant::now();
-    let answers = past.answer(&doc, &all, 2, usize::MAX);
-    let questions = walk.narrow(&all, 2, usize::MAX);
-    let took = begun.elapsed();
-    assert_eq!((answers.len(), questions.len()), (2, 2));
-    took
+    time(|| {
+        let answers = past.answer(&doc, &all, 2, usize::MAX);
+        let questions = walk.narrow(&all, 2, usize::MAX);
+        assert_eq!((answers.len(), questions.len()), (2, 2));
+    })
 }
 
 #[test]
 fn ranges_that_overlap_cost_a_look_at_each_block_once() {
-    let _turn = shared_turn();
     no_square("everything, as often as there are blocks", |size| ask_and_answer(size / 5));
 }

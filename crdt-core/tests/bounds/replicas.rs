@@ -1,13 +1,11 @@
 //! Many replicas in any order. The cost must be linear, not quadratic.
 
-use std::time::{Duration, Instant};
-
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc, Dot, OrSet, Replica, ReplicaId};
 
-use super::crowds::no_square;
-use super::{held, shared_turn, turn};
+use super::held;
+use crate::timing::{no_square, time};
 
 /// The number of replicas per unit of size. Moving a replica in a list is cheap, so it takes many to see the
 /// cost.
@@ -17,13 +15,6 @@ fn id(n: usize) -> ReplicaId {
     ReplicaId::from_u128(n as u128)
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
-fn time(what: impl FnOnce()) -> Duration {
-    let begun = Instant::now();
-    what();
-    begun.elapsed()
-}
-
 /// Creates one dot per replica, with the largest id first.
 fn falling(ids: impl DoubleEndedIterator<Item = usize>) -> CausalContext {
     ids.rev().map(|n| Dot::new(id(n), 1)).collect()
@@ -31,7 +22,6 @@ fn falling(ids: impl DoubleEndedIterator<Item = usize>) -> CausalContext {
 
 #[test]
 fn contexts_of_many_replicas_take_linear_time_in_any_order() {
-    let _turn = shared_turn();
     no_square("in falling order", |size| {
         time(|| assert_eq!(falling(0..size * EACH).len(), (size * EACH) as u64))
     });
@@ -49,7 +39,6 @@ fn gone(n: usize) -> Delta<OrSet<usize>> {
 
 #[test]
 fn documents_of_many_replicas_take_linear_time_in_any_order() {
-    let _turn = shared_turn();
     no_square("of nothing but what is gone", |size| {
         let mut doc = Doc::<OrSet<usize>>::default();
         (0..size * EACH).rev().for_each(|n| _ = doc.merge(gone(n)));
@@ -81,7 +70,6 @@ fn documents_of_many_replicas_take_linear_time_in_any_order() {
 #[test]
 fn a_replica_without_live_entries_takes_little_memory() {
     const STARTS: usize = 16_000;
-    let _turn = turn();
     let (bytes, doc) = held(|| {
         let mut doc = Doc::<OrSet<u8>>::default();
         for start in 0..STARTS {

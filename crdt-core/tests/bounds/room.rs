@@ -7,7 +7,7 @@ use crdt_core::{
     BoundedCounter, Crdt, Delta, Doc, GCounter, LwwMap, LwwRegister, OrMap, OrSet, Replica, ReplicaId,
 };
 
-use super::{held, turn};
+use super::held;
 
 fn filled<T: Crdt>(fill: impl Fn(T::Editor<'_>)) -> Doc<T> {
     let mut doc = Doc::<T>::default();
@@ -23,7 +23,6 @@ fn statistics_say_how_much_memory_a_document_holds() {
         let said = doc.stats().bytes;
         assert!(said.abs_diff(held) * 5 <= held, "{name}: it says {said} and holds {held}");
     }
-    let _turn = turn();
     check::<OrSet<u64>>("OrSet", |set| set.extend(0..20_000));
     check::<LwwMap<u64, u64>>("LwwMap", |map| map.extend((0..20_000).map(|n| (n, n))));
     check::<OrMap<u64, GCounter>>("OrMap of counters", |map| (0..2_000).for_each(|n| map.entry(&n).add(1)));
@@ -50,7 +49,6 @@ fn counters_in_a_map_hold_no_room_for_others() {
         let (once, again) = (count_all(), count_all());
         assert!(once < 240 && once + again < 320, "{name}: {once} and {again} bytes a key");
     }
-    let _turn = turn();
     check::<GCounter>("GCounter", |counter| counter.add(1));
     check::<BoundedCounter>("BoundedCounter", |counter| counter.add(1));
 }
@@ -76,7 +74,6 @@ fn mass_removal_gives_back_the_memory() {
         assert!(left * 10 <= fresh * most, "{name}: {left} held, where {fresh} would do");
     }
     const ALL: u64 = 30_000;
-    let _turn = turn();
     let key = |n: u64| format!("user:{n:06}");
     let last = |n: u64| n >= ALL - 1_000;
     let scattered = |n: u64| n % 30 == 12;
@@ -114,7 +111,6 @@ fn mass_removal_gives_back_the_memory() {
 /// a tenth of their memory in use.
 #[test]
 fn removed_keys_leave_no_memory_behind() {
-    let _turn = turn();
     let keys = |from: u64, many: u64| (from..from + many).map(|n| format!("user:{n:06}"));
     let (fresh, doc) = held(|| filled::<OrSet<String>>(|set| set.extend(keys(20_000, 1_000))));
     let (left, busy) = held(|| {
@@ -147,7 +143,6 @@ struct Old {
 /// survive this, and must stay editable and removable.
 #[test]
 fn a_mass_removal_does_not_change_the_remaining_entries() {
-    let _turn = turn();
     let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
     let (mut here, mut there) = (Doc::<New>::default(), Doc::<New>::default());
     let _ = here.update(&mut a, |doc| {

@@ -47,7 +47,7 @@ fn merge_patch(target: &mut serde_json::Value, patch: &serde_json::Value) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(crate::size::cases(300))]
 
     #[test]
     fn a_value_replaces_another_and_is_written_once(old in values(), new in values()) {

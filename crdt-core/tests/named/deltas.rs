@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::{Delta, Doc, OrSet, Replica, ReplicaId};
 
 use super::sites::{Site, shuffle, through_bytes};
-use super::timing::within;
+use crate::timing::within;
 
 /// Bug in another library: each merge of a delta into a batch copied the batch. This took minutes instead of
 /// milliseconds, and only in one order of the arguments.

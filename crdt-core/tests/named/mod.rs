@@ -17,5 +17,4 @@ mod registers;
 mod screens;
 mod sets;
 mod sites;
-mod timing;
 mod walks;

@@ -4,4 +4,4 @@
 mod paths;
 pub(crate) mod samples;
 
-use super::heap::{held, requested, turn};
+use super::heap::{held, requested};

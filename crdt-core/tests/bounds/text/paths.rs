@@ -1,11 +1,12 @@
 //! Long paths, many entries at one place, and short texts.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crdt_core::codec::{Limits, Wire, Writer};
 use crdt_core::{Delta, Doc, EwFlag, List, Replica, ReplicaId, Text};
 
-use super::{held, requested, turn};
+use super::{held, requested};
+use crate::timing::{no_square_from, time};
 
 fn number(number: usize) -> Vec<u8> {
     let mut out = Writer::default();
@@ -28,16 +29,8 @@ fn decode<T: Wire>(bytes: &[u8]) -> Doc<T> {
     Doc::decode(bytes, &Limits::default()).unwrap()
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes")]
-fn time(run: impl FnOnce()) -> Duration {
-    let begun = Instant::now();
-    run();
-    begun.elapsed()
-}
-
 #[test]
 fn a_long_path_costs_its_bytes_and_no_edit_elsewhere() {
-    let _turn = turn();
     let bytes = delta(&[deep(100_000, b'x'), vec![0, b'a']]);
     let (asked, doc) = requested(|| decode::<Text>(&bytes));
     assert!(asked < 400 * bytes.len(), "{asked}");
@@ -66,7 +59,6 @@ fn piece(characters: u64) -> Vec<u8> {
 
 #[test]
 fn characters_that_are_not_there_cost_nothing() {
-    let _turn = turn();
     assert_eq!(decode::<Text>(&piece(1)).to_string(), "a");
     for claimed in [2, 200, 1 << 32, 1 << 40, 1 << 61] {
         let (asked, read) = requested(|| Doc::<Text>::decode(&piece(claimed), &Limits::TRUSTED));
@@ -77,27 +69,25 @@ fn characters_that_are_not_there_cost_nothing() {
 /// Many entries cost their number, not its square.
 #[test]
 fn entries_at_one_place_cost_their_number() {
-    let _turn = turn();
-
     let text = |size: usize| delta(&vec![vec![9, 1, 2, 3, 4, 0, b'a']; size]);
     let backwards = |size: usize| delta(&vec![vec![8, b'a']; size]);
     let branches = |size: usize| {
         delta(&(0..size).map(|at| [number(at * 16 + 1), vec![0, b'a']].concat()).collect::<Vec<_>>())
     };
-    no_square(|size| come_and_go::<Text>(&text(size), size));
-    no_square(|size| come_and_go::<Text>(&backwards(size), size));
-    no_square(|size| come_and_go::<Text>(&branches(size), size));
+    no_square_from(1_000, "one path", |size| come_and_go::<Text>(&text(size), size));
+    no_square_from(1_000, "backwards", |size| come_and_go::<Text>(&backwards(size), size));
+    no_square_from(1_000, "branches", |size| come_and_go::<Text>(&branches(size), size));
     // Moves of one item, without the item; with it; and content of many items that were removed.
     let a_move = |stamp: usize| [&[1, 1][..], &(stamp as u64).to_be_bytes(), &[0]].concat();
     let moves = |size: usize| (1..=size).map(a_move).collect::<Vec<_>>();
-    no_square(|size| come_and_go::<List<EwFlag>>(&delta(&moves(size)), size));
-    no_square(|size| {
+    no_square_from(1_000, "moves", |size| come_and_go::<List<EwFlag>>(&delta(&moves(size)), size));
+    no_square_from(1_000, "moves of an item", |size| {
         come_and_go::<List<EwFlag>>(&delta(&[vec![vec![0, 0]], moves(size - 1)].concat()), size)
     });
     let content = |size: usize| {
         delta(&(1..=size).map(|item| [vec![2], number(item), vec![0xc0]].concat()).collect::<Vec<_>>())
     };
-    no_square(|size| come_and_go::<List<EwFlag>>(&content(size), size));
+    no_square_from(1_000, "content", |size| come_and_go::<List<EwFlag>>(&content(size), size));
 }
 
 /// Decodes entries, encodes them, copies them, reads them one by one, and removes them at once.
@@ -134,17 +124,8 @@ impl Read for List<EwFlag> {
     }
 }
 
-/// The large one takes as long as ten small ones, or if it costs its square, ten times as long. Other programs are in
-/// the way of both, so one try of several is enough.
-fn no_square(time: impl Fn(usize) -> Duration) {
-    let tries = (0..5).map(|_| ((0..10).map(|_| time(1_000)).sum::<Duration>(), time(10_000)));
-    let slow: Vec<_> = tries.take_while(|(few, many)| *many > 4 * *few).collect();
-    assert!(slow.len() < 5, "ten times 1000, and 10000, took {slow:?}");
-}
-
 #[test]
 fn short_texts_take_little_memory() {
-    let _turn = turn();
     assert!(size_of::<Text>() <= 8);
     let mut me = Replica::new(ReplicaId::from_u128(3));
     let (bytes, text) = held(|| {

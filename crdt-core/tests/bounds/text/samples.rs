@@ -6,7 +6,7 @@ use crdt_core::{
     Crdt, Delta, Doc, EwFlag, Json, JsonEditor, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, Text,
 };
 
-use crate::samples::{Visit, one};
+use crate::bounds::samples::{Visit, one};
 
 #[derive(Crdt, Debug)]
 pub(crate) struct Note {

@@ -11,4 +11,4 @@ mod room;
 mod samples;
 mod text;
 
-use heap::{held, requested, shared_turn, turn};
+use heap::{held, requested};
