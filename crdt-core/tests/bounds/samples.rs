@@ -9,6 +9,8 @@ use crdt_core::{
     RwSet,
 };
 
+use crate::size::EXHAUSTIVE;
+
 /// A check that runs for every type.
 pub(crate) trait Visit {
     /// `one` has one entry. Its sequence number is 1.
@@ -40,14 +42,25 @@ fn text() -> String {
     "ab".to_owned()
 }
 
-/// Visits every public type, plain and nested.
+/// Visits a selection of the public types, plain and nested. The exhaustive run visits all of them.
 pub(crate) fn each(visit: &mut impl Visit) {
-    visit.visit::<GCounter>("GCounter", &one::<GCounter>(|e| e.add(300)));
     visit.visit::<PnCounter>("PnCounter", &one::<PnCounter>(|e| e.sub(300)));
     visit.visit::<BoundedCounter>("BoundedCounter", &one::<BoundedCounter>(|e| e.add(300)));
-    visit.visit::<EwFlag>("EwFlag", &one::<EwFlag>(|e| e.enable()));
     visit.visit::<DwFlag>("DwFlag", &one::<DwFlag>(|e| e.enable()));
     visit.visit::<LwwRegister<String>>("LwwRegister", &one::<LwwRegister<String>>(|e| e.set(text())));
+    visit.visit::<OrSet<String>>("OrSet", &one::<OrSet<_>>(|e| e.insert(text())));
+    visit.visit::<RwSet<u8>>("RwSet", &one::<RwSet<_>>(|e| e.insert(7)));
+    let nested = one::<OrMap<String, OrSet<String>>>(|e| e.entry("ab").insert(text()));
+    visit.visit::<OrMap<String, OrSet<String>>>("OrMap of OrSet", &nested);
+    visit.visit::<Shop>("Shop", &one::<Shop>(|e| e.by_id.entry(&7).insert(text(), vec![vec![1], vec![]])));
+    if EXHAUSTIVE {
+        others(visit);
+    }
+}
+
+fn others(visit: &mut impl Visit) {
+    visit.visit::<GCounter>("GCounter", &one::<GCounter>(|e| e.add(300)));
+    visit.visit::<EwFlag>("EwFlag", &one::<EwFlag>(|e| e.enable()));
     visit.visit::<MvRegister<Vec<u16>>>("MvRegister", &one::<MvRegister<Vec<u16>>>(|e| e.set(vec![1, 300])));
     visit.visit::<RankedRegister<(u8, String)>>(
         "RankedRegister",
@@ -59,8 +72,6 @@ pub(crate) fn each(visit: &mut impl Visit) {
     );
     visit.visit::<Max<u64>>("Max", &one::<Max<_>>(|e| _ = e.raise(70_000)));
     visit.visit::<Min<i64>>("Min", &one::<Min<_>>(|e| _ = e.lower(-70_000)));
-    visit.visit::<OrSet<String>>("OrSet", &one::<OrSet<_>>(|e| e.insert(text())));
-    visit.visit::<RwSet<u8>>("RwSet", &one::<RwSet<_>>(|e| e.insert(7)));
     visit.visit::<GSet<(u8, String)>>("GSet", &one::<GSet<_>>(|e| _ = e.insert((7, text()))));
     visit.visit::<LwwMap<String, f64>>("LwwMap", &one::<LwwMap<_, _>>(|e| e.insert(text(), 0.5)));
     visit.visit::<OrMap<u8, GCounter>>(
@@ -70,9 +81,6 @@ pub(crate) fn each(visit: &mut impl Visit) {
     visit.visit::<OrMap<u8, DwFlag>>("OrMap of DwFlag", &one::<OrMap<_, DwFlag>>(|e| e.entry(&7).enable()));
     let nested = one::<OrMap<String, OrMap<u8, MvRegister<String>>>>(|e| e.entry("ab").entry(&7).set(text()));
     visit.visit::<OrMap<String, OrMap<u8, MvRegister<String>>>>("OrMap of OrMap of MvRegister", &nested);
-    let nested = one::<OrMap<String, OrSet<String>>>(|e| e.entry("ab").insert(text()));
-    visit.visit::<OrMap<String, OrSet<String>>>("OrMap of OrSet", &nested);
-    visit.visit::<Shop>("Shop", &one::<Shop>(|e| e.by_id.entry(&7).insert(text(), vec![vec![1], vec![]])));
     visit.visit::<OrMap<u8, Shop>>(
         "OrMap of Shop",
         &one::<OrMap<_, Shop>>(|e| e.entry(&7).carts.entry("ab").insert(text())),

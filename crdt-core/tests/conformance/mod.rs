@@ -13,7 +13,8 @@ use subject::{Profile, Sum};
 
 /// The number of cases is repeated here, so that no case can disappear unnoticed.
 macro_rules! files {
-    ($($name:ident$(($file:literal))?: $type:ty, $count:literal;)*) => {$(
+    ($($(#[$size:meta])* $name:ident$(($file:literal))?: $type:ty, $count:literal;)*) => {$(
+        $(#[$size])*
         #[test]
         fn $name() {
             let text = include_str!(concat!("../../conformance/", files!(@file $name $($file)?), ".json"));
@@ -46,19 +47,32 @@ files! {
     list: List<LwwRegister<String>>, 11;
     json: Json, 15;
     structs("struct"): Profile, 2;
+    #[cfg(feature = "exhaustive")]
     or_map_g_counter: Keyed<GCounter>, 3;
     or_map_pn_counter: Keyed<PnCounter>, 11;
+    #[cfg(feature = "exhaustive")]
     or_map_ew_flag: Keyed<EwFlag>, 2;
+    #[cfg(feature = "exhaustive")]
     or_map_dw_flag: Keyed<DwFlag>, 2;
+    #[cfg(feature = "exhaustive")]
     or_map_lww_register: Keyed<LwwRegister<String>>, 5;
+    #[cfg(feature = "exhaustive")]
     or_map_mv_register: Keyed<MvRegister<String>>, 4;
+    #[cfg(feature = "exhaustive")]
     or_map_ranked_register: Keyed<RankedRegister<(u64, String)>>, 1;
+    #[cfg(feature = "exhaustive")]
     or_map_max: Keyed<Max<u64>>, 2;
     or_map_or_set: Keyed<OrSet<String>>, 14;
+    #[cfg(feature = "exhaustive")]
     or_map_rw_set: Keyed<RwSet<String>>, 3;
+    #[cfg(feature = "exhaustive")]
     or_map_g_set: Keyed<GSet<String>>, 2;
+    #[cfg(feature = "exhaustive")]
     or_map_lww_map: Keyed<LwwMap<String, String>>, 3;
+    #[cfg(feature = "exhaustive")]
     or_map_struct: Keyed<Profile>, 4;
+    #[cfg(feature = "exhaustive")]
     or_map_or_map_mv_register: Keyed<Keyed<MvRegister<String>>>, 5;
+    #[cfg(feature = "exhaustive")]
     or_map_or_map_or_set: Keyed<Keyed<OrSet<String>>>, 3;
 }

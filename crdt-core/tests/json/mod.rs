@@ -9,6 +9,7 @@ use crdt_core::json::Value;
 use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId, crdt_laws};
 
 crdt_laws! {
+    histories = crate::size::HISTORIES;
     json: Json,
 }
 

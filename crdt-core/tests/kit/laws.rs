@@ -8,6 +8,7 @@ use crdt_core::{
 };
 
 crdt_laws! {
+    histories = crate::size::HISTORIES;
     g_counter: GCounter,
     pn_counter: PnCounter,
     lww_register: LwwRegister<u8>,
@@ -25,10 +26,15 @@ crdt_laws! {
     lww_map: LwwMap<u8, u8>,
     or_map_of_sets: OrMap<u8, OrSet<u8>>,
     or_map_of_counters: OrMap<u8, PnCounter>,
+    derived: Profile,
+}
+
+#[cfg(feature = "exhaustive")]
+crdt_laws! {
+    histories = crate::size::HISTORIES;
     or_map_of_flags: OrMap<u8, DwFlag>,
     or_map_of_registers: OrMap<u8, LwwRegister<u8>>,
     or_map_of_lww_maps: OrMap<u8, LwwMap<u8, u8>>,
     or_map_of_maps: OrMap<bool, OrMap<bool, GCounter>>,
-    derived: Profile,
     or_map_of_derived: OrMap<u8, Profile>,
 }

@@ -1,17 +1,18 @@
 //! Values against specifications that know neither dots nor deltas.
 
 use super::subjects::{Entangled, Profile};
-use crdt_core::laws::{Broken, check_values};
+use crdt_core::laws::Broken;
 use crdt_core::{
     BoundedCounter, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet,
     PnCounter, RankedRegister, ResolvedRegister, RwSet,
 };
 
 macro_rules! values {
-    ($($name:ident: $subject:ty),+ $(,)?) => {$(
+    ($($(#[$size:meta])* $name:ident: $subject:ty),+ $(,)?) => {$(
+        $(#[$size])*
         #[test]
         fn $name() -> Result<(), Broken> {
-            println!("{}", check_values::<$subject>()?);
+            println!("{}", crate::size::HISTORIES.check_values::<$subject>()?);
             Ok(())
         }
     )+};
@@ -32,20 +33,31 @@ values! {
     a_bounded_counter_is_the_sum_of_what_its_writers_held_rights_for: BoundedCounter,
     a_grow_only_set_has_whatever_was_inserted: GSet<u8>,
     a_remove_wins_set_has_what_no_unseen_removal_keeps_out: RwSet<u8>,
+    #[cfg(feature = "exhaustive")]
     a_removed_multi_value_register_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, MvRegister<u8>>,
+    #[cfg(feature = "exhaustive")]
     a_removed_maximum_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, Max<u8>>,
+    #[cfg(feature = "exhaustive")]
     a_removed_flag_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, EwFlag>,
+    #[cfg(feature = "exhaustive")]
     a_removed_disable_wins_flag_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, DwFlag>,
+    #[cfg(feature = "exhaustive")]
     a_removed_grow_only_set_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<bool, GSet<bool>>,
+    #[cfg(feature = "exhaustive")]
     a_removed_remove_wins_set_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<bool, RwSet<bool>>,
     a_set_has_what_some_insertion_put_in_that_no_removal_saw: OrSet<u8>,
     a_map_shows_of_each_key_the_latest_of_the_writes_that_no_other_saw: LwwMap<u8, u8>,
     a_removed_set_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, OrSet<u8>>,
     a_removed_counter_in_a_map_keeps_exactly_what_the_removal_had_not_seen: OrMap<u8, PnCounter>,
+    #[cfg(feature = "exhaustive")]
     a_removed_register_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, LwwRegister<u8>>,
+    #[cfg(feature = "exhaustive")]
     a_removed_map_of_registers_keeps_what_the_removal_had_not_seen: OrMap<u8, LwwMap<u8, u8>>,
+    #[cfg(feature = "exhaustive")]
     maps_nest: OrMap<bool, OrMap<bool, PnCounter>>,
     a_struct_shows_what_its_fields_show: Profile,
+    #[cfg(feature = "exhaustive")]
     a_removed_struct_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, Profile>,
+    #[cfg(feature = "exhaustive")]
     maps_of_maps_of_sets_nest: OrMap<bool, OrMap<bool, OrSet<u8>>>,
 }

@@ -120,7 +120,7 @@ fn removing_an_absent_value_sends_nothing() {
 /// at once.
 #[test]
 fn no_order_of_merges_brings_back_an_overwritten_value() {
-    for seed in 0..150 {
+    for seed in 0..crate::size::scaled(150) {
         let (mut sites, mut dice) =
             ([1, 2, 3].map(Site::<OrMap<u8, LwwRegister<usize>>>::new), Dice::new(seed));
         for step in 0..10 {

@@ -136,7 +136,7 @@ fn assert_changes<V>(before: &List<V>, after: &List<V>) {
 /// Items that carry their own number, in an edit each and many in one, against a `Vec`.
 #[test]
 fn a_list_reads_like_a_vec() {
-    for seed in 1..=300 {
+    for seed in 1..=crate::size::scaled(300) {
         let mut dice = Dice::new(seed);
         let mut ann = Person::<List<LwwRegister<u64>>>::new(1 + u128::from(seed % 2));
         let mut bob = Doc::<List<LwwRegister<u64>>>::default();
@@ -202,7 +202,7 @@ fn an_item_with_the_id_of_a_move_is_an_item_of_its_own() {
 #[test]
 fn replicas_of_a_list_agree_and_show_each_item_once() {
     let mut contested = 0;
-    for seed in 1..=200 {
+    for seed in 1..=crate::size::scaled(200) {
         let mut dice = Dice::new(seed);
         let mut people = [3, 1, 2].map(Person::<List<PnCounter>>::new);
         let mut sent = Vec::new();

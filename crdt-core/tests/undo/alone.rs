@@ -16,7 +16,7 @@ fn shown(desk: &Desk) -> String {
 
 #[test]
 fn a_lone_writer_goes_back_and_forth_through_all_values() {
-    for seed in 0..60 {
+    for seed in 0..crate::size::scaled(60) {
         let (mut dice, mut me) = (Dice(seed), replica(1));
         let mut doc = Doc::<Desk>::default();
         // Some data is there before.

@@ -10,6 +10,7 @@ use crdt_core::{
 };
 
 use super::{New, Old, load, pass, refunded, replica};
+use crate::size::EXHAUSTIVE;
 
 /// Transfers a document to another build in all possible ways.
 fn ways<A: Wire, B: Wire>(from: &Doc<A>) -> Vec<(&'static str, Doc<B>)> {
@@ -119,15 +120,17 @@ impl<V: Clone + 'static> Resolve<V> for Last {
 #[test]
 fn registers() {
     upgrade::<LwwRegister<New>, LwwRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
-    upgrade::<MvRegister<New>, MvRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
-    upgrade::<RankedRegister<New>, RankedRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
-    upgrade::<ResolvedRegister<New, Last>, ResolvedRegister<Old, Last>>(
-        1,
-        |r| r.set(refunded()),
-        |r| r.clear(),
-    );
-    upgrade::<Max<New>, Max<Old>>(1, |r| _ = r.raise(refunded()), |r| r.reset());
-    upgrade::<Min<New>, Min<Old>>(1, |r| _ = r.lower(refunded()), |r| r.reset());
+    if EXHAUSTIVE {
+        upgrade::<MvRegister<New>, MvRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
+        upgrade::<RankedRegister<New>, RankedRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
+        upgrade::<ResolvedRegister<New, Last>, ResolvedRegister<Old, Last>>(
+            1,
+            |r| r.set(refunded()),
+            |r| r.clear(),
+        );
+        upgrade::<Max<New>, Max<Old>>(1, |r| _ = r.raise(refunded()), |r| r.reset());
+        upgrade::<Min<New>, Min<Old>>(1, |r| _ = r.lower(refunded()), |r| r.reset());
+    }
 }
 
 #[test]
@@ -143,27 +146,31 @@ fn lists() {
 fn sets() {
     let elements = || [New::Paid, refunded(), New::Sent(3)];
     upgrade::<OrSet<New>, OrSet<Old>>(1, |s| s.extend(elements()), |s| _ = s.remove(&refunded()));
-    upgrade::<RwSet<New>, RwSet<Old>>(1, |s| s.extend(elements()), |s| s.clear());
-    type Sets<V> = OrMap<String, GSet<V>>;
-    upgrade::<Sets<New>, Sets<Old>>(1, |s| s.entry("a").extend(elements()), |s| _ = s.remove("a"));
+    if EXHAUSTIVE {
+        upgrade::<RwSet<New>, RwSet<Old>>(1, |s| s.extend(elements()), |s| s.clear());
+        type Sets<V> = OrMap<String, GSet<V>>;
+        upgrade::<Sets<New>, Sets<Old>>(1, |s| s.entry("a").extend(elements()), |s| _ = s.remove("a"));
+    }
 }
 
 #[test]
 fn maps() {
-    upgrade::<LwwMap<String, New>, LwwMap<String, Old>>(
-        2,
-        |map| {
-            map.insert("a".to_owned(), New::Paid);
-            map.extend(["b", "c"].map(|key| (key.to_owned(), refunded())));
-        },
-        |map| map.clear(),
-    );
-    // Here the key is unreadable, and both builds know the value.
-    upgrade::<OrMap<u8, LwwMap<New, u8>>, OrMap<u8, LwwMap<Old, u8>>>(
-        1,
-        |map| map.entry(&1).extend([(refunded(), 1), (New::Paid, 2)]),
-        |map| _ = map.remove(&1),
-    );
+    if EXHAUSTIVE {
+        upgrade::<LwwMap<String, New>, LwwMap<String, Old>>(
+            2,
+            |map| {
+                map.insert("a".to_owned(), New::Paid);
+                map.extend(["b", "c"].map(|key| (key.to_owned(), refunded())));
+            },
+            |map| map.clear(),
+        );
+        // Here the key is unreadable, and both builds know the value.
+        upgrade::<OrMap<u8, LwwMap<New, u8>>, OrMap<u8, LwwMap<Old, u8>>>(
+            1,
+            |map| map.entry(&1).extend([(refunded(), 1), (New::Paid, 2)]),
+            |map| _ = map.remove(&1),
+        );
+    }
     upgrade::<OrMap<New, PnCounter>, OrMap<Old, PnCounter>>(
         1,
         |map| {
@@ -172,18 +179,20 @@ fn maps() {
         },
         |map| _ = map.remove(&refunded()),
     );
-    type Deep<K, V> = OrMap<String, OrMap<K, MvRegister<V>>>;
-    upgrade::<Deep<New, New>, Deep<Old, Old>>(
-        3,
-        |map| {
-            for name in ["a", "b"] {
-                map.entry(name).entry(&New::Paid).set(refunded());
-            }
-            map.entry("b").entry(&New::Sent(1)).set(New::Paid);
-            map.entry("b").entry(&refunded()).set(New::Paid);
-        },
-        |map| map.clear(),
-    );
+    if EXHAUSTIVE {
+        type Deep<K, V> = OrMap<String, OrMap<K, MvRegister<V>>>;
+        upgrade::<Deep<New, New>, Deep<Old, Old>>(
+            3,
+            |map| {
+                for name in ["a", "b"] {
+                    map.entry(name).entry(&New::Paid).set(refunded());
+                }
+                map.entry("b").entry(&New::Sent(1)).set(New::Paid);
+                map.entry("b").entry(&refunded()).set(New::Paid);
+            },
+            |map| map.clear(),
+        );
+    }
 }
 
 #[derive(Crdt, Debug)]
@@ -245,13 +254,15 @@ impl<V: serde::Serialize + serde::de::DeserializeOwned + 'static> WireOrder<(u16
 fn places_in_an_order_of_ones_own() {
     type Sized<V> = Place<(u16, V), Largest>;
     upgrade::<Sized<New>, Sized<Old>>(1, |place| place.write((300, refunded())), |place| place.clear());
-    upgrade::<OrMap<u8, Sized<New>>, OrMap<u8, Sized<Old>>>(
-        2,
-        |map| {
-            (0..3).for_each(|key| {
-                map.entry(&key).write((key.into(), [New::Paid, refunded()][usize::from(key > 0)].clone()))
-            })
-        },
-        |map| map.clear(),
-    );
+    if EXHAUSTIVE {
+        upgrade::<OrMap<u8, Sized<New>>, OrMap<u8, Sized<Old>>>(
+            2,
+            |map| {
+                (0..3).for_each(|key| {
+                    map.entry(&key).write((key.into(), [New::Paid, refunded()][usize::from(key > 0)].clone()))
+                })
+            },
+            |map| map.clear(),
+        );
+    }
 }

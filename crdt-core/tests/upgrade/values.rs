@@ -85,11 +85,13 @@ mod one_way {
     fn a_value_that_does_not_come_back_is_refused_where_it_is_encoded() {
         let skips = || Skips { note: None };
         refused::<LwwRegister<Skips>>(|r| r.set(skips()), "missing field");
-        refused::<MvRegister<Skips>>(|r| r.set(skips()), "missing field");
-        refused::<OrSet<Skips>>(|s| s.insert(skips()), "missing field");
-        refused::<LwwMap<u8, Skips>>(|m| m.insert(1, skips()), "missing field");
-        refused::<LwwMap<Skips, u8>>(|m| m.insert(skips(), 1), "missing field");
-        refused::<OrMap<Skips, OrSet<u8>>>(|m| m.entry(&skips()).extend([1, 2]), "missing field");
+        if crate::size::EXHAUSTIVE {
+            refused::<MvRegister<Skips>>(|r| r.set(skips()), "missing field");
+            refused::<OrSet<Skips>>(|s| s.insert(skips()), "missing field");
+            refused::<LwwMap<u8, Skips>>(|m| m.insert(1, skips()), "missing field");
+            refused::<LwwMap<Skips, u8>>(|m| m.insert(skips(), 1), "missing field");
+            refused::<OrMap<Skips, OrSet<u8>>>(|m| m.entry(&skips()).extend([1, 2]), "missing field");
+        }
         let flat = Flat { rest: HashMap::from([("wide".to_owned(), u128::MAX)]) };
         refused::<LwwRegister<Flat>>(|r| r.set(flat), "");
         let tree = (0..70).fold(Tree(Vec::new()), |tree, _| Tree(vec![tree]));

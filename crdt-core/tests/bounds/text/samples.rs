@@ -7,6 +7,7 @@ use crdt_core::{
 };
 
 use crate::bounds::samples::{Visit, one};
+use crate::size::EXHAUSTIVE;
 
 #[derive(Crdt, Debug)]
 pub(crate) struct Note {
@@ -37,9 +38,11 @@ pub(crate) fn each(visit: &mut impl Visit) {
     visit.visit::<List<LwwRegister<String>>>("content of an item", &content);
     let nested = second::<List<PnCounter>>(|list| _ = list.push(), |list| list.entry(0).add(300));
     visit.visit::<List<PnCounter>>("a counter in a list", &nested);
-    visit.visit::<Note>("a struct with a text", &one::<Note>(|note| note.body.push_str("a")));
-    let note = second::<List<Note>>(|list| _ = list.push(), |list| list.entry(0).body.push_str("a"));
-    visit.visit::<List<Note>>("a list of structs with texts", &note);
+    if EXHAUSTIVE {
+        visit.visit::<Note>("a struct with a text", &one::<Note>(|note| note.body.push_str("a")));
+        let note = second::<List<Note>>(|list| _ = list.push(), |list| list.entry(0).body.push_str("a"));
+        visit.visit::<List<Note>>("a list of structs with texts", &note);
+    }
     let json = |edit: fn(JsonEditor<'_>)| {
         let places = |json: JsonEditor<'_>| json.set(vec![Value::from([("a", "b")])]).unwrap();
         second::<Json>(places, edit)
