@@ -1,0 +1,6 @@
+//! The tests of the shared code of the benches.
+
+mod load;
+mod report;
+mod restarts;
+mod writer;
