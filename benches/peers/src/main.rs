@@ -10,7 +10,7 @@
 //!   --trace FILE       only write the text of this editing trace; may be repeated
 //! ```
 //! The program fails if the final contents of a contender differ from the written ones. `benches/README.md`
-//! describes the method and the results.
+//! describes the method and the results. The tables go to stdout, and the progress to stderr.
 
 mod columns;
 mod contender;
@@ -114,6 +114,7 @@ fn measure(
     let scale = options.scale;
     let mut sheets: Vec<Vec<Sheet>> = columns.iter().map(|_| Vec::new()).collect();
     for (column, sheets) in columns.iter().zip(&mut sheets) {
+        eprintln!("{kind}, {}: sizes", column.name);
         let sheet =
             (column.sizes)(scale, shape).map_err(|wrong| format!("{kind}, {}: {wrong}", column.name))?;
         sheets.push(sheet);
@@ -121,6 +122,8 @@ fn measure(
     for repetition in 0..options.repetitions {
         let turns = columns.iter().zip(&mut sheets);
         for (column, sheets) in turns.filter(|(column, _)| repetition < column.repetitions) {
+            let all = options.repetitions.min(column.repetitions);
+            eprintln!("{kind}, {}: times, run {} of {all}", column.name, repetition + 1);
             let sheet =
                 (column.times)(scale, shape).map_err(|wrong| format!("{kind}, {}: {wrong}", column.name))?;
             sheets.push(sheet);

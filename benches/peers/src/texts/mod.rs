@@ -183,7 +183,8 @@ pub fn compare(traces: &[Trace], repetitions: usize) -> Result<(), Box<dyn Error
         let mut runs: Vec<Vec<[f64; ROWS.len()]>> = columns.iter().map(|_| Vec::new()).collect();
         for repetition in 0..repetitions {
             let turns = columns.iter().zip(&mut runs);
-            for ((name, work, _), runs) in turns.filter(|((.., most), _)| repetition < *most) {
+            for ((name, work, most), runs) in turns.filter(|((.., most), _)| repetition < *most) {
+                eprintln!("Text, {name}: run {} of {}", repetition + 1, repetitions.min(*most));
                 runs.push(work(trace).map_err(|wrong| format!("Text, {name}: {wrong}"))?);
             }
         }
