@@ -6,7 +6,7 @@
 #
 #   SCREENSHOTS=FOLDER    keep pictures of the page
 #   CHROMIUM=PATH         the browser, if it is not on the PATH
-#   PROGRAMS=FOLDER       the full path of a folder with `gossip-demo` and `crdt-host`, if they are built already
+#   PROGRAMS=FOLDER       the full path of a folder with `gossip-demo-web` and `crdt-host`, if they are built already
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -50,10 +50,10 @@ cp crdt-web/tests/browser/*.mjs "$scratch"
 (cd "$scratch" && npm install --no-audit --no-fund --loglevel=error --install-links "$OLDPWD/crdt-web/npm" playwright-core@1 ws@8)
 
 if [[ -z "${PROGRAMS:-}" ]]; then
-    cargo build --locked --quiet -p crdt-examples -p crdt-host --bin gossip-demo --bin crdt-host
+    cargo build --locked --quiet -p crdt-examples-servers -p crdt-host --bin gossip-demo-web --bin crdt-host
     PROGRAMS="$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')/debug"
 fi
-"$PROGRAMS/gossip-demo" --web --listen 127.0.0.1:0 >"$scratch/demo" &
+"$PROGRAMS/gossip-demo-web" --listen 127.0.0.1:0 >"$scratch/demo" &
 demo=$!
 for _ in {1..100}; do
     page="$(grep -o 'http://[^ ]*' "$scratch/demo")" && break
