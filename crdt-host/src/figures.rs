@@ -25,14 +25,14 @@ struct Family {
     kind: &'static str,
     help: String,
     /// The values by their labels, in the printed form.
-    rows: BTreeMap<String, Arc<Figure>>,
+    rows: BTreeMap<String, Arc<Sample>>,
 }
 
 /// One value: the bits of a floating-point number.
 #[derive(Default)]
-struct Figure(AtomicU64);
+struct Sample(AtomicU64);
 
-impl Figure {
+impl Sample {
     fn change(&self, change: impl Fn(f64) -> f64) {
         let change = |bits| Some(change(f64::from_bits(bits)).to_bits());
         // The closure always returns a value, so the update cannot fail.
@@ -40,7 +40,7 @@ impl Figure {
     }
 }
 
-impl CounterFn for Figure {
+impl CounterFn for Sample {
     fn increment(&self, value: u64) {
         self.change(|sum| sum + value as f64);
     }
@@ -50,7 +50,7 @@ impl CounterFn for Figure {
     }
 }
 
-impl GaugeFn for Figure {
+impl GaugeFn for Sample {
     fn increment(&self, value: f64) {
         self.change(|now| now + value);
     }
@@ -73,7 +73,7 @@ impl Figures {
         self.families().entry(name.as_str().to_owned()).or_default().help = help.to_string();
     }
 
-    fn figure(&self, kind: &'static str, key: &Key) -> Arc<Figure> {
+    fn sample(&self, kind: &'static str, key: &Key) -> Arc<Sample> {
         let labels: Vec<String> = key
             .labels()
             .map(|label| format!("{}=\"{}\"", label.key(), escaped(label.value(), true)))
@@ -92,8 +92,8 @@ impl Figures {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "# HELP {name} {}", escaped(&family.help, false));
             let _ = writeln!(text, "# TYPE {name} {}", family.kind);
-            for (labels, figure) in &family.rows {
-                let value = f64::from_bits(figure.0.load(Ordering::Relaxed));
+            for (labels, sample) in &family.rows {
+                let value = f64::from_bits(sample.0.load(Ordering::Relaxed));
                 let _ = writeln!(text, "{name}{{{labels}}} {value}");
             }
         }
@@ -113,11 +113,11 @@ impl Recorder for Figures {
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(self.figure("counter", key))
+        Counter::from_arc(self.sample("counter", key))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(self.figure("gauge", key))
+        Gauge::from_arc(self.sample("gauge", key))
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
@@ -136,11 +136,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_printed_by_the_rules_of_prometheus() {
+    fn metrics_are_printed_by_the_rules_of_prometheus() {
         let figures = Figures::default();
         metrics::with_local_recorder(&figures, || {
             metrics::describe_counter!("lines_total", "lines\nread, from C:\\");
-            metrics::describe_gauge!("never_set", "no figure, and so no line");
+            metrics::describe_gauge!("never_set", "no sample, and so no line");
             metrics::counter!("lines_total", "node" => "a\"b").absolute(7);
             metrics::counter!("lines_total", "node" => "a\"b").absolute(5);
             metrics::counter!("lines_total", "node" => "c").increment(1);

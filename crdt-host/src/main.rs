@@ -1,14 +1,12 @@
 //! A host for replicated JSON documents: see `crdt-host --help`.
 
-mod args;
-mod backup;
-mod doctor;
-mod run;
+mod cli;
 
 use std::io::{Write, stdout};
 use std::process::ExitCode;
 
-use args::Task;
+use cli::args::{self, Task};
+use cli::{backup, doctor, run};
 use crdt_host::health::one_line;
 use crdt_host::{access, certificates};
 

@@ -10,7 +10,7 @@ use crdt_sync::proto::{
     UpdateError,
 };
 
-use crate::shelf::{Change, DamagedStore, Entry, Shelf};
+use crate::key_value::{Change, DamagedStore, Entry, Layout};
 
 /// The size of a message if the engine can choose it.
 const MESSAGE: usize = 16 << 10;
@@ -24,7 +24,7 @@ const MERGE_LIMIT: Duration = Duration::from_secs(600);
 /// [`next_changes`](Client::next_changes), and sets its timer to [`due_in`](Client::due_in).
 pub struct Client<T: Wire> {
     engine: Engine<T>,
-    shelf: Shelf,
+    layout: Layout,
     link: Option<PeerId>,
     /// The number of links so far. No id of a link is used twice.
     links: u64,
@@ -62,10 +62,10 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// If the store is damaged, or has a document of another type or cluster. Nothing was changed.
     pub fn open(cluster: &str, seed: [u8; 32], now: Now, store: Vec<Entry>) -> Result<Self, OpenError> {
-        let (shelf, stored) = Shelf::load(store)?;
+        let (layout, stored) = Layout::load(store)?;
         let engine = Engine::recover(config(cluster), seed, now, &stored)?;
         let written = engine.token();
-        Ok(Self { engine, shelf, link: None, links: 0, ahead: Duration::ZERO, now: now.mono, written })
+        Ok(Self { engine, layout, link: None, links: 0, ahead: Duration::ZERO, now: now.mono, written })
     }
 
     /// Adds the content of another local store of the same document, which a closed tab has left.
@@ -76,7 +76,7 @@ impl<T: Wire> Client<T> {
     /// As [`open`](Client::open). The document may then have a part of the other store, which must stay.
     pub fn merge(&mut self, seed: [u8; 32], now: Now, store: Vec<Entry>) -> Result<(), OpenError> {
         let mut now = self.time(now);
-        let (_, stored) = Shelf::load(store)?;
+        let (_, stored) = Layout::load(store)?;
         let mut other = Engine::<T>::recover(self.engine.config().clone(), seed, now, &stored)?;
         let link = self.new_link();
         self.engine.connected(link, "store", now);
@@ -176,7 +176,7 @@ impl<T: Wire> Client<T> {
     /// [`stored`](Client::stored).
     pub fn next_changes(&mut self) -> Option<Vec<Change>> {
         let batch = self.engine.poll_persist()?;
-        Some(self.shelf.changes(batch))
+        Some(self.layout.changes(batch))
     }
 
     /// Reports whether the last changes are in the store. The changes of a failed transaction are repeated.

@@ -10,18 +10,18 @@
 mod client;
 #[cfg(target_arch = "wasm32")]
 mod json;
+mod key_value;
 #[cfg(target_arch = "wasm32")]
 mod page;
 #[cfg(feature = "server")]
 pub mod server;
-mod shelf;
 
 pub use client::{Client, OpenError};
 #[cfg(target_arch = "wasm32")]
 pub use json::{JsonReplica, TextCopy};
+pub use key_value::{Change, DamagedStore, Entry};
 #[cfg(target_arch = "wasm32")]
 pub use page::{Page, now};
-pub use shelf::{Change, DamagedStore, Entry};
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub use wasm_bindgen;

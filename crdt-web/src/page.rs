@@ -8,7 +8,7 @@ use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::client::Client;
-use crate::shelf::{Change, Entry};
+use crate::key_value::{Change, Entry};
 
 #[wasm_bindgen]
 extern "C" {

@@ -7,7 +7,7 @@ use axum::extract::{Path as Part, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::{App, pages};
+use super::{App, monitoring};
 
 /// The largest file. Each request has its file in memory.
 const MAX_BYTES: u64 = 32 << 20;
@@ -36,7 +36,7 @@ const TYPES: [(&str, &str); 16] = [
 pub(super) async fn index(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
     match &app.pages {
         Some(folder) => file(folder, "index.html", &headers).await,
-        None => pages::index(StatusCode::OK),
+        None => monitoring::index(StatusCode::OK),
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn send(
     Part(mut path): Part<String>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(folder) = &app.pages else { return pages::index(StatusCode::NOT_FOUND) };
+    let Some(folder) = &app.pages else { return monitoring::index(StatusCode::NOT_FOUND) };
     if path.ends_with('/') {
         path.push_str("index.html");
     }

@@ -10,8 +10,8 @@ mod document;
 mod events;
 mod files;
 mod guard;
+mod monitoring;
 mod operation;
-mod pages;
 mod problem;
 mod rate;
 mod replica;
@@ -115,7 +115,7 @@ pub struct App {
     /// The place for backups.
     pub backups: Backups,
     limits: Limits,
-    figures: Figures,
+    metrics: Figures,
     rates: Rates,
     followers: Arc<Semaphore>,
     values: events::Values,
@@ -135,7 +135,7 @@ impl App {
         pages: Option<PathBuf>,
         backups: Backups,
         limits: Limits,
-        figures: Figures,
+        metrics: Figures,
     ) -> Self {
         Self {
             documents,
@@ -144,7 +144,7 @@ impl App {
             pages,
             backups,
             limits,
-            figures,
+            metrics,
             rates: Rates::new(limits.rate),
             followers: Arc::new(Semaphore::new(limits.followers)),
             values: events::Values::default(),
@@ -186,17 +186,17 @@ pub fn router(app: Arc<App>) -> Router {
         .post(document::operate)
         .delete(document::remove);
     Router::new()
-        .route("/documents", get(pages::documents))
+        .route("/documents", get(monitoring::documents))
         .route("/documents/{*name}", document)
         .route("/events/{*name}", get(events::follow))
         .route("/replicas/{*name}", get(replica::attach))
-        .route("/ready", get(pages::ready))
-        .route("/status", get(pages::status))
-        .route("/metrics", get(pages::metrics))
+        .route("/ready", get(monitoring::ready))
+        .route("/status", get(monitoring::status))
+        .route("/metrics", get(monitoring::metrics))
         .route("/backup", get(backup::send))
         .route("/", get(files::index))
         .route("/{*file}", get(files::send))
-        .method_not_allowed_fallback(pages::method)
+        .method_not_allowed_fallback(monitoring::method)
         .layer(from_fn_with_state(app.clone(), guard::check_site))
         .with_state(app)
 }

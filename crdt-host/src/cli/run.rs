@@ -15,7 +15,7 @@ use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Identity};
 use tokio::net::TcpListener;
 
-use crate::args::Settings;
+use super::args::Settings;
 
 /// The cluster in the certificates.
 pub(crate) const CLUSTER: &str = "crdt-host";

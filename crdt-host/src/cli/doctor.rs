@@ -8,8 +8,8 @@ use crdt_host::health::one_line;
 use crdt_host::http::Users;
 use crdt_sync::store::RedbStore;
 
-use crate::args::Settings;
-use crate::run;
+use super::args::Settings;
+use super::run;
 
 /// The warning time before a certificate ends.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);

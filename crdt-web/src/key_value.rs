@@ -31,14 +31,14 @@ const STATE: &str = "state";
 /// Numbers have a fixed width, so that keys have the order of their numbers. A new state gets a higher number than
 /// all before it. An interrupted write can therefore never mix two states.
 #[derive(Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct Layout {
     /// The number of the newest state, complete or not.
     number: u64,
     /// The number of its pieces so far.
     pieces: u64,
 }
 
-impl Shelf {
+impl Layout {
     /// Reads the entries of a store, in any order.
     pub(crate) fn load(mut entries: Vec<Entry>) -> Result<(Self, Stored), DamagedStore> {
         entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
@@ -46,13 +46,13 @@ impl Shelf {
         let state = state
             .map(|(key, value)| number(key, std::str::from_utf8(value).unwrap_or_default()))
             .transpose()?;
-        let (mut shelf, mut stored) = (Self { number: state.unwrap_or(0), pieces: 0 }, Stored::default());
+        let (mut layout, mut stored) = (Self { number: state.unwrap_or(0), pieces: 0 }, Stored::default());
         for (key, value) in entries {
             let mut parts = key.split('/');
             match (parts.next(), parts.next(), parts.next()) {
                 (Some("piece"), Some(of), Some(_)) => {
                     let of = number(&key, of)?;
-                    shelf.number = shelf.number.max(of);
+                    layout.number = layout.number.max(of);
                     if Some(of) == state {
                         stored.state.push(value);
                     }
@@ -65,7 +65,7 @@ impl Shelf {
                 _ => return Err(DamagedStore { key }),
             }
         }
-        Ok((shelf, stored))
+        Ok((layout, stored))
     }
 
     /// Returns the changes for this batch.

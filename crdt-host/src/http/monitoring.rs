@@ -56,7 +56,7 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
 pub(super) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    Ok((kind, app.figures.text()).into_response())
+    Ok((kind, app.metrics.text()).into_response())
 }
 
 /// Lists the routes.
