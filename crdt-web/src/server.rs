@@ -29,6 +29,8 @@ const PING: Duration = Duration::from_secs(20);
 const SILENCE: Duration = Duration::from_secs(60);
 /// The largest message of a page in bytes. The engine of a page splits larger ones.
 const MAX_MESSAGE: usize = 4 << 20;
+/// The bytes that a socket reads at once. Each socket has a buffer of this size, also before its token.
+const READ_BUFFER: usize = 4 << 10;
 /// The space for the text of a close frame, in bytes.
 const MAX_REASON: usize = 123;
 
@@ -77,6 +79,8 @@ impl Refusal {
 /// `admit` receives the token of the page, or an empty string. It decides whether the page may open the document. The
 /// token is a secret, so use HTTPS.
 ///
+/// A socket has ten seconds for its first message, and can buffer 4 MiB of it. Limit the number of connections.
+///
 /// ```no_run
 /// use axum::{Router, extract::WebSocketUpgrade, routing::get};
 /// use crdt_core::Text;
@@ -99,6 +103,7 @@ where
     A: FnOnce(String) -> F + Send + 'static,
     F: Future<Output = Result<Guest<T>, Refusal>> + Send,
 {
+    let upgrade = upgrade.read_buffer_size(READ_BUFFER);
     upgrade.max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE).on_upgrade(async move |mut socket| {
         let ended = match admitted(&mut socket, admit).await {
             Ok((pipe, welcome, until)) => exchange(&pipe, welcome, until, &mut socket).await,
