@@ -8,16 +8,21 @@
 //! robot   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  *=read operator
 //! ```
 //!
-//! A right is the beginning of document names, `=`, and `none`, `read` or `write`. `*` stands for all documents. The
-//! longest beginning decides. `operator` gives access to `/status` and `/metrics`.
+//! A right is a pattern, `=`, and `none`, `read` or `write`. The pattern `START*` or `START` matches all names with this
+//! beginning, and `exact:NAME` matches one name. An exact name decides, or else the longest beginning. `operator` gives
+//! access to `/status` and `/metrics`. `admin` also permits the commands below `/admin`.
 
 use std::collections::HashMap;
-use std::fmt::Write;
+use std::fmt::Write as _;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
+
+const RIGHTS: &str = "a right is `operator`, `admin`, or a pattern with `=read`, `=write` or `=none`; a pattern is \
+                      `START*` or `exact:NAME`, and has no other `*`";
 
 /// The access to a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +42,23 @@ pub struct User {
     pub name: Arc<str>,
     /// The hash of the token.
     hash: [u8; 32],
-    rights: Vec<(String, Right)>,
-    is_operator: bool,
+    rights: Vec<(Pattern, Right)>,
+    role: Role,
+}
+
+/// The document names to which a right applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Pattern {
+    Prefix(String),
+    Exact(String),
+}
+
+/// The access to the host itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    User,
+    Operator,
+    Admin,
 }
 
 impl User {
@@ -46,15 +66,18 @@ impl User {
     /// this machine.
     #[must_use]
     pub fn local() -> Self {
-        let rights = vec![(String::new(), Right::Write)];
-        Self { name: "local".into(), hash: [0; 32], rights, is_operator: true }
+        let rights = vec![(Pattern::Prefix(String::new()), Right::Write)];
+        Self { name: "local".into(), hash: [0; 32], rights, role: Role::Admin }
     }
 
     /// Returns the access to a document.
     #[must_use]
     pub fn right(&self, document: &str) -> Right {
-        let matching = self.rights.iter().filter(|(start, _)| document.starts_with(start));
-        matching.max_by_key(|(start, _)| start.len()).map_or(Right::None, |(_, right)| *right)
+        let matching = self.rights.iter().filter_map(|(pattern, right)| match pattern {
+            Pattern::Prefix(start) => document.starts_with(start).then_some((start.len(), *right)),
+            Pattern::Exact(name) => (document == name).then_some((usize::MAX, *right)),
+        });
+        matching.max_by_key(|(rank, _)| *rank).map_or(Right::None, |(_, right)| right)
     }
 
     /// Returns whether the user may read all documents.
@@ -66,7 +89,13 @@ impl User {
     /// Returns whether the user may read the status and the metrics of the host.
     #[must_use]
     pub fn is_operator(&self) -> bool {
-        self.is_operator
+        self.role >= Role::Operator
+    }
+
+    /// Returns whether the user may change the cluster, for example retire a member.
+    #[must_use]
+    pub fn is_admin(&self) -> bool {
+        self.role == Role::Admin
     }
 }
 
@@ -80,7 +109,7 @@ impl Tokens {
     /// # Errors
     /// If the file cannot be read or a line is invalid. The text names the line, and never contains a hash.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path);
+        let text = std::fs::read(path).map(|bytes| Encoding::of(&bytes).decode(&bytes));
         let text = text.map_err(|error| {
             format!(
                 "cannot read the tokens in {}: {error}; `crdt-host token` makes this file",
@@ -99,19 +128,19 @@ impl Tokens {
             let hash = words.next().and_then(bytes).ok_or_else(|| {
                 fault("the second word must be the SHA-256 of a token; `crdt-host token` writes such lines")
             })?;
-            let (mut rights, mut is_operator) = (Vec::new(), false);
+            let mut rights = Vec::new();
+            let mut role = Role::User;
             for word in words {
-                match parse_right(word) {
-                    Some(right) => rights.push(right),
-                    None if word == "operator" => is_operator = true,
-                    None => {
-                        return Err(fault(
-                            "a right is `START=read`, `START=write`, `START=none` or `operator`",
-                        ));
+                match word {
+                    "operator" => role = role.max(Role::Operator),
+                    "admin" => role = Role::Admin,
+                    _ if word.contains(char::REPLACEMENT_CHARACTER) => {
+                        return Err(fault("save the file as UTF-8"));
                     }
+                    _ => rights.push(parse_right(word).ok_or_else(|| fault(RIGHTS))?),
                 }
             }
-            let user = Arc::new(User { name: name.into(), hash, rights, is_operator });
+            let user = Arc::new(User { name: name.into(), hash, rights, role });
             if tokens.insert(hash, user).is_some() {
                 return Err(fault("the token is in another line too"));
             }
@@ -146,15 +175,19 @@ impl Tokens {
 }
 
 /// Returns the part of a document name and the right.
-fn parse_right(word: &str) -> Option<(String, Right)> {
-    let (start, right) = word.rsplit_once('=')?;
+fn parse_right(word: &str) -> Option<(Pattern, Right)> {
+    let (pattern, right) = word.rsplit_once('=')?;
     let right = match right {
         "none" => Right::None,
         "read" => Right::Read,
         "write" => Right::Write,
         _ => return None,
     };
-    Some((if start == "*" { String::new() } else { start.to_owned() }, right))
+    if let Some(name) = pattern.strip_prefix("exact:") {
+        return (!name.is_empty()).then(|| (Pattern::Exact(name.to_owned()), right));
+    }
+    let start = pattern.strip_suffix('*').unwrap_or(pattern);
+    (!start.contains('*')).then(|| (Pattern::Prefix(start.to_owned()), right))
 }
 
 /// Reads a hash in hexadecimal digits.
@@ -182,6 +215,9 @@ fn hexadecimal(bytes: &[u8]) -> String {
 /// # Errors
 /// If a name or a right cannot be written in a line, or the operating system has no random numbers.
 pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), String> {
+    if rights.iter().any(|right| right.starts_with('#') || right.contains(char::is_whitespace)) {
+        return Err("a right has no spaces, and does not begin with `#`".to_owned());
+    }
     let mut secret = [0; 32];
     SystemRandom::new().fill(&mut secret).map_err(|_| "the operating system has no random numbers")?;
     let token = hexadecimal(&secret);
@@ -190,7 +226,61 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
     match Tokens::parse(&line).map(|tokens| tokens.user(&token)) {
         Ok(Some(user)) if &*user.name == name && line.lines().count() == 1 => Ok((token, line)),
         Ok(_) => Err(format!("{name:?} cannot be the name of a user")),
-        Err(_) => Err("a right is `START=read`, `START=write`, `START=none` or `operator`".to_owned()),
+        Err(_) => Err(RIGHTS.to_owned()),
+    }
+}
+
+/// Adds a user to a token file, and returns the token. The file gets only its hash. A new file is private.
+///
+/// # Errors
+/// As [`make_token`], or if the file cannot be written.
+pub fn add_token(path: &Path, name: &str, rights: &[String]) -> Result<String, String> {
+    let (token, line) = make_token(name, rights)?;
+    let mut options = std::fs::OpenOptions::new();
+    options.create(true).read(true).append(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let written = options.open(path).and_then(|mut file| {
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        let encoding = Encoding::of(&bytes);
+        let text = encoding.decode(&bytes);
+        let line_break = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+        file.write_all(&encoding.encode(&format!("{line_break}{line}")))
+    });
+    written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    Ok(token)
+}
+
+/// The encodings in which editors save a file. Those for Windows begin it with a byte order mark.
+#[derive(Clone, Copy)]
+enum Encoding {
+    Utf8,
+    Utf16,
+}
+
+impl Encoding {
+    fn of(bytes: &[u8]) -> Self {
+        if bytes.starts_with(&[0xff, 0xfe]) { Self::Utf16 } else { Self::Utf8 }
+    }
+
+    /// Invalid bytes become U+FFFD, because they do no harm in a comment.
+    fn decode(self, bytes: &[u8]) -> String {
+        let text = match self {
+            Self::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
+            Self::Utf16 => {
+                let units = bytes.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
+                String::from_utf16_lossy(&units.collect::<Vec<_>>())
+            }
+        };
+        text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+    }
+
+    fn encode(self, text: &str) -> Vec<u8> {
+        match self {
+            Self::Utf8 => text.as_bytes().to_vec(),
+            Self::Utf16 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        }
     }
 }
 
@@ -208,6 +298,34 @@ mod tests {
         assert_eq!(access, [Right::Write, Right::None, Right::Read, Right::Read]);
         assert_eq!((&*alice.name, alice.is_operator()), ("alice", false));
         assert!(tokens.user("").is_none() && tokens.user(&token[1..]).is_none());
+    }
+
+    #[test]
+    fn a_last_star_matches_any_rest_and_an_exact_name_matches_no_other() {
+        let rights = ["*=read", "secret/*=none", "exact:todo=write", "todo=none"].map(str::to_owned);
+        let (token, line) = make_token("alice", &rights).unwrap();
+        let alice = Tokens::parse(&line).unwrap().user(&token).unwrap();
+        let access = ["secret/pay", "secrets", "todo", "todo-private"].map(|name| alice.right(name));
+        assert_eq!(access, [Right::None, Right::Read, Right::Write, Right::None]);
+        for right in ["a/*/b=none", "**=read", "exact:=read", "#general=none", "a=read b=none"] {
+            assert!(make_token("alice", &[right.to_owned()]).is_err(), "{right}");
+        }
+    }
+
+    #[test]
+    fn a_token_file_works_as_editors_save_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tokens");
+        let rights = ["ä=read".to_owned()];
+        let (ann, line) = make_token("ann", &rights).unwrap();
+        let text = format!("\u{feff}# users\r\n{}\r\n# bob has left", line.trim());
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.clone().into_bytes(), utf16, [b"# J\xfcrgen\n", line.trim().as_bytes()].concat()] {
+            std::fs::write(&path, bytes).unwrap();
+            let eve = add_token(&path, "eve", &rights).unwrap();
+            let tokens = Tokens::load(&path).unwrap();
+            assert_eq!([&ann, &eve].map(|token| tokens.user(token).unwrap().right("ä")), [Right::Read; 2]);
+        }
     }
 
     #[test]

@@ -1,34 +1,78 @@
 //! Certificates on disk.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write;
+use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 
 use crdt_sync::Identity;
 use crdt_sync::certs::Ca;
+use x509_parser::extensions::GeneralName;
+use x509_parser::pem::parse_x509_pem;
 
 /// Makes certificates for nodes with these names: `DIR/NAME.pem` and `DIR/NAME.key`. Makes the authority `DIR/ca.pem`
-/// and `DIR/ca.key` too, if it is missing. Overwrites no file.
+/// and `DIR/ca.key` too, if it is missing. A name that has a certificate keeps it.
 ///
 /// # Errors
 /// If a file cannot be read or written, or a name is not possible. The text names the file.
 pub fn make(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> {
-    fs::create_dir_all(dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
-    let (cert, key) = (dir.join("ca.pem"), dir.join("ca.key"));
-    let ca = if cert.exists() {
-        Ca::from_pem(cluster, &read(&cert)?, &read(&key)?).map_err(|error| error.to_string())?
-    } else {
-        let ca = Ca::generate(cluster).map_err(|error| error.to_string())?;
-        write_new(&key, &ca.key_pem())?;
-        write_new(&cert, ca.cert_pem())?;
-        ca
-    };
-    for name in names {
-        let identity = ca.issue(name).map_err(|error| error.to_string())?;
-        write_new(&dir.join(format!("{name}.key")), identity.key_pem())?;
-        write_new(&dir.join(format!("{name}.pem")), identity.cert_pem())?;
+    for identity in issue(cluster, dir, names)? {
+        if !dir.join(format!("{}.pem", identity.name())).exists() {
+            identity.save(dir).map_err(|error| error.to_string())?;
+        }
     }
     Ok(())
+}
+
+/// Replaces the certificates and keys of these names with new ones of the same authority.
+///
+/// # Errors
+/// As [`make`], or if the directory has no authority.
+pub fn renew(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> {
+    read(&dir.join("ca.key"))?;
+    for identity in issue(cluster, dir, names)? {
+        for ending in ["key", "pem"] {
+            let path = dir.join(format!("{}.{ending}", identity.name()));
+            if path.exists() {
+                fs::remove_file(&path)
+                    .map_err(|error| format!("cannot replace {}: {error}", path.display()))?;
+            }
+        }
+        identity.save(dir).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Returns an identity for each name, so that a wrong name fails before any of them is written.
+fn issue(cluster: &str, dir: &Path, names: &[String]) -> Result<Vec<Identity>, String> {
+    if names.iter().any(|name| name.eq_ignore_ascii_case("ca")) {
+        return Err("the name `ca` belongs to the files of the authority; choose another one".to_owned());
+    }
+    let ca = Ca::open(dir, cluster).map_err(|error| error.to_string())?;
+    names.iter().map(|name| ca.issue(name).map_err(|error| error.to_string())).collect()
+}
+
+/// Returns the clusters that the node certificates in a directory name. If it has none, returns the cluster of the
+/// authority, if that names one.
+#[must_use]
+pub fn clusters(dir: &Path) -> BTreeSet<String> {
+    let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let names: Vec<String> = files.filter_map(|file| certified_name(&file)).collect();
+    let of_nodes = names.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned()));
+    let of_nodes: BTreeSet<String> = of_nodes.collect();
+    if of_nodes.is_empty() { certified_name(&dir.join("ca.pem")).into_iter().collect() } else { of_nodes }
+}
+
+/// Returns `CLUSTER/NAME` for the certificate of a node, and `CLUSTER` for that of an authority.
+fn certified_name(file: &Path) -> Option<String> {
+    if file.extension()? != "pem" {
+        return None;
+    }
+    let (_, pem) = parse_x509_pem(&fs::read(file).ok()?).ok()?;
+    let cert = pem.parse_x509().ok()?;
+    cert.subject_alternative_name().ok()??.value.general_names.iter().find_map(|name| match name {
+        GeneralName::URI(uri) => uri.strip_prefix("crdt://").map(str::to_owned),
+        _ => None,
+    })
 }
 
 /// Reads the identity of a node. Its certificate must have this name.
@@ -47,14 +91,4 @@ pub fn load(name: &str, ca: &Path, cert: &Path, key: &Path) -> Result<Identity, 
 
 fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
-}
-
-/// Writes a new file that only its owner can read.
-fn write_new(path: &Path, text: &str) -> Result<(), String> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let written = options.open(path).and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| format!("cannot write {}: {error}", path.display()))
 }

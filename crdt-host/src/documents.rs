@@ -1,11 +1,22 @@
 //! The documents of a host, by name.
 
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use crdt_core::Json;
 use crdt_sync::{Host, Node, OpenError};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use crate::access::Right;
+
+/// The longest document name in bytes.
+const MAX_NAME: usize = 255;
+/// The interval in which a follower checks whether a peer has brought its document.
+const POLL: Duration = Duration::from_millis(200);
+/// The shortest time between two warnings about the limit.
+const WARNINGS: Duration = Duration::from_secs(10);
 
 /// The documents of a host. Unused documents are in the store only.
 #[derive(Debug)]
@@ -13,6 +24,11 @@ pub struct Documents {
     host: Host,
     /// The maximum number of documents that requests can create.
     most: usize,
+    /// One document is created at a time, so that concurrent requests cannot exceed the limit.
+    creating: tokio::sync::Mutex<()>,
+    created: Notify,
+    /// The time of the last warning about the limit.
+    warned: Mutex<Option<Instant>>,
 }
 
 /// The reason why a request cannot open a document.
@@ -42,7 +58,13 @@ impl Documents {
     /// Creates the documents of a host.
     #[must_use]
     pub fn new(host: Host, most: usize) -> Self {
-        Self { host, most }
+        Self {
+            host,
+            most,
+            creating: tokio::sync::Mutex::new(()),
+            created: Notify::new(),
+            warned: Mutex::new(None),
+        }
     }
 
     /// Returns the node of a document, which can be empty. If the document is new, the host keeps it from now on.
@@ -50,13 +72,18 @@ impl Documents {
     /// # Errors
     /// If the name is not possible, or the host has too many documents.
     pub async fn open(&self, name: &str) -> Result<Node<Json>, Refused> {
-        if name.chars().any(char::is_control) {
-            return Err(Refused::Name);
+        check_name(name)?;
+        if self.host.contains(name) {
+            return self.host.open(name).await.map_err(Refused::Host);
         }
+        let _creating = self.creating.lock().await;
         if !self.host.contains(name) && self.host.document_count() >= self.most {
+            self.warn_of_limit();
             return Err(Refused::Full(self.most));
         }
-        self.host.open(name).await.map_err(Refused::Host)
+        let node = self.host.open(name).await.map_err(Refused::Host)?;
+        self.created.notify_waiters();
+        Ok(node)
     }
 
     /// Returns the node of a document that this host has.
@@ -84,4 +111,40 @@ impl Documents {
     pub fn host(&self) -> &Host {
         &self.host
     }
+
+    /// Returns the maximum number of documents that requests can create.
+    pub(crate) fn limit(&self) -> usize {
+        self.most
+    }
+
+    /// Waits until this host has a document, and returns its node.
+    pub(crate) async fn wait_for(&self, name: &str) -> Result<Node<Json>, Refused> {
+        loop {
+            let created = self.created.notified();
+            if let Some(node) = self.find(name).await? {
+                return Ok(node);
+            }
+            // Both results lead to the next check.
+            let _ = timeout(POLL, created).await;
+        }
+    }
+
+    fn warn_of_limit(&self) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned.is_none_or(|last| last.elapsed() >= WARNINGS) {
+            *warned = Some(Instant::now());
+            tracing::warn!(status = 507, limit = self.most, "new document refused; raise --max-documents");
+        }
+    }
+}
+
+/// Checks a name without opening its document.
+pub(crate) fn check_name(name: &str) -> Result<(), Refused> {
+    if name.chars().any(char::is_control) {
+        return Err(Refused::Name);
+    }
+    if name.is_empty() || name.len() > MAX_NAME {
+        return Err(Refused::Host(OpenError::Name { len: name.len() }));
+    }
+    Ok(())
 }

@@ -6,8 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use metrics::{
-    Counter, CounterFn, Gauge, GaugeFn, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
+    Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
+    SharedString, Unit,
 };
+
+/// The upper bounds of the buckets of all histograms. They suit durations in seconds.
+const BUCKETS: [f64; 13] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// Keeps the last value of every metric. Clones share the values.
 #[derive(Clone, Default)]
@@ -26,6 +30,36 @@ struct Family {
     help: String,
     /// The values by their labels, in the printed form.
     rows: BTreeMap<String, Arc<Sample>>,
+    histograms: BTreeMap<String, Arc<Buckets>>,
+}
+
+/// The observations of one histogram.
+#[derive(Default)]
+struct Buckets {
+    /// The observations in each of [`BUCKETS`], and then the larger ones.
+    counts: [AtomicU64; BUCKETS.len() + 1],
+    sum: Sample,
+}
+
+impl Buckets {
+    fn write(&self, name: &str, labels: &str, text: &mut String) -> fmt::Result {
+        let comma = if labels.is_empty() { "" } else { "," };
+        let bounds = BUCKETS.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
+        let mut total = 0;
+        for (bound, count) in bounds.zip(&self.counts) {
+            total += count.load(Ordering::Relaxed);
+            writeln!(text, "{name}_bucket{{{labels}{comma}le=\"{bound}\"}} {total}")?;
+        }
+        writeln!(text, "{name}_sum{{{labels}}} {}", f64::from_bits(self.sum.0.load(Ordering::Relaxed)))?;
+        writeln!(text, "{name}_count{{{labels}}} {total}")
+    }
+}
+
+impl HistogramFn for Buckets {
+    fn record(&self, value: f64) {
+        self.counts[BUCKETS.partition_point(|bound| *bound < value)].fetch_add(1, Ordering::Relaxed);
+        self.sum.change(|sum| sum + value);
+    }
 }
 
 /// One value: the bits of a floating-point number.
@@ -74,27 +108,26 @@ impl Figures {
     }
 
     fn sample(&self, kind: &'static str, key: &Key) -> Arc<Sample> {
-        let labels: Vec<String> = key
-            .labels()
-            .map(|label| format!("{}=\"{}\"", label.key(), escaped(label.value(), true)))
-            .collect();
         let mut families = self.families();
         let family = families.entry(key.name().to_owned()).or_default();
         family.kind = kind;
-        family.rows.entry(labels.join(",")).or_default().clone()
+        family.rows.entry(labels(key)).or_default().clone()
     }
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
-        for (name, family) in self.families().iter().filter(|(_, family)| !family.rows.is_empty()) {
+        for (name, family) in self.families().iter().filter(|(_, family)| !family.kind.is_empty()) {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "# HELP {name} {}", escaped(&family.help, false));
             let _ = writeln!(text, "# TYPE {name} {}", family.kind);
             for (labels, sample) in &family.rows {
                 let value = f64::from_bits(sample.0.load(Ordering::Relaxed));
                 let _ = writeln!(text, "{name}{{{labels}}} {value}");
+            }
+            for (labels, buckets) in &family.histograms {
+                let _ = buckets.write(name, labels, &mut text);
             }
         }
         text
@@ -110,7 +143,9 @@ impl Recorder for Figures {
         self.describe(&name, &help);
     }
 
-    fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+    fn describe_histogram(&self, name: KeyName, _: Option<Unit>, help: SharedString) {
+        self.describe(&name, &help);
+    }
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         Counter::from_arc(self.sample("counter", key))
@@ -120,9 +155,18 @@ impl Recorder for Figures {
         Gauge::from_arc(self.sample("gauge", key))
     }
 
-    fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::noop()
+    fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
+        let mut families = self.families();
+        let family = families.entry(key.name().to_owned()).or_default();
+        family.kind = "histogram";
+        Histogram::from_arc(family.histograms.entry(labels(key)).or_default().clone())
     }
+}
+
+/// Returns the labels in the printed form.
+fn labels(key: &Key) -> String {
+    let labels = key.labels().map(|label| format!("{}=\"{}\"", label.key(), escaped(label.value(), true)));
+    labels.collect::<Vec<_>>().join(",")
 }
 
 /// Escapes a text for a line of help, or for a quoted label.
@@ -155,5 +199,19 @@ lines_total{node="a\"b"} 7
 lines_total{node="c"} 1
 "#;
         assert_eq!(figures.text(), expected);
+    }
+
+    #[test]
+    fn a_bucket_counts_all_observations_up_to_its_bound() {
+        let figures = Figures::default();
+        for value in [0.25, 0.5, 20.0] {
+            metrics::with_local_recorder(&figures, || metrics::histogram!("t").record(value));
+        }
+        let text = figures.text();
+        let buckets = [("0.1", 0), ("0.25", 1), ("10", 2), ("+Inf", 3)];
+        for (bound, count) in buckets {
+            assert!(text.contains(&format!("t_bucket{{le=\"{bound}\"}} {count}\n")), "{text}");
+        }
+        assert!(text.ends_with("t_sum{} 20.75\nt_count{} 3\n"), "{text}");
     }
 }

@@ -48,6 +48,7 @@ pub fn status(status: &NodeStatus, readiness: &Readiness) -> Value {
         "peers": status.peers.iter().map(peer).collect::<Vec<_>>(),
         "members": status.members.iter().map(member).collect::<Vec<_>>(),
         "revoked": status.revoked,
+        "blockers": engine.blockers.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "connections": {
             "open": links.open,
             "made": links.made,

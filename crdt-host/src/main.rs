@@ -2,50 +2,77 @@
 
 mod cli;
 
-use std::io::{Write, stdout};
 use std::process::ExitCode;
 
-use cli::args::{self, Task};
-use cli::{backup, doctor, run};
+use cli::args::{self, Invocation, Task};
+use cli::settings::Settings;
+use cli::{backup, certs, doctor, log, print, remote, run, status};
+use crdt_host::access;
 use crdt_host::health::one_line;
-use crdt_host::{access, certificates};
 
 fn main() -> ExitCode {
-    let task = match args::parse(std::env::args_os().skip(1)) {
-        Ok(task) => task,
+    let Invocation { task, settings, warnings } = match args::parse(std::env::args_os().skip(1)) {
+        Ok(invocation) => invocation,
         Err(error) => return fail(&format!("{error}; see crdt-host --help"), 2),
     };
-    let done = match task {
-        Task::Help => print(args::HELP),
-        Task::Serve(settings) => run::run(&settings),
-        Task::Certificates { dir, names } => certificates::make(run::CLUSTER, &dir, &names),
-        Task::Token { file, name, rights } => token(&file, &name, &rights),
-        Task::Doctor(settings) => doctor::examine(&settings),
-        Task::Backup { data, to } => backup::copy(&data, &to),
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error, 1),
+    let is_host = matches!(task, Task::Serve);
+    if is_host {
+        log::start(settings.logs_json);
     }
+    for warning in warnings {
+        if is_host {
+            tracing::warn!(warning, "setting ignored");
+        } else {
+            eprintln!("crdt-host: warning: {}", one_line(&warning));
+        }
+    }
+    match perform(task, &settings) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(Failure::Usage(error)) => fail(&format!("{error}; see crdt-host --help"), 2),
+        Err(Failure::Task(error)) if is_host && settings.logs_json => {
+            tracing::error!(error, "the host failed");
+            ExitCode::FAILURE
+        }
+        Err(Failure::Task(error)) => fail(&error, 1),
+    }
+}
+
+enum Failure {
+    /// A required option is missing.
+    Usage(&'static str),
+    Task(String),
+}
+
+fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
+    let done = match task {
+        Task::Help => print(&args::help()),
+        Task::Version => print(concat!("crdt-host ", env!("CARGO_PKG_VERSION"), "\n")),
+        Task::Serve => run::run(settings),
+        Task::Doctor => doctor::examine(settings),
+        Task::Certificates { names } => {
+            let dir = settings.certs.as_ref().ok_or(Failure::Usage("certs needs --dir DIR"))?;
+            certs::make(settings, dir, &names)
+        }
+        Task::Token { name, rights } => {
+            let file = settings.tokens.as_ref().ok_or(Failure::Usage("token needs --tokens FILE"))?;
+            access::add_token(file, &name, &rights).and_then(|token| print(&format!("{token}\n")))
+        }
+        Task::Backup { to } => backup::copy(settings, to.as_ref()),
+        Task::Download { to } => backup::download(settings, to.as_ref()),
+        Task::Restore { from } => backup::restore(settings, from.as_ref()),
+        Task::Compact => backup::compact(settings),
+        Task::Status => status::show(settings),
+        Task::Admin { command, .. } if command == "retire" && !settings.is_gone_for_good => {
+            return Err(Failure::Usage(
+                "retire cannot be undone; add --gone-for-good if the host never starts again",
+            ));
+        }
+        Task::Admin { command, argument } => remote::command(settings, &command, argument.as_deref()),
+    };
+    done.map_err(Failure::Task)
 }
 
 fn fail(error: &str, status: u8) -> ExitCode {
     eprintln!("crdt-host: {}", one_line(error));
     ExitCode::from(status)
-}
-
-fn print(text: &str) -> Result<(), String> {
-    stdout().write_all(text.as_bytes()).map_err(|error| error.to_string())
-}
-
-/// Adds a user to a token file, and prints the token. The file contains only its hash.
-fn token(file: &std::path::Path, name: &str, rights: &[String]) -> Result<(), String> {
-    let (token, line) = access::make_token(name, rights)?;
-    let mut options = std::fs::OpenOptions::new();
-    options.create(true).append(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let written = options.open(file).and_then(|mut file| file.write_all(line.as_bytes()));
-    written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
-    print(&format!("{token}\n"))
 }

@@ -1,212 +1,244 @@
-//! The command line.
+//! The command line and the environment.
 
-use std::ffi::OsString;
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::ffi::{OsStr, OsString};
+use std::fmt::Write;
 
-use crdt_host::http::Limits;
-use lexopt::{Error, Parser, ValueExt};
+use lexopt::Arg::{Long, Short, Value};
+use lexopt::{Parser, ValueExt};
 
-pub(crate) const HELP: &str = "\
+use super::options::{self, Opt};
+use super::settings::Settings;
+
+const USAGE: &str = "\
 crdt-host: holds JSON documents, keeps them equal on all hosts, and serves them over HTTP
 
-usage: crdt-host [OPTION]...
-       crdt-host certs --dir DIR NAME...
-       crdt-host token --tokens FILE NAME RIGHT...
-       crdt-host doctor [OPTION]...
-       crdt-host backup --data DIR FILE
+usage: crdt-host [OPTION]...                   run a host; without options it runs alone
+       crdt-host doctor [OPTION]...            check the options of a host before its start; also called `check`
+       crdt-host certs --dir DIR NAME...       make certificates; copy ca.pem, NAME.pem and NAME.key to each host
+       crdt-host token --tokens FILE NAME RIGHT...   add a user, and print the token
 
-Without options, one host runs alone. It serves http://127.0.0.1:8080 to this machine and keeps its data in ./crdt-data.
+For a stopped host, with --data DIR:
+       crdt-host backup FILE                   copy all documents to a new file
+       crdt-host restore FILE                  fill an empty data directory from a backup
+       crdt-host compact                       give unused space of the store back
 
-  --data DIR         the directory for documents; default crdt-data
-  --http ADDRESS     where to serve HTTP; default 127.0.0.1:8080. Other addresses than loopback need --tokens
-  --pages DIR        a folder with a web site. The host serves it to everybody who can connect
-  --tokens FILE      the users; every request then needs a token
-  --tls-cert FILE    the certificate for HTTPS, with its intermediate authorities. Needs --tls-key
-  --tls-key FILE     the key of this certificate
-  --origin URL       a web site whose pages may send requests, such as https://app.example.org; may be repeated
+For a running host, with --url URL and a token:
+       crdt-host status                        show members, lag and problems; fails if the host is not ready
+       crdt-host backup FILE                   copy all documents to a new file; needs --url
+       crdt-host retire --gone-for-good NAME   make all hosts refuse a member forever
+       crdt-host revoke|reinstate NAME         make this host refuse a member, or accept it again
+       crdt-host add-peer|remove-peer HOST:PORT   dial a peer, or stop that, until the next start
+       crdt-host cut [NAME]                    block links for a drill; `crdt-host heal` ends that
 
-  --name NAME        the name of this host in the cluster; default host
-  --listen ADDRESS   where other hosts connect (UDP); default 127.0.0.1:0
-  --peer HOST:PORT   another host; may be repeated. One is enough
-  --certs DIR        the directory with ca.pem, NAME.pem and NAME.key; default DIR/certs in the data directory, where
-                     the first start makes them
+A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
+and exact:NAME matches one. The right `operator` permits status and metrics, and `admin` also the other commands.
+SIGTERM and Ctrl-C stop a host in order. SIGHUP makes it read its tokens and certificates again.
 
-  --max-request BYTES      the largest request; default 1048576
-  --max-rate NUMBER        requests per second and user; default 200
-  --max-connections NUMBER open connections; default 2048
-  --max-followers NUMBER   event streams; default 1024
-  --max-documents NUMBER   documents; default 10000
-  -h, --help         this text
-
-certs makes certificates for hosts with these names. Copy ca.pem and the two files of a name to its host. Keep ca.key.
-token adds a user to a file and prints the token. A RIGHT is START=read, START=write or START=none for documents whose
-names begin with START, *=... for all, or operator for /status and /metrics.
-doctor checks the files and addresses that the options name. Give it the options of the host.
-backup copies the documents of a host that does not run. A running host sends a copy: GET /backup.
-
-SIGTERM and Ctrl-C stop the host in order. SIGHUP makes it read its tokens and certificates again.
+Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`
+can be repeated, and its variable takes a list with commas. The variable of a flag is true or false.
+  -h, --help                  this text
+  -V, --version               the version
 ";
 
+/// The options of the commands for a running host.
+const REMOTE: [&str; 6] = ["url", "url-ca", "token", "token-file", "http", "tls-cert"];
+
+/// The options of version 0.1.1. Its commands accepted all of them, so they only warn about those without effect.
+const OLD: [&str; 16] = [
+    "data",
+    "http",
+    "pages",
+    "tokens",
+    "tls-cert",
+    "tls-key",
+    "origin",
+    "name",
+    "listen",
+    "peer",
+    "certs",
+    "max-request",
+    "max-rate",
+    "max-connections",
+    "max-followers",
+    "max-documents",
+];
+
 /// The task of the program.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) enum Task {
     Help,
-    Serve(Settings),
-    Certificates { dir: PathBuf, names: Vec<String> },
-    Token { file: PathBuf, name: String, rights: Vec<String> },
-    Doctor(Settings),
-    Backup { data: PathBuf, to: PathBuf },
+    Version,
+    Serve,
+    Doctor,
+    Certificates {
+        names: Vec<String>,
+    },
+    Token {
+        name: String,
+        rights: Vec<String>,
+    },
+    Backup {
+        to: String,
+    },
+    Download {
+        to: String,
+    },
+    Restore {
+        from: String,
+    },
+    Compact,
+    Status,
+    /// A command below `/admin`.
+    Admin {
+        command: String,
+        argument: Option<String>,
+    },
 }
 
-/// The settings of a host.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Settings {
-    pub(crate) data: PathBuf,
-    pub(crate) http: SocketAddr,
-    pub(crate) pages: Option<PathBuf>,
-    pub(crate) tokens: Option<PathBuf>,
-    pub(crate) tls_cert: Option<PathBuf>,
-    pub(crate) tls_key: Option<PathBuf>,
-    pub(crate) origins: Vec<String>,
-    pub(crate) name: String,
-    pub(crate) listen: SocketAddr,
-    pub(crate) peers: Vec<String>,
-    /// `None` for the default directory, in which the first start makes certificates.
-    pub(crate) certs: Option<PathBuf>,
-    pub(crate) documents: usize,
-    pub(crate) limits: Limits,
+/// The result of parsing.
+pub(crate) struct Invocation {
+    pub(crate) task: Task,
+    pub(crate) settings: Settings,
+    pub(crate) warnings: Vec<String>,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            data: "crdt-data".into(),
-            http: ([127, 0, 0, 1], 8080).into(),
-            pages: None,
-            tokens: None,
-            tls_cert: None,
-            tls_key: None,
-            origins: Vec::new(),
-            name: "host".to_owned(),
-            listen: ([127, 0, 0, 1], 0).into(),
-            peers: Vec::new(),
-            certs: None,
-            documents: 10_000,
-            limits: Limits::default(),
+impl Task {
+    fn uses(&self, option: &str) -> bool {
+        match self {
+            Self::Help | Self::Version => true,
+            Self::Serve | Self::Doctor => !options::COMMANDS.1.iter().any(|other| other.name == option),
+            Self::Certificates { .. } => ["certs", "cluster", "renew"].contains(&option),
+            Self::Token { .. } => option == "tokens",
+            Self::Backup { .. } | Self::Restore { .. } | Self::Compact => option == "data",
+            Self::Admin { command, .. } if option == "gone-for-good" => command == "retire",
+            Self::Download { .. } | Self::Status | Self::Admin { .. } => REMOTE.contains(&option),
         }
     }
 }
 
-/// Reads the arguments, without the program's name.
-pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Error> {
-    let mut args = Parser::from_args(args);
-    let word = match args.raw_args()?.peek().and_then(|word| word.to_str()) {
-        Some(word) if !word.starts_with('-') => word.to_owned(),
-        _ => String::new(),
-    };
-    if !word.is_empty() {
-        args.next()?;
-    }
-    let (settings, words) = match settings(&mut args)? {
-        Some(read) => read,
-        None => return Ok(Task::Help),
-    };
-    let Settings { data, tokens, certs, .. } = &settings;
-    match (word.as_str(), words.as_slice()) {
-        ("", []) => Ok(Task::Serve(settings)),
-        ("doctor", []) => Ok(Task::Doctor(settings)),
-        ("certs", [_, ..]) => {
-            let dir = certs.clone().ok_or("certs needs --dir DIR")?;
-            Ok(Task::Certificates { dir, names: words })
-        }
-        ("token", [name, rights @ ..]) if !rights.is_empty() => {
-            let file = tokens.clone().ok_or("token needs --tokens FILE")?;
-            Ok(Task::Token { file, name: name.clone(), rights: rights.to_vec() })
-        }
-        ("backup", [to]) => Ok(Task::Backup { data: data.clone(), to: to.into() }),
-        ("certs", []) => Err("certs needs the name of a host".into()),
-        ("token", _) => Err("token needs a name and a right".into()),
-        ("backup", _) => Err("backup needs one file".into()),
-        (word, words) => {
-            let word = words.first().map_or(word, String::as_str);
-            Err(format!("unexpected argument {word:?}").into())
+pub(crate) fn help() -> String {
+    let mut text = USAGE.to_owned();
+    // Writing to a string cannot fail.
+    for (topic, options) in options::HOST.into_iter().chain([options::COMMANDS]) {
+        let _ = writeln!(text, "\n{topic}:");
+        for Opt { name, value, help, .. } in options {
+            let _ = writeln!(text, "  {:<28}{help}", format!("--{name} {value}"));
         }
     }
+    text
 }
 
-/// Returns the options and the other words, or `None` if the user asks for help.
-fn settings(args: &mut Parser) -> Result<Option<(Settings, Vec<String>)>, Error> {
-    use lexopt::Arg::{Long, Short, Value};
-    let (mut settings, mut words) = (Settings::default(), Vec::new());
-    while let Some(arg) = args.next()? {
+/// Reads the arguments, without the program's name, and the environment.
+pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, String> {
+    let mut parser = Parser::from_args(args);
+    let mut given: Vec<(&Opt, OsString)> = Vec::new();
+    let mut words = Vec::new();
+    let plain = |task| Ok(Invocation { task, settings: Settings::default(), warnings: Vec::new() });
+    let text = |error: lexopt::Error| error.to_string();
+    while let Some(arg) = parser.next().map_err(text)? {
         match arg {
-            Long("help") | Short('h') => return Ok(None),
-            Long("data") => settings.data = args.value()?.into(),
-            Long("http") => settings.http = args.value()?.parse()?,
-            Long("pages") => settings.pages = Some(args.value()?.into()),
-            Long("tokens") => settings.tokens = Some(args.value()?.into()),
-            Long("tls-cert") => settings.tls_cert = Some(args.value()?.into()),
-            Long("tls-key") => settings.tls_key = Some(args.value()?.into()),
-            Long("origin") => settings.origins.push(args.value()?.string()?),
-            Long("name") => settings.name = args.value()?.string()?,
-            Long("listen") => settings.listen = args.value()?.parse()?,
-            Long("peer") => settings.peers.push(args.value()?.string()?),
-            Long("certs" | "dir") => settings.certs = Some(args.value()?.into()),
-            Long("max-request") => settings.limits.request_bytes = args.value()?.parse()?,
-            Long("max-rate") => settings.limits.rate = args.value()?.parse()?,
-            Long("max-connections") => settings.limits.connections = args.value()?.parse()?,
-            Long("max-followers") => settings.limits.followers = args.value()?.parse()?,
-            Long("max-documents") => settings.documents = args.value()?.parse()?,
-            Value(word) => words.push(word.string()?),
-            other => return Err(other.unexpected()),
+            Long("help") | Short('h') => return plain(Task::Help),
+            Long("version") | Short('V') => return plain(Task::Version),
+            Long(name) => {
+                let known = if name == "dir" { "certs" } else { name };
+                let option = options::all()
+                    .find(|option| option.name == known)
+                    .ok_or_else(|| text(arg.unexpected()))?;
+                let value = match option.is_flag() {
+                    true => parser.optional_value().unwrap_or_else(|| "true".into()),
+                    false => parser.value().map_err(text)?,
+                };
+                given.push((option, value));
+            }
+            Value(word) => words.push(word.string().map_err(text)?),
+            Short(_) => return Err(text(arg.unexpected())),
         }
     }
-    Ok(Some((settings, words)))
+    let is_given = |name: &str| given.iter().any(|(option, _)| option.name == name);
+    let has_url = is_given("url") || !is_given("data") && variable("CRDT_HOST_URL").is_some();
+    let mut invocation =
+        Invocation { task: task(&words, has_url)?, settings: Settings::default(), warnings: Vec::new() };
+    invocation.read_environment(is_given)?;
+    for (option, value) in &given {
+        invocation.read_option(words.first().map_or("a host", String::as_str), option, value)?;
+    }
+    Ok(invocation)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parsed(line: &str) -> Result<Task, String> {
-        parse(line.split_whitespace().map(OsString::from)).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn each_task_has_its_arguments() {
-        assert_eq!(parsed(""), Ok(Task::Serve(Settings::default())));
-        assert_eq!(parsed("doctor --help"), Ok(Task::Help));
-        let line = "--name a --http [::]:80 --tokens t --peer b:1 --peer c:2 --max-rate 5";
-        let Ok(Task::Serve(read)) = parsed(line) else { panic!("{:?}", parsed(line)) };
-        assert_eq!((read.name.as_str(), read.http.port(), read.limits.rate), ("a", 80, 5));
-        assert_eq!(read.peers, ["b:1", "c:2"]);
-        assert_eq!(parsed(&format!("doctor {line}")), Ok(Task::Doctor(read)));
-        let names = vec!["a".to_owned(), "b".to_owned()];
-        assert_eq!(parsed("certs --dir c a b"), Ok(Task::Certificates { dir: "c".into(), names }));
-        let (file, rights) = ("t".into(), vec!["*=read".to_owned()]);
-        assert_eq!(
-            parsed("token --tokens t ann *=read"),
-            Ok(Task::Token { file, name: "ann".into(), rights })
-        );
-        assert_eq!(parsed("backup --data d f"), Ok(Task::Backup { data: "d".into(), to: "f".into() }));
-    }
-
-    #[test]
-    fn a_wrong_argument_is_named() {
-        for (line, named) in [
-            ("start", "start"),
-            ("--name a b", "b"),
-            ("--http 8080", "8080"),
-            ("--speed 3", "--speed"),
-            ("certs a", "--dir"),
-            ("certs --dir c", "name of a host"),
-            ("token --tokens t ann", "right"),
-            ("token ann *=read", "--tokens"),
-            ("backup", "one file"),
-        ] {
-            let error = parsed(line).unwrap_err();
-            assert!(error.contains(named), "{line}: {error}");
+fn task(words: &[String], has_url: bool) -> Result<Task, String> {
+    let Some((command, rest)) = words.split_first() else { return Ok(Task::Serve) };
+    Ok(match (command.as_str(), rest) {
+        ("doctor" | "check", []) => Task::Doctor,
+        ("status", []) => Task::Status,
+        ("compact", []) => Task::Compact,
+        ("certs", [_, ..]) => Task::Certificates { names: rest.to_vec() },
+        ("token", [name, rights @ ..]) if !rights.is_empty() => {
+            Task::Token { name: name.clone(), rights: rights.to_vec() }
         }
+        ("backup", [to]) if has_url => Task::Download { to: to.clone() },
+        ("backup", [to]) => Task::Backup { to: to.clone() },
+        ("restore", [from]) => Task::Restore { from: from.clone() },
+        ("retire" | "revoke" | "reinstate" | "add-peer" | "remove-peer" | "cut", [_])
+        | ("cut" | "heal", []) => Task::Admin { command: command.clone(), argument: rest.first().cloned() },
+        ("certs" | "retire" | "revoke" | "reinstate" | "cut", _) => {
+            return Err(format!("{command} needs the name of a host"));
+        }
+        ("add-peer" | "remove-peer", _) => return Err(format!("{command} needs one address")),
+        ("token", _) => return Err("token needs a name and a right".to_owned()),
+        ("backup" | "restore", _) => return Err(format!("{command} needs one file")),
+        ("doctor" | "check" | "status" | "compact" | "heal", [word, ..]) => {
+            return Err(format!("unexpected argument {word:?}"));
+        }
+        _ => return Err(format!("unexpected argument {command:?}")),
+    })
+}
+
+impl Invocation {
+    /// Reads the variables of the options that the task uses. One environment serves all commands.
+    fn read_environment(&mut self, is_given: impl Fn(&str) -> bool) -> Result<(), String> {
+        for option in options::all().filter(|option| self.task.uses(option.name) && !is_given(option.name)) {
+            let name = option.variable();
+            let Some(value) = variable(&name) else { continue };
+            let mut set = |value: &OsStr| {
+                (option.set)(&mut self.settings, value).map_err(|error| format!("{name}={value:?}: {error}"))
+            };
+            match value.to_str() {
+                Some(list) if option.is_list() => {
+                    for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+                        set(item.as_ref())?;
+                    }
+                }
+                _ => set(&value)?,
+            }
+        }
+        for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+            let Some(rest) = name.strip_prefix("CRDT_HOST_") else { continue };
+            // Kubernetes sets these for a service with the name of the program.
+            let is_foreign = rest.starts_with("PORT") || rest.starts_with("SERVICE_");
+            if !is_foreign && options::all().all(|option| option.variable() != name) {
+                self.warnings.push(format!("no option has the variable {name}"));
+            }
+        }
+        Ok(())
     }
+
+    fn read_option(&mut self, command: &str, option: &Opt, value: &OsStr) -> Result<(), String> {
+        let name = option.name;
+        if !self.task.uses(name) {
+            let text = format!("--{name} has no effect on {command}");
+            let is_old =
+                matches!(self.task, Task::Certificates { .. } | Task::Token { .. } | Task::Backup { .. });
+            if !is_old || !OLD.contains(&name) {
+                return Err(text);
+            }
+            self.warnings.push(text);
+            return Ok(());
+        }
+        (option.set)(&mut self.settings, value).map_err(|error| format!("--{name} {value:?}: {error}"))
+    }
+}
+
+/// An empty variable counts as none.
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
 }

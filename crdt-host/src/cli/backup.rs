@@ -1,24 +1,110 @@
-//! Copies of the data of a stopped host.
+//! The commands for the store: backup, restore and compact.
 
-use std::fs;
-use std::path::Path;
+use std::fs::{self, File, OpenOptions};
+use std::io::Write;
+use std::path::{Path, PathBuf};
 
-use crdt_sync::store::{RedbStore, Store, StoreFault};
+use axum::http::{Method, header};
+use crdt_sync::store::{RedbStore, StoreError, StoreFault, StoreFile};
+use futures_util::StreamExt;
+use tokio::time::timeout;
 
-/// Copies the documents of a host that does not run, and checks the copy. Overwrites no file.
-pub(crate) fn copy(data: &Path, to: &Path) -> Result<(), String> {
-    // The open store keeps a host from starting during the copy.
-    let mut store = RedbStore::open(data.join("documents.redb")).map_err(|error| match error.fault {
-        StoreFault::InUse => {
-            "the host runs; get a copy from it with `curl -fo FILE ADDRESS/backup`".to_owned()
+use super::progress::Progress;
+use super::settings::Settings;
+use super::{block_on, megabytes, print, remote, text};
+
+/// Copies the documents of a host that does not run. Changes no byte of its store, and overwrites no file.
+pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
+    let running = "get a copy from it with `crdt-host backup --url URL FILE`, or from URL/backup";
+    let backup =
+        StoreFile::open(existing_store(settings)?).map_err(|error| explain(&error, running))?.into_backup();
+    let mut progress = Progress::new("copied", backup.size().map_err(text)?);
+    backup.save(to, move |done| progress.show(done)).map_err(text)?;
+    print(&format!("{}: {}\n", to.display(), describe(to)?))
+}
+
+/// Copies the documents of a running host. The file appears when it is complete and checked.
+pub(crate) fn download(settings: &Settings, to: &Path) -> Result<(), String> {
+    if to.symlink_metadata().is_ok() {
+        return Err(format!("{} exists; a backup overwrites no file", to.display()));
+    }
+    let part = to.with_file_name(format!(".backup-{}.part", std::process::id()));
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.write(true).create_new(true).open(&part);
+    let file = file.map_err(|error| format!("cannot write {}: {error}", to.display()))?;
+    let done = block_on(receive(settings, file)).and_then(|()| describe(&part));
+    match done.and_then(|content| fs::rename(&part, to).map(|()| content).map_err(text)) {
+        Ok(content) => print(&format!("{}: {content}\n", to.display())),
+        Err(error) => {
+            // The first error is the one that counts.
+            let _ = fs::remove_file(&part);
+            Err(format!("there is no backup: {error}"))
         }
-        _ => error.to_string(),
-    })?;
-    store.copy_to(to).map_err(|error| error.to_string())?;
-    let checked = RedbStore::open(to).map(drop);
-    checked.map_err(|error| {
-        // The error below is the one that counts.
-        let _ = fs::remove_file(to);
-        format!("the copy is damaged: {error}")
-    })
+    }
+}
+
+async fn receive(settings: &Settings, mut file: File) -> Result<(), String> {
+    let response = remote::request(settings, Method::GET, "/backup").await?;
+    let size =
+        response.headers().get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
+    let mut progress = size.map(|size| Progress::new("received", size));
+    let mut parts = response.into_body().into_data_stream();
+    let mut done = 0;
+    while let Some(part) =
+        timeout(remote::PATIENCE, parts.next()).await.map_err(|_| "the host stopped sending")?
+    {
+        let part = part.map_err(|error| format!("the transfer broke off: {error}"))?;
+        file.write_all(&part).map_err(text)?;
+        done += part.len() as u64;
+        if let Some(progress) = &mut progress {
+            progress.show(done);
+        }
+    }
+    file.sync_all().map_err(text)
+}
+
+/// Makes the store of a data directory from a backup. Replaces no store.
+pub(crate) fn restore(settings: &Settings, from: &Path) -> Result<(), String> {
+    let store = settings.store_file();
+    if store.metadata().is_ok_and(|file| file.len() > 0) {
+        return Err(format!("{} exists; stop the host and move this file away first", store.display()));
+    }
+    let unreadable = |error| format!("cannot read {}: {error}", from.display());
+    let file = File::open(from).map_err(unreadable)?;
+    let mut progress = Progress::new("restored", file.metadata().map_err(unreadable)?.len());
+    settings.make_data_dir()?;
+    RedbStore::restore(file, &store, move |done| progress.show(done)).map_err(text)?;
+    print(&format!("{}: {}\n", store.display(), describe(&store)?))
+}
+
+/// Shortens the store of a host that does not run.
+pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
+    let store = existing_store(settings)?;
+    let sizes = RedbStore::compact_file(&store).map_err(|error| explain(&error, "stop it first"))?;
+    print(&format!(
+        "{}: {} before, {} now\n",
+        store.display(),
+        megabytes(sizes.before),
+        megabytes(sizes.after)
+    ))
+}
+
+/// Verifies the checksums of a store or a backup, and returns the result as a text. Changes no byte.
+pub(crate) fn describe(file: &Path) -> Result<String, String> {
+    StoreFile::open(file).map(|_| "correct checksums".to_owned()).map_err(text)
+}
+
+fn existing_store(settings: &Settings) -> Result<PathBuf, String> {
+    let store = settings.store_file();
+    if store.exists() {
+        Ok(store)
+    } else {
+        Err(format!("there is no {}; --data names the directory of the host", store.display()))
+    }
+}
+
+fn explain(error: &StoreError, if_running: &str) -> String {
+    if error.fault == StoreFault::InUse { format!("the host runs; {if_running}") } else { error.to_string() }
 }

@@ -1,20 +1,21 @@
 //! Checks of the settings before a start.
 
-use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::time::{Duration, SystemTime};
 
-use crdt_host::certificates;
 use crdt_host::health::one_line;
 use crdt_host::http::Users;
-use crdt_sync::store::RedbStore;
+use crdt_sync::certs::Ca;
 
-use super::args::Settings;
-use super::run;
+use super::settings::{CLUSTER, Settings};
+use super::{backup, block_on, print, text};
 
+/// The number of packets to a peer, and the wait for an answer to each.
+const PROBES: (u32, Duration) = (3, Duration::from_secs(1));
 /// The warning time before a certificate ends.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Prints a line for each check. It changes no file and sends nothing to other hosts.
+/// Prints a line for each check. It changes no file and makes no link to another host.
 pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
     let mut failed = 0;
     for (topic, result) in checks(settings) {
@@ -23,7 +24,7 @@ pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
             Err(text) => ("FAIL", text),
         };
         failed += usize::from(result.is_err());
-        println!("{word} {topic}: {}", one_line(text));
+        print(&format!("{word} {topic}: {}\n", one_line(text)))?;
     }
     match failed {
         0 => Ok(()),
@@ -35,11 +36,9 @@ pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
 fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
     let mut checks = vec![
         ("certificate", certificate(settings)),
-        ("users", run::users(settings).map(|users| describe(&users))),
-        (
-            "https",
-            run::tls(settings).map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned()),
-        ),
+        ("users", settings.users().map(|users| describe(&users))),
+        ("https", settings.tls().map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned())),
+        ("options", options(settings)),
         ("data", data(settings)),
         ("http", port(TcpListener::bind(settings.http).map(drop), settings.http)),
         ("links", port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
@@ -47,19 +46,10 @@ fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
     if let Some(pages) = &settings.pages {
         let file = pages.join("index.html");
         let found = file.metadata().map(|_| format!("{} is there", file.display()));
-        checks.push(("pages", found.map_err(|error| format!("{}: {error}", file.display()))));
+        let found = found.map_err(|error| format!("{}: {error}", file.display()));
+        checks.push(("pages", settings.check_pages().and(found)));
     }
-    for peer in &settings.peers {
-        let found = peer.to_socket_addrs().map(Iterator::count);
-        checks.push((
-            "peer",
-            match found {
-                Ok(1..) => Ok(format!("{peer} has an address")),
-                Ok(0) => Err(format!("{peer} has no address")),
-                Err(error) => Err(format!("{peer}: {error}")),
-            },
-        ));
-    }
+    checks.extend(settings.named_peers().map(|(address, _)| ("peer", peer(settings, address))));
     checks
 }
 
@@ -71,12 +61,10 @@ fn describe(users: &Users) -> String {
 }
 
 fn certificate(settings: &Settings) -> Result<String, String> {
-    let (dir, name) = (run::certs(settings), &settings.name);
-    let file = |end: &str| dir.join(format!("{name}.{end}"));
-    if settings.certs.is_none() && !file("pem").exists() {
+    if settings.lacks_certificate() {
         return Ok("the first start makes one".to_owned());
     }
-    let identity = certificates::load(name, &dir.join("ca.pem"), &file("pem"), &file("key"))?;
+    let identity = settings.identity()?;
     let Some(end) = identity.ends() else { return Ok("valid".to_owned()) };
     let left = end.duration_since(SystemTime::now()).map_err(|_| "the certificate has ended".to_owned())?;
     let days = left.as_secs() / (24 * 60 * 60);
@@ -84,15 +72,67 @@ fn certificate(settings: &Settings) -> Result<String, String> {
 }
 
 fn data(settings: &Settings) -> Result<String, String> {
-    let file = settings.data.join("documents.redb");
+    let file = settings.store_file();
     if !file.exists() {
         return Ok(format!("{} will be made", file.display()));
     }
-    RedbStore::open(&file)
-        .map(|_| format!("{} is readable", file.display()))
-        .map_err(|error| error.to_string())
+    Ok(format!("{} has {}", file.display(), backup::describe(&file)?))
 }
 
-fn port(bound: std::io::Result<()>, address: std::net::SocketAddr) -> Result<String, String> {
+fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, String> {
     bound.map(|()| format!("{address} is free")).map_err(|error| format!("{address}: {error}"))
+}
+
+/// Starts a host without peers and store on a free port of this machine. It checks the limits, the networks and the
+/// signature of the certificate.
+fn options(settings: &Settings) -> Result<String, String> {
+    let stand_in = || Ca::generate(settings.cluster.as_deref().unwrap_or(CLUSTER))?.issue(&settings.name);
+    let identity = settings.identity().or_else(|_| stand_in()).map_err(text)?;
+    let builder = settings.builder(identity)?.listen((Ipv4Addr::LOCALHOST, 0).into());
+    block_on(async { builder.start().await.map(|_| "a host can start with them".to_owned()).map_err(text) })
+}
+
+fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
+    let addresses: Vec<SocketAddr> =
+        peer.to_socket_addrs().map_err(|error| format!("{peer}: {error}"))?.collect();
+    // All hosts can have the same list of peers. Only an address of this machine can be bound.
+    let is_own = |address: &SocketAddr| {
+        let is_any = settings.listen.ip().is_unspecified() && address.port() == settings.listen.port();
+        *address == settings.listen || is_any && UdpSocket::bind((address.ip(), 0)).is_ok()
+    };
+    if addresses.iter().any(is_own) {
+        return Ok(format!("{peer} is this host"));
+    }
+    match addresses.iter().find(|address| answers(**address).unwrap_or(false)) {
+        Some(address) => Ok(format!("{peer} answers at {address}")),
+        None if addresses.is_empty() => Err(format!("{peer} has no address")),
+        None => {
+            Err(format!("{peer} does not answer; start it, and check the address and UDP in the firewall"))
+        }
+    }
+}
+
+/// Returns whether a QUIC server listens. It answers a packet of a reserved version with a list of its versions, and
+/// keeps no state (RFC 9000, sections 6.1 and 15).
+fn answers(address: SocketAddr) -> std::io::Result<bool> {
+    let socket = match address {
+        SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
+        SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+    };
+    socket.connect(address)?;
+    socket.set_read_timeout(Some(PROBES.1))?;
+    // A long header, the version, and two connection ids of eight bytes. Servers ignore less than 1,200 bytes.
+    let mut packet = b"\xc0\x1a\x2a\x3a\x4a\x08crdthost\x08doctor00".to_vec();
+    packet.resize(1200, 0);
+    let mut answer = [0; 1500];
+    for _ in 0..PROBES.0 {
+        socket.send(&packet)?;
+        if socket
+            .recv(&mut answer)
+            .is_ok_and(|len| len > 5 && answer[0] & 0x80 != 0 && answer[1..5] == [0; 4])
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

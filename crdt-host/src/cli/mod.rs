@@ -2,5 +2,33 @@
 
 pub(crate) mod args;
 pub(crate) mod backup;
+pub(crate) mod certs;
 pub(crate) mod doctor;
+pub(crate) mod log;
+mod options;
+mod progress;
+pub(crate) mod remote;
 pub(crate) mod run;
+pub(crate) mod settings;
+pub(crate) mod status;
+
+use std::io::{Write, stdout};
+
+/// Writes to the standard output. A closed pipe is an error, and no panic.
+pub(crate) fn print(text: &str) -> Result<(), String> {
+    stdout().write_all(text.as_bytes()).map_err(self::text)
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+/// Runs the asynchronous part of a short command.
+fn block_on<T>(task: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(text)?.block_on(task)
+}
+
+/// Returns a size for people.
+fn megabytes(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / 1e6)
+}

@@ -1,31 +1,36 @@
 //! A running host.
 
-use std::fs;
-use std::path::PathBuf;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crdt_host::access::{Tokens, User};
 use crdt_host::certificates;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
-use crdt_host::http::{self, App, Backups, Users};
+use crdt_host::http::{self, App, Backups, Options, Users};
 use crdt_host::signals::{Signal, Signals};
 use crdt_host::tls::Tls;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Identity};
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 
-use super::args::Settings;
+use super::settings::Settings;
+use super::{certs, print, text};
 
-/// The cluster in the certificates.
-pub(crate) const CLUSTER: &str = "crdt-host";
+/// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
+const LAST_REQUESTS: Duration = Duration::from_secs(1);
 
 /// Runs a host until a signal stops it.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
-    let users = users(settings)?;
-    let identity = identity(settings)?;
-    let tls = tls(settings)?.map(Arc::new);
+    let users = settings.users()?;
+    settings.check_pages()?;
+    let tls = settings.tls()?.map(Arc::new);
+    settings.make_data_dir()?;
+    if settings.lacks_certificate() {
+        let dir = settings.certs_dir();
+        certificates::make(&certs::cluster(settings, &dir)?, &dir, std::slice::from_ref(&settings.name))?;
+    }
+    let identity = settings.identity()?;
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
     let done = runtime.block_on(serve(settings, users, identity, tls));
     // If a disk hangs, its thread never ends. The program ends without it.
@@ -43,27 +48,81 @@ async fn serve(
     let mut signals = Signals::new().map_err(text)?;
     let listener = TcpListener::bind(settings.http).await;
     let listener = listener.map_err(|error| format!("cannot serve HTTP on {}: {error}", settings.http))?;
-    let figures = Figures::default();
-    metrics::set_global_recorder(figures.clone()).map_err(text)?;
-
-    let store = RedbStore::open(store(settings)).map_err(text)?;
-    let host = Host::builder().listen(settings.listen).identity(identity).peers(&settings.peers);
-    let host = host.store(store).keep_all().start().await.map_err(text)?;
-    let documents = Documents::new(host.clone(), settings.documents);
-    let (origins, pages) = (settings.origins.clone(), settings.pages.clone());
-    let backups = Backups::new(&settings.data);
-    let app = Arc::new(App::new(documents, users, origins, pages, backups, settings.limits, figures));
+    let metrics = Figures::default();
+    metrics::set_global_recorder(metrics.clone()).map_err(text)?;
+    let host = start(settings, identity).await?;
+    let app = Arc::new(app(settings, &host, users, metrics));
+    warn(settings);
     let http = listener.local_addr().map_err(text)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    println!("{} serves {scheme}://{http} and links on {}", host.name(), host.local_addr());
+    if let Err(error) =
+        print(&format!("{} serves {scheme}://{http} and links on {}\n", host.name(), host.local_addr()))
+    {
+        tracing::warn!(error, "cannot write to the standard output");
+    }
 
     let stop = async {
         while signals.next().await == Signal::HangUp {
             reload(settings, &app, tls.as_deref());
         }
+        app.announce_stop();
         tracing::info!("stopping");
+        // A second signal ends the notice early.
+        let _ =
+            timeout(settings.stop_notice, async { while signals.next().await == Signal::HangUp {} }).await;
     };
     http::serve(listener, app.clone(), tls.clone(), stop).await;
+    hand_over(&host).await
+}
+
+async fn start(settings: &Settings, identity: Identity) -> Result<Host, String> {
+    let mut builder = settings.builder(identity)?.listen(settings.listen);
+    for (address, name) in settings.named_peers() {
+        builder = match name {
+            Some(name) => builder.peer(address, name),
+            None => builder.peers([address]),
+        };
+    }
+    let store = RedbStore::options().longest_wait(settings.commit_interval).open(settings.store_file());
+    builder.store(store.map_err(text)?).start().await.map_err(text)
+}
+
+fn app(settings: &Settings, host: &Host, users: Users, metrics: Figures) -> App {
+    let mut options = Options::default();
+    options.commit = settings.commit;
+    options.trusts_proxy = settings.trusts_proxy;
+    options.last_requests = LAST_REQUESTS;
+    options.config = settings.config.clone();
+    options.store_file = Some(settings.store_file());
+    options.revoked_file = Some(settings.revoked_file());
+    let documents = Documents::new(host.clone(), settings.documents);
+    let backups = Backups::new(&settings.data);
+    App::new(
+        documents,
+        users,
+        settings.origins.clone(),
+        settings.pages.clone(),
+        backups,
+        settings.limits,
+        metrics,
+    )
+    .with_options(options)
+}
+
+/// Warns about settings that work, but that are easily a mistake.
+fn warn(settings: &Settings) {
+    if settings.tokens.is_none() {
+        tracing::warn!(
+            "no tokens: every program on this machine has all rights, also a proxy or a forwarded port"
+        );
+    }
+    if settings.limits.followers >= settings.limits.connections {
+        tracing::warn!("followers can take all connections; raise --max-connections above --max-followers");
+    }
+}
+
+/// Stops the host after its peers have all documents, or after `--stop-timeout`.
+async fn hand_over(host: &Host) -> Result<(), String> {
     if !host.shutdown().await {
         tracing::warn!("stopped before another host or the store had all data");
     }
@@ -72,7 +131,7 @@ async fn serve(
 
 /// Reads tokens and certificates again, and keeps those of which a file is invalid.
 fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
-    let renewed = identity(settings).and_then(|new| app.documents.host().reload(&new).map_err(text));
+    let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(text));
     for (files, reloaded) in [
         ("tokens", app.reload_users()),
         ("certificate for links", renewed),
@@ -83,54 +142,4 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
             Err(error) => tracing::warn!(files, error, "invalid files, kept the old content"),
         }
     }
-}
-
-/// Returns the certificate for HTTPS, if there is one.
-pub(crate) fn tls(settings: &Settings) -> Result<Option<Tls>, String> {
-    match (&settings.tls_cert, &settings.tls_key) {
-        (Some(cert), Some(key)) => Tls::load(cert, key).map(Some),
-        (None, None) => Ok(None),
-        _ => Err("HTTPS needs both --tls-cert FILE and --tls-key FILE".to_owned()),
-    }
-}
-
-/// Returns the users. Without a token file, only this machine may connect.
-pub(crate) fn users(settings: &Settings) -> Result<Users, String> {
-    match &settings.tokens {
-        Some(path) => {
-            let tokens = Tokens::load(path)?;
-            Ok(Users::File { path: path.clone(), tokens: RwLock::new(tokens) })
-        }
-        None if settings.http.ip().is_loopback() => Ok(Users::Local(Arc::new(User::local()))),
-        None => Err(format!(
-            "other machines can reach {}, so their users need tokens: make some with `crdt-host token`, and start \
-             the host with --tokens FILE",
-            settings.http
-        )),
-    }
-}
-
-/// Returns the identity of the host. The first start creates it if no directory was given.
-pub(crate) fn identity(settings: &Settings) -> Result<Identity, String> {
-    let (dir, name) = (certs(settings), &settings.name);
-    let cert = dir.join(format!("{name}.pem"));
-    if settings.certs.is_none() && !cert.exists() {
-        certificates::make(CLUSTER, &dir, std::slice::from_ref(name))?;
-    }
-    certificates::load(name, &dir.join("ca.pem"), &cert, &dir.join(format!("{name}.key")))
-}
-
-pub(crate) fn certs(settings: &Settings) -> PathBuf {
-    settings.certs.clone().unwrap_or_else(|| settings.data.join("certs"))
-}
-
-/// Returns the file of the documents, and makes its directory.
-fn store(settings: &Settings) -> PathBuf {
-    // If this fails, opening the file fails too and names the reason.
-    let _ = fs::create_dir_all(&settings.data);
-    settings.data.join("documents.redb")
-}
-
-fn text(error: impl ToString) -> String {
-    error.to_string()
 }

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use serde::Deserialize;
 
-use super::{App, Caller, Problem};
+use super::{App, Caller, Commit, Problem};
 
 /// The document that a request names, the user, and the parameters.
 pub(super) struct Call {
@@ -26,6 +26,8 @@ pub(super) struct Parameters {
     pub(super) at: String,
     /// The number of other hosts that must have a change before the answer.
     pub(super) copies: usize,
+    /// The time at which the host commits a change.
+    pub(super) commit: Option<Commit>,
     /// Whether an event stream sends changes instead of whole values.
     pub(super) changes: bool,
     /// See [`Caller`].

@@ -3,16 +3,18 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::{App, router};
@@ -26,10 +28,9 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 const STALLED: Duration = Duration::from_secs(30);
 /// The largest head of a request, and the largest part of an answer that waits for the client.
 const BUFFER: usize = 64 << 10;
-/// The time for running requests when the host stops.
-const LAST_REQUESTS: Duration = Duration::from_secs(10);
 
-/// Serves requests until `stop` ends. Then it finishes the running ones. With `tls`, it serves HTTPS.
+/// Serves requests until `stop` ends. Then it waits for the running ones, at most for
+/// [`Options::last_requests`](super::Options::last_requests). With `tls`, it serves HTTPS.
 pub async fn serve(
     listener: TcpListener,
     app: Arc<App>,
@@ -37,7 +38,7 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let routes = router(app.clone());
-    let places = Arc::new(Semaphore::new(app.limits.connections));
+    let places = app.connections.clone();
     let mut stop = pin!(stop);
     loop {
         let next = async {
@@ -51,15 +52,16 @@ pub async fn serve(
         };
         match accepted {
             Ok((stream, _)) => {
-                let stream = Impatient { stream, stalled: None };
+                let allowance = Allowance::unlimited();
+                let stream =
+                    Connection { stream, stalled: None, allowance: allowance.clone(), _place: place.ok() };
                 let (routes, acceptor) = (routes.clone(), tls.as_ref().map(|tls| tls.acceptor()));
-                let stopping = app.stopping.subscribe();
+                let app = app.clone();
                 tokio::spawn(async move {
-                    let _place = place;
                     match acceptor {
-                        None => converse(stream, routes, stopping).await,
+                        None => converse(stream, routes, allowance, &app).await,
                         Some(acceptor) => match timeout(HANDSHAKE, acceptor.accept(stream)).await {
-                            Ok(Ok(stream)) => converse(stream, routes, stopping).await,
+                            Ok(Ok(stream)) => converse(stream, routes, allowance, &app).await,
                             Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
                             Err(_) => tracing::debug!("TLS handshake timed out"),
                         },
@@ -76,7 +78,7 @@ pub async fn serve(
     drop(listener);
     app.stop();
     let all = u32::try_from(app.limits.connections).unwrap_or(u32::MAX);
-    if timeout(LAST_REQUESTS, places.acquire_many(all)).await.is_err() {
+    if timeout(app.options.last_requests, places.acquire_many(all)).await.is_err() {
         tracing::warn!("some requests did not end in time");
     }
 }
@@ -85,16 +87,21 @@ pub async fn serve(
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
-    mut stopping: watch::Receiver<bool>,
+    allowance: Allowance,
+    app: &App,
 ) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
-    let connection =
-        http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)).with_upgrades();
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(move |mut request: hyper::Request<_>| {
+        request.extensions_mut().insert(allowance.clone());
+        routes.call(request)
+    });
+    let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     let mut connection = pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        _ = stopping.changed() => {
+        () = app.stopped() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
@@ -104,14 +111,41 @@ async fn converse(
     }
 }
 
-/// A connection that fails if the client takes no data for [`STALLED`].
-struct Impatient {
+/// The bytes that a client may still send on its connection.
+#[derive(Clone, Debug)]
+pub(super) struct Allowance(Arc<AtomicUsize>);
+
+impl Allowance {
+    fn unlimited() -> Self {
+        Self(Arc::new(AtomicUsize::new(usize::MAX)))
+    }
+
+    pub(super) fn limit(&self, bytes: usize) {
+        self.0.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn lift(&self) {
+        self.limit(usize::MAX);
+    }
+
+    /// Counts received bytes. Returns whether the client was allowed to send them.
+    fn take(&self, bytes: usize) -> bool {
+        let rest = |left: usize| if left == usize::MAX { Some(left) } else { left.checked_sub(bytes) };
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rest).is_ok()
+    }
+}
+
+/// A connection that fails if the client exceeds its allowance, or takes no data for [`STALLED`].
+struct Connection {
     stream: TcpStream,
     /// Runs while a write waits for the client.
     stalled: Option<Pin<Box<Sleep>>>,
+    allowance: Allowance,
+    /// The stream owns its place, because a WebSocket outlives the task that accepted it.
+    _place: Option<OwnedSemaphorePermit>,
 }
 
-impl Impatient {
+impl Connection {
     fn check<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.stalled = None;
@@ -123,17 +157,23 @@ impl Impatient {
     }
 }
 
-impl AsyncRead for Impatient {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        if self.allowance.take(buffer.filled().len() - before) {
+            return Poll::Ready(Ok(()));
+        }
+        buffer.set_filled(before);
+        Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()))
     }
 }
 
-impl AsyncWrite for Impatient {
+impl AsyncWrite for Connection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -8,16 +8,18 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use crdt_core::json::Value;
 use crdt_core::{Json, JsonEditor, Observed};
-use crdt_sync::{Node, Token, WaitError};
+use crdt_sync::proto::{Engine, Now, TryUpdateError};
+use crdt_sync::{Health, Node, NodeError, Token, WaitError};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::Problem;
 use super::call::Call;
 use super::operation::{self, Operation};
 use super::problem::json_response;
+use super::{App, Commit, Problem, numbers};
 use crate::access::Right;
+use crate::documents::check_name;
 
 /// The time for the body of a request.
 const BODY: Duration = Duration::from_secs(30);
@@ -49,27 +51,30 @@ pub(super) async fn read(call: Call) -> Result<Response, Problem> {
 pub(super) async fn replace(call: Call, request: Request) -> Result<Response, Problem> {
     let change = Change::new(call, request.headers())?;
     let value: Value = change.body(request).await?;
-    change.write(|json, at| Ok(json.at(at)?.set(value)?)).await
+    change.write(&|json, at| Ok(json.at(at)?.set(value.clone())?)).await
 }
 
 /// Applies a JSON Merge Patch.
 pub(super) async fn patch(call: Call, request: Request) -> Result<Response, Problem> {
     let change = Change::new(call, request.headers())?;
     let patch: Value = change.body(request).await?;
-    change.write(|json, at| Ok(json.at(at)?.merge_patch(&patch)?)).await
+    change.write(&|json, at| Ok(json.at(at)?.merge_patch(&patch)?)).await
 }
 
 /// Performs operations, all or none.
 pub(super) async fn operate(call: Call, request: Request) -> Result<Response, Problem> {
     let change = Change::new(call, request.headers())?;
     let operations: Vec<Operation> = change.body(request).await?;
-    change.write(|json, at| operation::perform(json.at(at)?, &operations)).await
+    change.write(&|json, at| operation::perform(json.at(at)?, &operations)).await
 }
 
 /// Removes a document's content or a part of it.
 pub(super) async fn remove(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
-    Change::new(call, &headers)?.write(|json, at| Ok(json.remove_at(at)?)).await
+    Change::new(call, &headers)?.write(&|json, at| Ok(json.remove_at(at)?)).await
 }
+
+/// Edits a document at a JSON Pointer.
+type Edit<'a> = &'a (dyn Fn(JsonEditor<'_>, &str) -> Result<(), Problem> + Sync);
 
 /// A change that the user may make.
 struct Change {
@@ -96,7 +101,8 @@ impl Change {
     /// Reads the JSON body of the request.
     async fn body<T: DeserializeOwned>(&self, request: Request<Body>) -> Result<T, Problem> {
         let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-        let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim();
+        let kind =
+            kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
         if kind != "application/json" && kind != "application/merge-patch+json" {
             let text = "send JSON with the header `Content-Type: application/json`";
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
@@ -107,40 +113,79 @@ impl Change {
         let bytes = bytes.map_err(|_| {
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, format!("a request has up to {most} bytes"))
         })?;
-        serde_json::from_slice(&bytes)
-            .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, format!("the body is not valid: {error}")))
+        let invalid = |reason: String| {
+            Problem::new(StatusCode::BAD_REQUEST, format!("the body is not valid: {reason}"))
+        };
+        let body = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        match numbers::first_inexact(&bytes) {
+            Some(number) => {
+                Err(invalid(format!("the number {number:.40} would come back changed; send it as a string")))
+            }
+            None => Ok(body),
+        }
     }
 
     /// Runs `edit` with the document and the JSON Pointer of the request.
-    async fn write(
-        self,
-        edit: impl FnOnce(JsonEditor<'_>, &str) -> Result<(), Problem>,
-    ) -> Result<Response, Problem> {
+    async fn write(self, edit: Edit<'_>) -> Result<Response, Problem> {
         let Call { app, name, parameters, .. } = &self.call;
+        check_name(name)?;
+        if !app.documents.host().contains(name) && !changes_empty_document(app, edit, &parameters.at)? {
+            return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
+        }
         let node = app.documents.open(name).await?;
         let edit = |json: JsonEditor<'_>| edit(json, &parameters.at);
         let written = match &self.seen {
             Some(seen) => node.try_update_observed(seen, edit)?,
             None => node.try_update(edit)?,
         };
-        Ok(acknowledge(&node, &written.token, parameters.copies).await)
+        let commit = parameters.commit.unwrap_or(app.options.commit);
+        Ok(acknowledge(&node, &written.token, commit, parameters.copies).await)
     }
 }
 
-/// Waits until a change is in the store of this host, and on other hosts if the client asks for that. The status is
-/// 202 if the time is not enough. The change stays in any case.
-async fn acknowledge(node: &Node<Json>, token: &Token, copies: usize) -> Response {
-    let stored = node.durable(token, ACKNOWLEDGEMENT).await;
-    let copied = if copies == 0 { Ok(()) } else { node.replicated(token, copies, ACKNOWLEDGEMENT).await };
-    let found = match &copied {
-        Ok(()) => copies,
-        Err(WaitError::NotReplicated { replicas, .. }) => *replicas,
-        Err(_) => 0,
+/// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
+/// or has no effect must not open it.
+fn changes_empty_document(app: &App, edit: Edit<'_>, at: &str) -> Result<bool, Problem> {
+    let failed = |error: String| {
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
     };
-    let is_stored = stored.is_ok();
-    let failed = stored.err().filter(|error| *error != WaitError::Volatile).or(copied.err());
-    let mut answer = json!({ "stored": is_stored, "copies": found });
-    let Some(error) = failed else { return json_response(StatusCode::OK, &answer) };
-    answer["waiting"] = error.to_string().into();
+    // The time only gives timestamps their usual size.
+    let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
+    let engine = Engine::<Json>::new(app.options.config.clone(), [0; 32], now);
+    match engine.map_err(|error| failed(error.to_string()))?.try_update(now, |json| edit(json, at)) {
+        Ok(written) => Ok(written.update.is_some()),
+        Err(TryUpdateError::Closure(problem)) => Err(problem),
+        Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
+        Err(error) => Err(failed(format!("{error:?}"))),
+    }
+}
+
+/// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
+/// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
+async fn acknowledge(node: &Node<Json>, token: &Token, commit: Commit, copies: usize) -> Response {
+    let mut answer = json!({ "stored": false, "copies": copies });
+    let mut waiting = None;
+    match commit {
+        Commit::Now => match node.durable(token, ACKNOWLEDGEMENT).await {
+            Ok(()) => answer["stored"] = true.into(),
+            Err(WaitError::Volatile) => {}
+            Err(error) => waiting = Some(error.to_string()),
+        },
+        Commit::Gathered => {
+            answer["commit"] = "gathered".into();
+            let health = node.status().map(|status| status.health);
+            waiting =
+                health.ok().filter(|health| *health != Health::Healthy).map(|health| health.to_string());
+        }
+    }
+    if copies > 0
+        && let Err(error) = node.replicated(token, copies, ACKNOWLEDGEMENT).await
+    {
+        let found = if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
+        answer["copies"] = found.into();
+        waiting.get_or_insert(error.to_string());
+    }
+    let Some(waiting) = waiting else { return json_response(StatusCode::OK, &answer) };
+    answer["waiting"] = waiting.into();
     json_response(StatusCode::ACCEPTED, &answer)
 }

@@ -14,13 +14,14 @@ use crdt_core::Json;
 use crdt_core::json::Value;
 use crdt_sync::{Node, Subscription};
 use futures_util::stream::unfold;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
 use super::call::Call;
 use super::difference::difference;
+use super::followers::{Kind, Permit};
 use super::{App, Problem};
 use crate::access::Right;
+use crate::documents::check_name;
 
 /// The shortest time between two events. Changes in between become one event.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -31,21 +32,19 @@ const BYTE: Duration = Duration::from_micros(1);
 /// The interval of comments that keep a quiet connection open.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
-/// Sends the value now. After each change, sends the new value, or the operations that lead to it.
+/// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
+/// document that does not exist yet is `null`.
 pub(super) async fn follow(call: Call) -> Result<Response, Problem> {
     let Call { app, caller, name, parameters } = call;
     caller.check(&name, Right::Read)?;
-    let permit = app.followers.clone().try_acquire_owned().map_err(|_| {
-        let text = format!("this host has {} event streams, which is its limit", app.limits.followers);
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-    })?;
-    let node = app.documents.follow(&name, caller.0.right(&name)).await?;
-    let node = node.ok_or_else(Problem::absent)?;
+    check_name(&name)?;
+    let permit = app.followers.admit(&caller.0.name, Kind::Stream);
+    let permit = permit.map_err(|text| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?;
+    let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
     let last = if parameters.changes { Last::Value(None) } else { Last::Hash(None) };
     let place = (name.clone(), parameters.at);
     let follower = Follower {
-        changes: node.subscribe(),
-        node,
+        document,
         place,
         last,
         pause: Duration::ZERO,
@@ -70,9 +69,8 @@ fn one_line(json: &str) -> String {
 
 /// Returns when the host stops or the user may no longer read the document.
 async fn end(app: Arc<App>, caller: super::Caller, name: String) {
-    let mut stopping = app.stopping.subscribe();
     tokio::select! {
-        _ = stopping.changed() => {}
+        () = app.stopped() => {}
         () = app.right_changes(&caller.0, &name, Right::Read) => {}
     }
 }
@@ -101,14 +99,14 @@ impl Values {
 /// A client that follows a value. It costs no queue: a slow client gets the newest value when it is ready.
 struct Follower {
     app: Arc<App>,
-    node: Node<Json>,
+    /// `None` until the host has the document.
+    document: Option<(Subscription<Json>, Node<Json>)>,
     place: Place,
-    changes: Subscription<Json>,
     last: Last,
     /// The time until the next event.
     pause: Duration,
     end: Pin<Box<dyn Future<Output = ()> + Send>>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 /// The last event. A change elsewhere in the document causes no event.
@@ -124,10 +122,18 @@ impl Follower {
     async fn next(&mut self) -> Option<Event> {
         loop {
             if !self.pause.is_zero() {
+                let changed = async {
+                    if let Some((changes, _)) = &mut self.document {
+                        return changes.changed().await;
+                    }
+                    let node = self.app.documents.wait_for(&self.place.0).await;
+                    self.document = node.ok().map(|node| (node.subscribe(), node));
+                    self.document.is_some()
+                };
                 tokio::select! {
                     biased;
                     () = &mut self.end => return None,
-                    is_running = self.changes.changed() => if !is_running { return None },
+                    is_running = changed => if !is_running { return None },
                 }
                 sleep(self.pause).await;
             }
@@ -145,16 +151,23 @@ impl Follower {
     /// Returns the name and the data of an event if the value has changed. Returns `None` if the host has stopped.
     fn event(&mut self) -> Option<Option<(&'static str, String)>> {
         let at = &self.place.1;
+        let node = self.document.as_ref().map(|(_, node)| node);
         match &mut self.last {
             Last::Hash(last) => {
-                let value = self.node.read(|doc| serde_json::to_string(&doc.pointer(at))).ok()?.ok()?;
+                let value = match node {
+                    Some(node) => node.read(|doc| serde_json::to_string(&doc.pointer(at))).ok()?.ok()?,
+                    None => "null".to_owned(),
+                };
                 let mut hasher = DefaultHasher::new();
                 value.hash(&mut hasher);
                 let is_new = last.replace(hasher.finish()) != Some(hasher.finish());
                 Some(is_new.then_some(("value", value)))
             }
             Last::Value(last) => {
-                let value = self.node.read(|doc| doc.pointer(at).map_or(Value::Null, Json::value)).ok()?;
+                let value = match node {
+                    Some(node) => node.read(|doc| doc.pointer(at).map_or(Value::Null, Json::value)).ok()?,
+                    None => Value::Null,
+                };
                 let value = self.app.values.shared(&self.place, value);
                 let Some(before) = last.replace(value.clone()) else {
                     return Some(Some(("value", serde_json::to_string(&*value).ok()?)));

@@ -1,108 +1,89 @@
 //! The files of a web site, for hosts that serve pages too.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path};
 use std::sync::Arc;
 
-use axum::extract::{Path as Part, State};
+use axum::body::Body;
+use axum::extract::{Path as Part, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use tokio::fs::canonicalize;
+use tower_http::services::ServeDir;
 
 use super::{App, monitoring};
 
-/// The largest file. Each request has its file in memory.
-const MAX_BYTES: u64 = 32 << 20;
+/// The endings of stores, backups and keys. Such a file gets into the folder only by mistake.
+const PRIVATE: [&str; 2] = ["redb", "key"];
 
-/// The content types of pages. A browser does not guess them.
-const TYPES: [(&str, &str); 16] = [
-    ("css", "text/css; charset=utf-8"),
-    ("gif", "image/gif"),
-    ("html", "text/html; charset=utf-8"),
-    ("ico", "image/x-icon"),
-    ("jpg", "image/jpeg"),
-    ("js", "text/javascript; charset=utf-8"),
-    ("json", "application/json"),
-    ("map", "application/json"),
-    ("mjs", "text/javascript; charset=utf-8"),
-    ("png", "image/png"),
-    ("svg", "image/svg+xml"),
-    ("txt", "text/plain; charset=utf-8"),
-    ("wasm", "application/wasm"),
-    ("webmanifest", "application/manifest+json"),
-    ("webp", "image/webp"),
-    ("woff2", "font/woff2"),
-];
-
-/// Sends `index.html`, or the list of routes if the host has no pages.
-pub(super) async fn index(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
-    match &app.pages {
-        Some(folder) => file(folder, "index.html", &headers).await,
-        None => monitoring::index(StatusCode::OK),
-    }
-}
-
-/// Sends a file. A path that ends with a slash means its `index.html`.
+/// Sends a file, or the list of routes if the host has no pages. A path that ends with a slash means its `index.html`.
 pub(super) async fn send(
     State(app): State<Arc<App>>,
-    Part(mut path): Part<String>,
-    headers: HeaderMap,
+    path: Option<Part<String>>,
+    mut request: Request,
 ) -> Response {
-    let Some(folder) = &app.pages else { return monitoring::index(StatusCode::NOT_FOUND) };
-    if path.ends_with('/') {
+    let Some(folder) = &app.pages else {
+        return monitoring::index(if path.is_none() { StatusCode::OK } else { StatusCode::NOT_FOUND });
+    };
+    let mut path = path.map(|Part(path)| path).unwrap_or_default();
+    if request.uri().path().ends_with('/')
+        && let Ok(uri) = format!("{}index.html", request.uri().path()).parse()
+    {
         path.push_str("index.html");
+        *request.uri_mut() = uri;
     }
-    file(folder, &path, &headers).await
+    let absent = || (StatusCode::NOT_FOUND, format!("there is no page {path:?}\n")).into_response();
+    if !is_public(folder, &path).await {
+        return absent();
+    }
+    let mut files =
+        ServeDir::new(folder).append_index_html_on_directories(false).precompressed_br().precompressed_gzip();
+    match files.try_call(request).await {
+        Ok(mut response) if response.status() != StatusCode::NOT_FOUND => {
+            add_headers(response.headers_mut());
+            response.map(Body::new)
+        }
+        _ => absent(),
+    }
 }
 
-/// Sends a file with its content type.
-async fn file(folder: &Path, path: &str, request: &HeaderMap) -> Response {
-    let accepted = request.get(header::ACCEPT_ENCODING).and_then(|accepted| accepted.to_str().ok());
-    let Some((bytes, encoding)) = smallest(folder, path, accepted.unwrap_or_default()).await else {
-        return (StatusCode::NOT_FOUND, format!("there is no page {path:?}\n")).into_response();
-    };
-    let ending = path.rsplit_once('.').map_or("", |(_, ending)| ending);
-    let kind = TYPES.iter().find(|(known, _)| *known == ending);
-    let mut response = bytes.into_response();
-    let headers = response.headers_mut();
-    let kind = kind.map_or("application/octet-stream", |(_, kind)| kind);
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+/// Returns whether a path and its compressed forms may be sent. Hidden and private files, and links that lead to them or
+/// out of the folder, look as if they did not exist.
+async fn is_public(folder: &Path, path: &str) -> bool {
+    let Ok(folder) = canonicalize(folder).await else { return false };
+    if !is_visible(Path::new(path)) {
+        return false;
+    }
+    let mut exists = false;
+    for ending in ["", ".br", ".gz"] {
+        let Ok(file) = canonicalize(folder.join(format!("{path}{ending}"))).await else { continue };
+        let is_file = tokio::fs::metadata(&file).await.is_ok_and(|found| found.is_file());
+        if !is_file || !file.strip_prefix(&folder).is_ok_and(is_visible) {
+            return false;
+        }
+        exists = true;
+    }
+    exists
+}
+
+fn is_visible(path: &Path) -> bool {
+    let is_plain =
+        |part| matches!(part, Component::Normal(name) if !name.as_encoded_bytes().starts_with(b"."));
+    let is_private = path
+        .extension()
+        .is_some_and(|ending| PRIVATE.iter().any(|private| ending.eq_ignore_ascii_case(private)));
+    path.components().all(is_plain) && !is_private
+}
+
+/// Makes browsers trust the content type, read texts as UTF-8, and ask whether their copy is current.
+fn add_headers(headers: &mut HeaderMap) {
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let kind = if kind == "application/javascript" { "text/javascript" } else { kind };
+    if kind.starts_with("text/")
+        && let Ok(kind) = format!("{kind}; charset=utf-8").parse()
+    {
+        headers.insert(header::CONTENT_TYPE, kind);
+    }
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
-    if let Some(encoding) = encoding {
-        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(encoding));
-    }
-    response
-}
-
-/// Reads `FILE.br` or `FILE.gz` if it exists and the browser accepts it, or else the file. Returns its encoding, too.
-async fn smallest(folder: &Path, path: &str, accepted: &str) -> Option<(Vec<u8>, Option<&'static str>)> {
-    for (encoding, ending) in [("br", "br"), ("gzip", "gz")] {
-        let accepts = |offer: &str| {
-            let (name, weight) = offer.split_once(';').unwrap_or((offer, ""));
-            name.trim() == encoding && weight.trim().trim_start_matches("q=").parse() != Ok(0.0)
-        };
-        if accepted.split(',').any(accepts)
-            && let Some(bytes) = read(folder, &format!("{path}.{ending}")).await
-        {
-            return Some((bytes, Some(encoding)));
-        }
-    }
-    Some((read(folder, path).await?, None))
-}
-
-/// Reads a file below the folder. Hidden files, and links that lead out of the folder, look as if they did not exist.
-async fn read(folder: &Path, path: &str) -> Option<Vec<u8>> {
-    let is_visible =
-        |part| matches!(part, Component::Normal(name) if !name.as_encoded_bytes().starts_with(b"."));
-    if !Path::new(path).components().all(is_visible) {
-        return None;
-    }
-    let folder: PathBuf = tokio::fs::canonicalize(folder).await.ok()?;
-    let file =
-        tokio::fs::canonicalize(folder.join(path)).await.ok().filter(|file| file.starts_with(&folder))?;
-    let found = tokio::fs::metadata(&file).await.ok()?;
-    if !found.is_file() || found.len() > MAX_BYTES {
-        return None;
-    }
-    tokio::fs::read(file).await.ok()
 }

@@ -2,6 +2,7 @@
 //!
 //! Each file has the routes of one topic. [`App`] is the state that they share.
 
+mod admin;
 mod backup;
 mod call;
 mod connections;
@@ -9,29 +10,39 @@ mod difference;
 mod document;
 mod events;
 mod files;
+mod followers;
 mod guard;
 mod monitoring;
+mod numbers;
 mod operation;
 mod problem;
 mod rate;
 mod replica;
+mod site;
+mod traffic;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::get;
+use axum::routing::{get, post};
+use crdt_sync::Config;
 use tokio::sync::{Semaphore, watch};
 
+pub use admin::revoked_in;
 pub use backup::Backups;
 pub use connections::serve;
 pub use guard::Caller;
 pub use problem::Problem;
+pub use site::parse_origin;
 
 use crate::access::{Right, Tokens, User};
 use crate::documents::Documents;
 use crate::figures::Figures;
+use followers::Followers;
 use rate::Rates;
 
 /// The limits of the HTTP interface. Requests beyond them are refused with a text that names the limit.
@@ -43,13 +54,55 @@ pub struct Limits {
     pub rate: u32,
     /// The number of open connections.
     pub connections: usize,
-    /// The number of event streams.
+    /// The number of event streams and pages.
     pub followers: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self { request_bytes: 1 << 20, rate: 200, connections: 2048, followers: 1024 }
+    }
+}
+
+/// The time at which the host commits a change to its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Commit {
+    /// Before the answer.
+    Now,
+    /// After the answer, together with other changes. A crash can lose the change, unless a peer has it.
+    Gathered,
+}
+
+/// Further settings of the HTTP interface, for [`App::with_options`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The commit for requests that choose none. Default [`Commit::Now`].
+    pub commit: Commit,
+    /// Whether a host without tokens answers requests from a proxy. The proxy must then check the users. Default no.
+    pub trusts_proxy: bool,
+    /// How long [`serve`] waits for running requests when it stops. Default 10 s.
+    pub last_requests: Duration,
+    /// The configuration of the host. The first change of a document is checked against its limits.
+    pub config: Config,
+    /// The file of the store, for the metric of its size. Default none.
+    pub store_file: Option<PathBuf>,
+    /// The file that keeps revoked names for the next start: see [`revoked_in`]. Default none.
+    pub revoked_file: Option<PathBuf>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            commit: Commit::Now,
+            trusts_proxy: false,
+            last_requests: Duration::from_secs(10),
+            config: Config::new("crdt-host"),
+            store_file: None,
+            revoked_file: None,
+        }
     }
 }
 
@@ -117,7 +170,14 @@ pub struct App {
     limits: Limits,
     metrics: Figures,
     rates: Rates,
-    followers: Arc<Semaphore>,
+    options: Options,
+    followers: Arc<Followers>,
+    /// The free places for connections.
+    connections: Arc<Semaphore>,
+    /// One command of an administrator runs at a time.
+    commands: tokio::sync::Mutex<()>,
+    /// Whether `/ready` announces the stop.
+    is_leaving: AtomicBool,
     values: events::Values,
     /// Signals that the tokens were read again.
     reloads: watch::Sender<()>,
@@ -137,6 +197,8 @@ impl App {
         limits: Limits,
         metrics: Figures,
     ) -> Self {
+        traffic::register(&metrics, documents.host().name());
+        let followers = Followers::new(limits.followers, matches!(users, Users::File { .. }));
         Self {
             documents,
             users,
@@ -146,11 +208,21 @@ impl App {
             limits,
             metrics,
             rates: Rates::new(limits.rate),
-            followers: Arc::new(Semaphore::new(limits.followers)),
+            options: Options::default(),
+            followers: Arc::new(followers),
+            connections: Arc::new(Semaphore::new(limits.connections)),
+            commands: tokio::sync::Mutex::new(()),
+            is_leaving: AtomicBool::new(false),
             values: events::Values::default(),
             reloads: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
         }
+    }
+
+    /// Replaces the default options.
+    #[must_use]
+    pub fn with_options(self, options: Options) -> Self {
+        Self { options, ..self }
     }
 
     /// Reads the token file again. Open streams and sockets follow the new rights. Keeps the old tokens if that fails.
@@ -172,8 +244,20 @@ impl App {
         }
     }
 
-    /// Ends all event streams and waits for running requests, when the host stops.
+    /// Waits until the host stops.
+    async fn stopped(&self) {
+        // The channel cannot close, because `self` owns the sender.
+        let _ = self.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Makes `/ready` answer 503, so that load balancers choose other hosts. All other routes continue.
+    pub fn announce_stop(&self) {
+        self.is_leaving.store(true, Ordering::Relaxed);
+    }
+
+    /// Ends all event streams and sockets, when the host stops.
     pub fn stop(&self) {
+        self.announce_stop();
         self.stopping.send_replace(true);
     }
 }
@@ -191,12 +275,22 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/events/{*name}", get(events::follow))
         .route("/replicas/{*name}", get(replica::attach))
         .route("/ready", get(monitoring::ready))
+        .route("/live", get(monitoring::live))
         .route("/status", get(monitoring::status))
         .route("/metrics", get(monitoring::metrics))
         .route("/backup", get(backup::send))
-        .route("/", get(files::index))
+        .route("/admin/retire/{name}", post(admin::retire))
+        .route("/admin/revoke/{name}", post(admin::revoke))
+        .route("/admin/reinstate/{name}", post(admin::reinstate))
+        .route("/admin/add-peer/{address}", post(admin::add_peer))
+        .route("/admin/remove-peer/{address}", post(admin::remove_peer))
+        .route("/admin/cut", post(admin::cut))
+        .route("/admin/cut/{name}", post(admin::cut))
+        .route("/admin/heal", post(admin::heal))
+        .route("/", get(files::send))
         .route("/{*file}", get(files::send))
         .method_not_allowed_fallback(monitoring::method)
-        .layer(from_fn_with_state(app.clone(), guard::check_site))
+        .layer(from_fn_with_state(app.clone(), site::check))
+        .layer(from_fn_with_state(app.clone(), traffic::observe))
         .with_state(app)
 }

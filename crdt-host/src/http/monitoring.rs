@@ -1,13 +1,16 @@
 //! Health, status and metrics.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use axum::extract::State;
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use crdt_sync::{Readiness, Reason};
 
+use super::followers::Kind;
 use super::problem::json_response;
-use super::{App, Caller, Problem};
+use super::{App, Caller, Problem, site, traffic};
 use crate::access::Right;
 use crate::health;
 
@@ -21,20 +24,45 @@ DELETE  /documents/NAME          remove the content; ?at=/a/b for a part
 GET     /events/NAME             the value and each new one, as server-sent events; ?changes=true for changes
 GET     /replicas/NAME           a WebSocket for the npm package crdt-web
 GET     /ready                   200 if requests may be sent here, 503 if not
+GET     /live                    503 if only a restart helps
 GET     /status                  everything about the host, as JSON
-GET     /metrics                 figures for Prometheus
+GET     /metrics                 metrics for Prometheus
 GET     /backup                  a copy of all documents, as a file
+POST    /admin/retire/NAME       make all hosts refuse a member that has stopped forever
+POST    /admin/revoke/NAME       make this host refuse a member; /admin/reinstate/NAME ends that
+POST    /admin/add-peer/ADDRESS  dial a peer until the next start; /admin/remove-peer/ADDRESS ends that
+POST    /admin/cut               block all links for a drill, or one with /admin/cut/NAME; /admin/heal ends that
 ";
 
 /// Answers a load balancer. Operators also get the reasons.
-pub(super) async fn ready(State(app): State<Arc<App>>, caller: Result<Caller, Problem>) -> Response {
-    let readiness = app.documents.host().readiness();
+pub(super) async fn ready(State(app): State<Arc<App>>, request: Request) -> Response {
+    let readiness = readiness(&app);
     let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut text = health::ready(&readiness);
-    if !caller.is_ok_and(|caller| caller.0.is_operator()) {
+    let (mut parts, _) = request.into_parts();
+    let is_operator = !site::is_unchecked_proxy(&app, &parts)
+        && Caller::from_request_parts(&mut parts, &app).await.is_ok_and(|caller| caller.0.is_operator());
+    if !is_operator {
         text.truncate(text.find('\n').map_or(text.len(), |end| end + 1));
     }
     (status, text).into_response()
+}
+
+/// Answers a supervisor: 503 if only a restart helps.
+pub(super) async fn live(State(app): State<Arc<App>>) -> (StatusCode, &'static str) {
+    if app.documents.host().readiness().needs_restart() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "needs a restart\n");
+    }
+    (StatusCode::OK, "live\n")
+}
+
+/// Returns the readiness of the host, which ends with the announcement of the stop.
+fn readiness(app: &App) -> Readiness {
+    let mut readiness = app.documents.host().readiness();
+    if app.is_leaving.load(Ordering::Relaxed) && !readiness.reasons.contains(&Reason::Stopped) {
+        readiness.reasons.insert(0, Reason::Stopped);
+    }
+    readiness
 }
 
 /// Lists the documents that the user may read.
@@ -47,7 +75,11 @@ pub(super) async fn documents(State(app): State<Arc<App>>, caller: Caller) -> Re
 pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
     let host = app.documents.host();
-    let mut status = health::status(&host.status(), &host.readiness());
+    let mut status = health::status(&host.status(), &readiness(&app));
+    status["version"] = env!("CARGO_PKG_VERSION").into();
+    status["store_file_bytes"] = traffic::store_file_bytes(&app).await.into();
+    status["pages"] = app.followers.count(Kind::Page).into();
+    status["event_streams"] = app.followers.count(Kind::Stream).into();
     status["documents"] = host.document_count().into();
     status["documents_resting"] = host.resting().into();
     Ok(json_response(StatusCode::OK, &status))
@@ -55,6 +87,7 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
 
 pub(super) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
+    traffic::measure(&app).await;
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, app.metrics.text()).into_response())
 }

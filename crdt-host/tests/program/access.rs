@@ -1,9 +1,12 @@
 //! The rights of users.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use serde_json::json;
 
 use crate::replicas::{closed, connect};
-use crate::{Dir, Host, run, token};
+use crate::{Dir, Host, expect, finish, program, run, token};
 
 #[test]
 fn a_token_gives_the_rights_of_its_line_and_no_others() {
@@ -25,9 +28,13 @@ fn a_token_gives_the_rights_of_its_line_and_no_others() {
         assert_eq!(ask(&ann, &format!("PATCH /documents/{name}"), r#"{"n": 2}"#), write, "{name}");
         assert_eq!(host.ask(&format!("GET /documents/{name}"), "").0, 401);
     }
-    assert_eq!(ask(&ann, "GET /events/public/new", ""), 404, "a reader creates no document");
+    let mut waiting = host.events("/events/public/new", &ann);
+    assert_eq!(waiting.next().unwrap(), "null");
     let names = host.ask_with("GET /documents", &format!("Authorization: Bearer {ann}\r\n"), "");
     assert_eq!(names, (200, json!(["boards/1", "public/1"])));
+    assert_eq!(ask(&admin, "PUT /documents/public/new", "7"), 200);
+    assert_eq!(waiting.next().unwrap(), "7", "a reader can wait for a name");
+    assert_eq!(ask(&admin, "POST /admin/heal", ""), 403, "an operator only reads");
     for page in ["status", "metrics"] {
         assert_eq!([&admin, &ann].map(|token| ask(token, &format!("GET /{page}"), "")), [200, 403]);
     }
@@ -68,11 +75,73 @@ fn without_tokens_only_this_machine_is_served() {
     let text = String::from_utf8(refused.stderr).unwrap();
     assert!(refused.status.code() == Some(1) && text.contains("--tokens"), "{text}");
 
-    let host = Host::start(&dir.0, &["--origin", "https://app.example.org"]);
+    let host = Host::start(&dir.0, &["--origin", "https://app.example.org/"]);
     assert_eq!(host.ask_with("GET /documents", "Host: example.org\r\n", "").0, 403);
     assert_eq!(host.ask_with("GET /documents", "Origin: https://example.org\r\n", "").0, 403);
     let own = format!("Origin: http://{}\r\n", host.http);
     assert_eq!(host.ask_with("GET /documents", &own, "").0, 200);
     let (head, _) = host.exchange("OPTIONS /documents/a", "Origin: https://app.example.org\r\n", "");
     assert!(head.contains("access-control-allow-origin: https://app.example.org"), "{head}");
+}
+
+/// Returns the answer to a request as a plain `proxy_pass` of nginx sends it.
+fn through_proxy(host: &Host, path: &str, headers: &str) -> String {
+    let mut stream = TcpStream::connect(host.http).unwrap();
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n{headers}\r\n", host.http);
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    answer.split_once(' ').unwrap().1.to_owned()
+}
+
+#[test]
+fn without_tokens_a_proxy_gets_only_the_probes() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    assert!(through_proxy(&host, "/backup", "").starts_with("403"));
+    assert!(through_proxy(&host, "/ready", "").starts_with("200"));
+    for sign in ["X-Forwarded-For", "Forwarded", "Via", "X-Real-IP"] {
+        assert_eq!(host.ask_with("GET /documents", &format!("{sign}: x\r\n"), "").0, 403, "{sign}");
+    }
+    assert!(host.log().contains("no tokens"));
+    drop(host);
+    assert!(through_proxy(&Host::start(&dir.0, &["--trust-proxy"]), "/documents", "").starts_with("200"));
+    expect(&["--data", &dir.join("data"), "--http", "127.0.0.1:0", "--origin", "*"], 1, "--tokens");
+}
+
+#[test]
+fn with_tokens_own_pages_work_behind_a_proxy_and_foreign_ones_need_an_option() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let ann = token(&tokens, "ann", &["*=read"]);
+    let page = format!("Authorization: Bearer {ann}\r\nOrigin: https://app.example.org\r\n");
+    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    let ask = |host: &Host, more: &str| through_proxy(host, "/documents", &format!("{page}{more}"));
+    assert!(ask(&host, "Sec-Fetch-Site: same-origin\r\n").starts_with("200"));
+    assert!(ask(&host, "Sec-Fetch-Site: cross-site\r\n").starts_with("403"));
+    let unknown = ask(&host, "");
+    assert!(unknown.starts_with("200") && !unknown.contains("access-control"), "{unknown}");
+    assert_eq!(host.ask_with("GET /documents", &page, "").0, 403);
+    drop(host);
+    let host = Host::start(&dir.0, &["--tokens", &tokens, "--origin", "*"]);
+    assert!(ask(&host, "Sec-Fetch-Site: cross-site\r\n").contains("allow-origin: https://app.example.org"));
+}
+
+#[test]
+fn a_host_publishes_no_data_keys_or_tokens() {
+    let dir = Dir::new();
+    std::fs::create_dir(dir.join("site")).unwrap();
+    std::fs::write(dir.join("site/index.html"), "").unwrap();
+    token(&dir.join("site/tokens"), "ann", &["*=read"]);
+    for options in ["--pages .", "--pages site --tokens site/tokens", "--pages site --certs ./site/certs"] {
+        for command in [&[][..], &["doctor"]] {
+            let mut command = program(command);
+            let (code, text) =
+                finish(command.args(options.split(' ')).args(["--http", "127.0.0.1:0"]).current_dir(&dir.0));
+            assert!(code == 1 && text.contains("would publish"), "{options}: {text}");
+        }
+    }
+    let _host = Host::start(&dir.0.join("data"), &[]);
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&dir.0.join("data").metadata().unwrap()) & 0o777, 0o700);
 }

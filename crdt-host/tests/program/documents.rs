@@ -100,6 +100,9 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
         ("secret.txt", "no"),
         ("pages/index.html", "<p>home"),
         ("pages/.env", "no"),
+        ("pages/copy.redb", "no"),
+        ("pages/ca.key", "no"),
+        ("pages/packed.js", "1"),
         ("pages/sub/ä b.js", "1"),
         ("pages/sub/ä b.js.gz", "packed"),
         ("pages/index.html.br", "small"),
@@ -108,9 +111,18 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
     }
     #[cfg(unix)]
     std::os::unix::fs::symlink(dir.0.join("secret.txt"), pages.join("link.txt")).unwrap();
+    #[cfg(unix)]
+    for (link, target) in [("env.txt", ".env"), ("packed.js.gz", "../secret.txt")] {
+        std::os::unix::fs::symlink(target, pages.join(link)).unwrap();
+    }
     let host = Host::start(&dir.0, &["--pages", pages.to_str().unwrap()]);
     let (head, body) = host.exchange("GET /", "", "");
-    assert!(head.contains("content-type: text/html") && body == "<p>home", "{head}");
+    assert!(head.contains("content-type: text/html; charset=utf-8") && body == "<p>home", "{head}");
+    let tag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
+    let (head, _) =
+        host.exchange("GET /", &format!("If-None-Match: {tag}\r\nOrigin: {}\r\n", host.url()), "");
+    assert!(head.starts_with("HTTP/1.1 304") && head.contains("vary: accept-encoding"), "{head}");
+    assert_ne!(host.exchange("GET /packed.js", "Accept-Encoding: gzip\r\n", "").1, "no");
     let (head, body) = host.exchange("GET /sub/%C3%A4%20b.js", "", "");
     assert!(head.contains("content-type: text/javascript") && body == "1", "{head}");
     let (head, body) = host.exchange("GET /sub/%C3%A4%20b.js", "Accept-Encoding: br, gzip\r\n", "");
@@ -124,6 +136,9 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
         "/..%2fsecret.txt",
         "/.env",
         "/link.txt",
+        "/env.txt",
+        "/copy.redb",
+        "/ca.key",
         "//secret.txt",
         "/sub",
     ] {
@@ -131,4 +146,55 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
         assert!(status == 404 && answer != "no", "{path}: {status} {answer}");
     }
     assert_eq!(host.ask("GET /documents", ""), (200, json!([])));
+}
+
+#[test]
+fn every_accepted_number_comes_back_equal() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let mut sent = vec![13.600_000_000_000_001, 5e-324, f64::MAX, 1.234_567_890_123_456_8e20];
+    sent.extend((1..300).map(|n| f64::from(n).sin() * 180.0));
+    let texts: Vec<String> = sent.iter().map(f64::to_string).collect();
+    host.change("PUT /documents/a", &format!("[{}]", texts.join(",")));
+    // The standard library reads the answer, and not the parser under test.
+    let (_, body) = host.exchange("GET /documents/a", "", "");
+    let back = body.trim().trim_matches(['[', ']']).split(',').map(|number| number.parse::<f64>().unwrap());
+    assert_eq!(back.collect::<Vec<_>>(), sent);
+    host.change("PUT /documents/b", r#"["\" 1e-400", 18446744073709551615, 18446744073709551616, 0e-400]"#);
+    for number in ["18446744073709551617", "-9223372036854775809", "1e-400", "1e400"] {
+        assert_eq!(host.ask("PUT /documents/b", &format!(r#"["\\", {number}]"#)).0, 400, "{number}");
+    }
+}
+
+#[test]
+fn only_a_successful_write_creates_a_document() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--max-documents", "1", "--max-update-bytes", "2000"]);
+    let mut waiting = host.events("/events/real?changes=true", "");
+    assert_eq!(waiting.next().unwrap(), "null");
+    assert_eq!(host.events("/events/followed", "").next().unwrap(), "null");
+    host.change("DELETE /documents/deleted", "");
+    host.change("POST /documents/unchanged", "[]");
+    assert_eq!(
+        host.ask("POST /documents/refused", r#"[{"op": "move", "at": "/a", "from": 3, "to": 1}]"#).0,
+        409
+    );
+    assert_eq!(host.ask("PUT /documents/large", &json!("x".repeat(3000)).to_string()).0, 413);
+    assert_eq!(host.get("/documents"), json!([]));
+    host.change("PUT /documents/real", "1");
+    assert_eq!(waiting.next().unwrap(), r#"[{"op":"set","at":"","value":1}]"#);
+}
+
+#[test]
+fn a_gathered_commit_is_named_in_the_answer_and_stored_at_the_stop() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--commit", "gathered", "--commit-interval", "3600"]);
+    let gathered = (200, json!({ "stored": false, "copies": 0, "commit": "gathered" }));
+    assert_eq!(host.ask("PUT /documents/a?commit=now", "1"), (200, json!({ "stored": true, "copies": 0 })));
+    assert_eq!(host.ask("PUT /documents/a", "2"), gathered);
+    assert!(host.stop());
+    let host = Host::start(&dir.0, &[]);
+    assert_eq!(host.get("/documents/a"), 2);
+    assert_eq!(host.ask("PUT /documents/a?commit=gathered", "3"), gathered);
+    assert_eq!(host.ask("PUT /documents/a?commit=never", "4").0, 400);
 }

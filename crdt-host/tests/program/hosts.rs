@@ -82,7 +82,6 @@ fn a_running_host_sends_a_backup_to_an_operator_who_may_read_everything() {
     std::fs::create_dir(&restored).unwrap();
     std::fs::write(restored.join("documents.redb"), &answer[body..]).unwrap();
     assert_eq!(Host::start(&restored, &[]).get("/documents/a"), json!({ "n": 1 }));
-    assert!(!dir.0.join("backup.redb").exists());
 }
 
 #[test]
@@ -107,6 +106,8 @@ fn a_host_with_a_certificate_serves_https() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("[]\n"), "{answer}");
+    let url = format!("https://localhost:{}", host.http.port());
+    crate::expect(&["status", "--url", &url, "--url-ca", &cert], 0, "no problems");
     assert!(host.stop());
     let refused = run(&["--tls-cert", &cert, "--data", &dir.join("data")]);
     assert!(String::from_utf8(refused.stderr).unwrap().contains("--tls-key"));

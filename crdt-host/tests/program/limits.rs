@@ -1,8 +1,10 @@
 //! Requests beyond a limit.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 
-use crate::{Dir, Host};
+use crate::replicas::{closed, connect};
+use crate::{Dir, Host, token};
 
 #[test]
 fn a_request_beyond_a_limit_is_refused_with_the_limit() {
@@ -35,16 +37,52 @@ fn a_request_beyond_a_limit_is_refused_with_the_limit() {
     let mut first = BufReader::new(first).lines().map(Result::unwrap);
     assert!(first.any(|line| line == "data: null"));
     refused("GET /events/b", "", 503, "1 event streams");
+    host.change("PUT /documents/b", "1");
     refused("PUT /documents/c", "1", 507, "2 documents");
+    assert!(host.log().lines().any(|line| line.contains("WARN") && line.contains("507")), "{}", host.log());
     assert_eq!(host.get("/documents/a"), 1);
 }
 
 #[test]
-fn a_user_who_sends_too_many_requests_waits() {
+fn a_user_beyond_the_rate_is_refused_on_every_route() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, &["--max-rate", "1"]);
-    let answers: Vec<u16> = (0..14).map(|_| host.ask("GET /documents", "").0).collect();
-    assert_eq!(answers[..10], [200; 10]);
-    assert!(answers[10..].contains(&429), "{answers:?}");
-    assert_eq!(host.ask("GET /ready", "").0, 200);
+    // With this rate, the result does not depend on the speed of the test.
+    let host = Host::start(&dir.0, &["--max-rate", "0"]);
+    assert_eq!(host.ask("GET /documents", "").0, 429);
+    assert_eq!(closed(&mut connect(&host, "a", "")), 1013);
+    assert_eq!([host.ask("GET /ready", "").0, host.ask("GET /live", "").0], [200; 2]);
+}
+
+#[test]
+fn a_socket_keeps_its_connection_and_sends_little_without_a_token() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let ann = token(&tokens, "ann", &["*=write", "operator"]);
+    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    let mut pages = [(); 3].map(|()| connect(&host, "a", &ann));
+    assert!(pages.iter_mut().all(|page| page.read().unwrap().is_text()));
+    let (_, metrics) = host.exchange(&format!("GET /metrics?token={ann}"), "", "");
+    assert!(metrics.contains("crdt_host_http_connections{node=\"host\"} 4\n"), "{metrics}");
+
+    let address = format!("ws://{}/replicas/a", host.http);
+    let (mut socket, _) = tungstenite::client(address, TcpStream::connect(host.http).unwrap()).unwrap();
+    let head = [&[0x81, 0xff][..], &(4_u64 << 20).to_be_bytes(), &[0; 4]].concat();
+    socket.get_mut().write_all(&[head, vec![b' '; 30_000]].concat()).unwrap();
+    let mut answer = Vec::new();
+    // The unread rest can reset the connection.
+    let _ = socket.get_mut().read_to_end(&mut answer);
+    assert!(!String::from_utf8_lossy(&answer).contains("in time"), "the host waited for all 4 MiB");
+}
+
+#[test]
+fn one_user_does_not_take_all_places() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let [ann, bob] = ["ann", "bob"].map(|name| token(&tokens, name, &["*=write"]));
+    let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-followers", "2"]);
+    let mut first = connect(&host, "a", &bob);
+    assert!(first.read().unwrap().is_text());
+    assert_eq!(closed(&mut connect(&host, "a", &bob)), 1013);
+    assert_eq!(host.ask(&format!("GET /events/a?token={bob}"), "").0, 503);
+    assert_eq!(host.events("/events/a", &ann).next().unwrap(), "null");
 }

@@ -2,31 +2,32 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod access;
+mod backups;
+mod commands;
 mod documents;
 mod hosts;
 mod limits;
+mod monitoring;
 mod replicas;
+mod stop;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tempfile::{NamedTempFile, TempDir};
 
 /// A directory that disappears with its test.
-struct Dir(PathBuf);
+struct Dir(PathBuf, #[expect(dead_code, reason = "it removes the directory")] TempDir);
 
 impl Dir {
     fn new() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let dir = std::env::temp_dir().join(format!("crdt-host-{}-{number}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
+        let dir = tempfile::tempdir().unwrap();
+        Self(dir.path().to_owned(), dir)
     }
 
     fn join(&self, name: &str) -> String {
@@ -34,16 +35,32 @@ impl Dir {
     }
 }
 
-impl Drop for Dir {
-    fn drop(&mut self) {
-        // A leftover directory does not matter.
-        let _ = fs::remove_dir_all(&self.0);
+/// Waits until a condition holds. The limit only ends a test that has failed.
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let end = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < end, "waited in vain for {what}");
+        std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Returns the exit code and both outputs of a command.
+fn finish(command: &mut Command) -> (i32, String) {
+    let Output { status, stdout, stderr } = command.output().unwrap();
+    (status.code().unwrap(), String::from_utf8([stdout, stderr].concat()).unwrap())
+}
+
+/// Runs the program, and checks its exit code and a part of its output.
+#[track_caller]
+fn expect(arguments: &[&str], code: i32, text: &str) -> String {
+    let (found, output) = finish(&mut program(arguments));
+    assert!(found == code && output.contains(text), "{arguments:?}: {found}, {output}");
+    output
 }
 
 fn program(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_crdt-host"));
-    command.args(arguments).stdin(Stdio::null());
+    command.args(arguments).stdin(Stdio::null()).env_remove("RUST_LOG").env("CRDT_HOST_STOP_NOTICE", "0");
     command
 }
 
@@ -63,28 +80,39 @@ struct Host {
     process: Child,
     http: SocketAddr,
     links: String,
+    log: NamedTempFile,
 }
 
 impl Host {
     /// Starts a host on free ports of this machine.
     fn start(data: &Path, more: &[&str]) -> Self {
         let data = data.to_str().unwrap();
-        let mut process = program(&[&["--data", data, "--http", "127.0.0.1:0"], more].concat())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
+        Self::spawn(&mut program(&[&["--data", data, "--http", "127.0.0.1:0"], more].concat()))
+    }
+
+    fn spawn(command: &mut Command) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        let mut process = command.stdout(Stdio::piped()).stderr(log.reopen().unwrap()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        assert!(!line.is_empty(), "{}", fs::read_to_string(&log).unwrap());
         let (_, addresses) = line.trim().split_once("://").unwrap();
         let (http, links) = addresses.split_once(" and links on ").unwrap();
-        Self { process, http: http.parse().unwrap(), links: links.to_owned() }
+        Self { process, http: http.parse().unwrap(), links: links.to_owned(), log }
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap()
+    }
+
+    fn url(&self) -> String {
+        format!("http://{}", self.http)
     }
 
     /// Sends a request and returns the open connection.
     fn send(&self, line: &str, headers: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.http).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         let host =
             if headers.contains("Host: ") { String::new() } else { format!("Host: {}\r\n", self.http) };
         let kind = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };

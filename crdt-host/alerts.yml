@@ -1,0 +1,70 @@
+# Alert rules for Prometheus. Scrape /metrics of each host in a job with the name crdt-host.
+groups:
+  - name: crdt-host
+    rules:
+      - alert: HostDown
+        expr: up{job="crdt-host"} == 0
+        for: 2m
+        annotations:
+          summary: Prometheus cannot read the metrics. Check the service and the token.
+      - alert: HostNotReady
+        expr: crdt_sync_ready == 0
+        for: 5m
+        annotations:
+          summary: The host must not get requests. Run `crdt-host status`.
+      - alert: StoreFailing
+        expr: crdt_sync_store_healthy == 0
+        for: 1m
+        annotations:
+          summary: No new write is durable. Free space, or repair the disk.
+      - alert: StoreBehind
+        expr: delta(crdt_sync_updates_not_durable[5m]) > 100
+        for: 10m
+        annotations:
+          summary: The disk is slower than the writes. Use a faster disk, or write less.
+      - alert: CertificateEnds
+        expr: crdt_sync_certificate_end_timestamp_seconds - time() < 14 * 86400
+        annotations:
+          summary: The certificate for links ends within two weeks. Renew it.
+      - alert: MemberMissing
+        expr: crdt_sync_members_missed > 0
+        for: 10m
+        annotations:
+          summary: No host reaches a member. Start it, or retire it.
+      - alert: PeerBehind
+        expr: crdt_sync_peer_lag_seconds_max > 30
+        for: 2m
+        annotations:
+          summary: A peer lacks changes. Check its CPU, its disk and the network.
+      - alert: ReplicasDiverged
+        expr: increase(crdt_sync_divergences_total[1h]) > 0
+        annotations:
+          summary: Two hosts had the same updates and different data. Test their memory, then report a bug.
+      - alert: DuplicateName
+        expr: increase(crdt_sync_duplicate_names_total[5m]) > 0
+        annotations:
+          summary: Two running hosts have the same name. Give one of them its own certificate.
+      - alert: ClockAhead
+        expr: increase(crdt_sync_drifts_total[10m]) > 0
+        annotations:
+          summary: A clock is more than one minute ahead. Check NTP on all machines.
+      - alert: ReplicationLimitNear
+        expr: crdt_sync_limit_use > 0.8
+        for: 5m
+        annotations:
+          summary: Raise the option in the label `limit`, on one host after the other.
+      - alert: ClientLimitNear
+        expr: crdt_host_limit_use > 0.8
+        for: 5m
+        annotations:
+          summary: Raise the option in the label `limit`.
+      - alert: RequestsFailing
+        expr: increase(crdt_host_http_requests_total{route!~"ready|live",status=~"5.."}[10m]) > 0
+        for: 5m
+        annotations:
+          summary: The host answers requests with an error. Read its log.
+      - alert: RequestsSlow
+        expr: histogram_quantile(0.99, rate(crdt_host_http_request_duration_seconds_bucket{route="documents"}[5m])) > 1
+        for: 10m
+        annotations:
+          summary: One in a hundred requests takes more than a second. Check the disk and the peers.

@@ -1,0 +1,40 @@
+//! The command `certs`.
+
+use std::path::Path;
+
+use crdt_host::certificates;
+
+use super::print;
+use super::settings::{CLUSTER, Settings};
+
+/// Makes or renews certificates, and prints a line for each name.
+pub(crate) fn make(settings: &Settings, dir: &Path, names: &[String]) -> Result<(), String> {
+    let cluster = cluster(settings, dir)?;
+    let line = |name: &String| match (dir.join(format!("{name}.pem")).exists(), settings.renews) {
+        (true, false) => format!("{name}: kept; --renew replaces it\n"),
+        (true, true) => format!("{name}: renewed for the cluster {cluster}\n"),
+        (false, _) => format!("{name}: made for the cluster {cluster}\n"),
+    };
+    let lines: String = names.iter().map(line).collect();
+    if settings.renews {
+        certificates::renew(&cluster, dir, names)?;
+    } else {
+        certificates::make(&cluster, dir, names)?;
+    }
+    print(&lines)
+}
+
+/// Returns the cluster for new certificates in a directory. Hosts of different clusters refuse each other.
+pub(crate) fn cluster(settings: &Settings, dir: &Path) -> Result<String, String> {
+    if let Some(cluster) = &settings.cluster {
+        return Ok(cluster.clone());
+    }
+    let found = certificates::clusters(dir);
+    if found.len() > 1 {
+        return Err(format!(
+            "{} has certificates of the clusters {found:?}; choose one with --cluster",
+            dir.display()
+        ));
+    }
+    Ok(found.into_iter().next().unwrap_or_else(|| CLUSTER.to_owned()))
+}

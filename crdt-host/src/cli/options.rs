@@ -1,0 +1,208 @@
+//! The table of all options. It drives the parser, the environment variables and the help.
+
+use std::ffi::OsStr;
+use std::fmt::Display;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crdt_host::http::{Commit, parse_origin};
+
+use super::settings::Settings;
+
+/// One option.
+pub(crate) struct Opt {
+    pub(crate) name: &'static str,
+    /// The value in the help. It is empty for a flag, and ends with `...` if the option can be repeated.
+    pub(crate) value: &'static str,
+    pub(crate) help: &'static str,
+    pub(crate) set: fn(&mut Settings, &OsStr) -> Result<(), String>,
+}
+
+impl Opt {
+    pub(crate) fn variable(&self) -> String {
+        format!("CRDT_HOST_{}", self.name.to_ascii_uppercase().replace('-', "_"))
+    }
+
+    pub(crate) fn is_flag(&self) -> bool {
+        self.value.is_empty()
+    }
+
+    pub(crate) fn is_list(&self) -> bool {
+        self.value.ends_with("...")
+    }
+}
+
+/// Makes a row for each `NAME VALUE, FIELD = PARSER, HELP;`. With `+=`, the option adds to a list.
+macro_rules! options {
+    ($($name:literal $value:literal, $($field:ident).+ $(= $parse:ident)? $(+= $item:ident)?, $help:literal;)+) => {
+        &[$(Opt {
+            name: $name,
+            value: $value,
+            help: $help,
+            set: |settings, value| {
+                let field = &mut settings.$($field).+;
+                $(*field = $parse(value)?.into();)?
+                $(field.push($item(value)?);)?
+                Ok(())
+            },
+        }),+]
+    };
+}
+
+/// The options of a host, by topic.
+pub(crate) const HOST: [(&str, &[Opt]); 4] = [
+    (
+        "Data and HTTP",
+        options! {
+            "data" "DIR", data = path, "the directory for documents; default crdt-data";
+            "http" "ADDRESS", http = address, "where to serve HTTP; default 127.0.0.1:8080. Others than loopback need --tokens";
+            "pages" "DIR", pages = path, "a folder with a web site. The host serves it to everybody who can connect";
+            "tokens" "FILE", tokens = path, "the users; every request then needs a token";
+            "tls-cert" "FILE", tls_cert = path, "the certificate for HTTPS, with its intermediate authorities";
+            "tls-key" "FILE", tls_key = path, "the key of this certificate";
+            "origin" "URL...", origins += origin, "a web site whose pages may send requests, or * for all if there are tokens";
+            "trust-proxy" "", trusts_proxy = flag, "without tokens, give all rights to requests from a proxy that checks users";
+            "commit" "now|gathered", commit = commit, "store a change before the answer, or later with others; default now";
+            "commit-interval" "SECONDS", commit_interval = seconds, "the longest wait for a gathered commit; default 2";
+            "log-format" "text|json", logs_json = is_json, "the form of log lines; default text. RUST_LOG sets the level";
+            "stop-notice" "SECONDS", stop_notice = seconds, "how long /ready gives 503 before the port closes; default 1";
+            "stop-timeout" "SECONDS", net.drain_timeout = seconds, "the time to hand all documents to a peer; default 5";
+        },
+    ),
+    (
+        "Cluster",
+        options! {
+            "name" "NAME", name = text, "the name of this host; default host";
+            "cluster" "NAME", cluster = text, "the name of the cluster; default that of the certificates, or crdt-host";
+            "certs" "DIR", certs = path, "has ca.pem, NAME.pem and NAME.key; by default the host makes them in DATA/certs";
+            "listen" "ADDRESS", listen = address, "where other hosts connect (UDP); default 127.0.0.1:0";
+            "peer" "HOST:PORT...", peers += text, "another host; one is enough. NAME@HOST:PORT also checks its name";
+            "advertise" "HOST:PORT...", config.advertise += text, "the address of this host for others, behind port forwarding";
+            "allow-from" "NETWORK...", allowed += text, "accept links only from these networks, such as 10.0.0.0/8";
+            "revoke" "NAME...", revoked += text, "refuse the host with this name";
+            "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 50 hosts";
+            "only-peers" "", net.dial_members = negated_flag, "dial only the hosts of --peer, and no other members";
+        },
+    ),
+    (
+        "Limits for clients",
+        options! {
+            "max-request" "BYTES", limits.request_bytes = count, "the largest request; default 1048576";
+            "max-rate" "NUMBER", limits.rate = rate, "requests per second and user; default 200";
+            "max-connections" "NUMBER", limits.connections = places, "connections, with event streams and pages; default 2048";
+            "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
+            "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
+            "max-documents" "NUMBER", documents = count, "documents; default 10000";
+        },
+    ),
+    (
+        "Limits for replication (logs write these names with `_`)",
+        options! {
+            "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 1048576";
+            "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 4194304";
+            "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 16777216";
+            "max-peers" "NUMBER", config.max_peers = count, "links; default 128";
+            "max-members" "NUMBER", config.max_members = count, "names of members, with retired ones; default 10000";
+            "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids in a document; default 16384";
+            "max-runs" "NUMBER", config.max_runs = count, "expected runs of update ids, at least --max-replicas; default 32768";
+            "max-donor-walks" "NUMBER", config.max_donor_walks = count, "outgoing state transfers of a document; default 4";
+            "max-chatter" "NUMBER", config.max_chatter = rate, "frames per second and peer without new data; default 20000";
+            "max-drift" "SECONDS", config.max_drift = seconds, "how far a timestamp may be ahead; default 60";
+            "log-bytes" "BYTES", config.log_bytes = count, "recent updates in memory; one change must fit; default 67108864";
+            "pinned-bytes" "BYTES", config.pinned_bytes = count, "further updates during a state transfer; default 67108864";
+            "awake-bytes" "BYTES", net.awake_bytes = count, "memory for documents that peers use; default 1073741824";
+            "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
+            "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "concurrent handshakes of one address; default 16";
+            "idle-timeout" "SECONDS", net.idle_timeout = seconds, "a silent link is lost after this time; default 10";
+            "keep-alive" "SECONDS", net.keep_alive = seconds, "at most half of --idle-timeout; default 5";
+            "missed-after" "SECONDS", config.missed_after = seconds, "a member without a link is missing after this; default 10";
+        },
+    ),
+];
+
+/// The options that only other commands have.
+pub(crate) const COMMANDS: (&str, &[Opt]) = (
+    "Other commands",
+    options! {
+        "url" "URL", url = text, "the running host; default the address of --http";
+        "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default /etc/ssl/certs/ca-certificates.crt";
+        "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
+        "token-file" "FILE", token_file = path, "a file with this token";
+        "renew" "", renews = flag, "certs: replace the certificates of these names";
+        "gone-for-good" "", is_gone_for_good = flag, "retire: confirm that the host has stopped and never starts again";
+    },
+);
+
+pub(crate) fn all() -> impl Iterator<Item = &'static Opt> {
+    HOST.into_iter().chain([COMMANDS]).flat_map(|(_, options)| options)
+}
+
+fn path(value: &OsStr) -> Result<std::path::PathBuf, String> {
+    if value.is_empty() { Err("the path is empty".to_owned()) } else { Ok(value.into()) }
+}
+
+fn parsed<T: FromStr<Err: Display>>(value: &OsStr) -> Result<T, String> {
+    value.to_str().ok_or("the value is not UTF-8")?.parse().map_err(|error: T::Err| error.to_string())
+}
+
+fn text(value: &OsStr) -> Result<String, String> {
+    parsed(value)
+}
+
+fn address(value: &OsStr) -> Result<std::net::SocketAddr, String> {
+    parsed(value)
+}
+
+fn count(value: &OsStr) -> Result<usize, String> {
+    parsed(value)
+}
+
+fn rate(value: &OsStr) -> Result<u32, String> {
+    parsed(value)
+}
+
+fn places(value: &OsStr) -> Result<usize, String> {
+    let places = count(value)?;
+    if (1..=100_000_000).contains(&places) { Ok(places) } else { Err("use 1 to 100000000".to_owned()) }
+}
+
+fn seconds(value: &OsStr) -> Result<Duration, String> {
+    let seconds: f64 = parsed(value)?;
+    if (0.0..=86_400.0).contains(&seconds) {
+        Ok(Duration::from_secs_f64(seconds))
+    } else {
+        Err("use 0 to 86400".to_owned())
+    }
+}
+
+fn origin(value: &OsStr) -> Result<String, String> {
+    parse_origin(&text(value)?)
+}
+
+fn flag(value: &OsStr) -> Result<bool, String> {
+    match text(value)?.as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err("use true or false".to_owned()),
+    }
+}
+
+fn negated_flag(value: &OsStr) -> Result<bool, String> {
+    Ok(!flag(value)?)
+}
+
+fn commit(value: &OsStr) -> Result<Commit, String> {
+    match text(value)?.as_str() {
+        "now" => Ok(Commit::Now),
+        "gathered" => Ok(Commit::Gathered),
+        _ => Err("use now or gathered".to_owned()),
+    }
+}
+
+fn is_json(value: &OsStr) -> Result<bool, String> {
+    match text(value)?.as_str() {
+        "text" => Ok(false),
+        "json" => Ok(true),
+        _ => Err("use text or json".to_owned()),
+    }
+}

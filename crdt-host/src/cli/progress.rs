@@ -1,0 +1,47 @@
+//! The progress of a long copy, on the standard error.
+
+use std::io::{IsTerminal, Write, stderr};
+use std::time::{Duration, Instant};
+
+use super::megabytes;
+
+/// Shows the copied bytes. A terminal gets one line that changes, and a log gets a line every few seconds.
+pub(crate) struct Progress {
+    verb: &'static str,
+    total: u64,
+    is_terminal: bool,
+    /// The time and the bytes of the last line.
+    shown: Option<(Instant, u64)>,
+}
+
+impl Progress {
+    pub(crate) fn new(verb: &'static str, total: u64) -> Self {
+        Self { verb, total, is_terminal: stderr().is_terminal(), shown: None }
+    }
+
+    pub(crate) fn show(&mut self, done: u64) {
+        let pause = Duration::from_millis(if self.is_terminal { 100 } else { 2_000 });
+        if self.shown.is_some_and(|(at, shown)| shown == done || done < self.total && at.elapsed() < pause) {
+            return;
+        }
+        self.shown = Some((Instant::now(), done));
+        let (start, end) = if self.is_terminal { ("\r", "") } else { ("", "\n") };
+        let percent = done.saturating_mul(100) / self.total.max(1);
+        // The copy continues without a reader of its progress.
+        let _ = write!(
+            stderr(),
+            "{start}{} {} of {} ({percent} %){end}",
+            self.verb,
+            megabytes(done),
+            megabytes(self.total)
+        );
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        if self.is_terminal && self.shown.is_some() {
+            let _ = writeln!(stderr());
+        }
+    }
+}

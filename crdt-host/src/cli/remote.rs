@@ -1,0 +1,149 @@
+//! Requests to a running host.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Method, Request, Response, Uri, header};
+use crdt_host::health::one_line;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::settings::Settings;
+use super::{block_on, print, text};
+
+/// The longest wait for the host. It reads all documents before it begins a backup.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+/// The time for a connection.
+const CONNECT: Duration = Duration::from_secs(10);
+/// The largest JSON answer in bytes.
+const MAX_ANSWER: usize = 32 << 20;
+
+/// Runs a command below `/admin`, and prints its result.
+pub(crate) fn command(settings: &Settings, command: &str, argument: Option<&str>) -> Result<(), String> {
+    let argument = argument.map(|argument| format!("/{}", encoded(argument))).unwrap_or_default();
+    let answer = ask(settings, Method::POST, &format!("/admin/{command}{argument}"))?;
+    print(&format!("{}\n", one_line(answer["result"].as_str().ok_or("the answer is not from crdt-host")?)))
+}
+
+/// Returns the JSON of a successful answer.
+pub(crate) fn ask(settings: &Settings, method: Method, path: &str) -> Result<Value, String> {
+    block_on(async { json(request(settings, method, path).await?.into_body()).await })
+}
+
+/// Returns a successful answer.
+pub(crate) async fn request(
+    settings: &Settings,
+    method: Method,
+    path: &str,
+) -> Result<Response<Body>, String> {
+    let base = url(settings);
+    let uri = format!("{}{path}", base.trim_end_matches('/')).parse::<Uri>().ok();
+    let uri = uri
+        .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && !base.contains(['?', '#', '@']));
+    let uri = uri.ok_or("--url takes an address such as http://127.0.0.1:8080")?;
+    let host = uri.authority().map_or("", |authority| authority.as_str());
+    let mut request = Request::builder().method(method).uri(uri.path()).header(header::HOST, host);
+    if let Some(token) = token(settings)? {
+        request = request
+            .header(header::AUTHORIZATION, format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()));
+    }
+    let request = request.body(Body::empty()).map_err(|_| "the token has invalid characters")?;
+    let response = timeout(PATIENCE, exchange(settings, &uri, request))
+        .await
+        .unwrap_or_else(|_| Err("timed out".to_owned()));
+    let response =
+        response.map_err(|error| format!("no answer from {base}: {error}; --url names the host"))?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(response);
+    }
+    let answer = json(response.into_body()).await.unwrap_or_default();
+    let reason = match status.as_u16() {
+        401 => "set CRDT_HOST_TOKEN or --token-file to a valid token",
+        _ => answer["error"].as_str().unwrap_or("the server is no crdt-host of this version"),
+    };
+    Err(format!("{base} answers {status}: {reason}"))
+}
+
+async fn exchange(settings: &Settings, uri: &Uri, request: Request<Body>) -> Result<Response<Body>, String> {
+    let is_https = uri.scheme_str() == Some("https");
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
+    let stream =
+        timeout(CONNECT, TcpStream::connect((host, port))).await.map_err(|_| "timed out")?.map_err(text)?;
+    if !is_https {
+        return send(stream, request).await;
+    }
+    let name = ServerName::try_from(host.to_owned()).map_err(text)?;
+    send(connector(settings)?.connect(name, stream).await.map_err(text)?, request).await
+}
+
+async fn send(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: Request<Body>,
+) -> Result<Response<Body>, String> {
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+    // The answer and its body report the errors of the connection.
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await.map_err(text)?.map(Body::new))
+}
+
+fn connector(settings: &Settings) -> Result<TlsConnector, String> {
+    let certs =
+        CertificateDer::pem_file_iter(&settings.url_ca).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(
+        certs.map_err(|error| format!("--url-ca {}: {error}", settings.url_ca.display()))?,
+    );
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().map_err(text)?;
+    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
+}
+
+async fn json(body: Body) -> Result<Value, String> {
+    let bytes = timeout(PATIENCE, to_bytes(body, MAX_ANSWER))
+        .await
+        .map_err(|_| "the answer timed out")?
+        .map_err(text)?;
+    serde_json::from_slice(&bytes).map_err(|_| "the answer is not from crdt-host".to_owned())
+}
+
+/// Returns `--url`, or the address at which a host with these settings answers on this machine.
+fn url(settings: &Settings) -> String {
+    let mut address = settings.http;
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    let scheme = if settings.tls_cert.is_some() { "https" } else { "http" };
+    settings.url.clone().unwrap_or_else(|| format!("{scheme}://{address}"))
+}
+
+fn token(settings: &Settings) -> Result<Option<String>, String> {
+    match (&settings.token, &settings.token_file) {
+        (Some(_), Some(_)) => Err("a token and a token file are both set; use one of them".to_owned()),
+        (None, Some(file)) => std::fs::read_to_string(file)
+            .map(Some)
+            .map_err(|error| format!("cannot read {}: {error}", file.display())),
+        (token, None) => Ok(token.clone()),
+    }
+}
+
+/// Returns a text as one part of a path.
+fn encoded(text: &str) -> String {
+    let byte = |byte: u8| {
+        if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    text.bytes().map(byte).collect()
+}

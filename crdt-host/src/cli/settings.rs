@@ -1,0 +1,198 @@
+//! The values of all options, and the files that they name.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use crdt_host::access::{Tokens, User};
+use crdt_host::http::{Commit, Limits, Users, revoked_in};
+use crdt_host::tls::Tls;
+use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
+
+/// The cluster in new certificates.
+pub(crate) const CLUSTER: &str = "crdt-host";
+
+/// The values of all options. `options.rs` describes them.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) data: PathBuf,
+    pub(crate) http: SocketAddr,
+    pub(crate) pages: Option<PathBuf>,
+    pub(crate) tokens: Option<PathBuf>,
+    pub(crate) tls_cert: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
+    pub(crate) origins: Vec<String>,
+    pub(crate) trusts_proxy: bool,
+    pub(crate) logs_json: bool,
+    pub(crate) commit: Commit,
+    pub(crate) commit_interval: Duration,
+    pub(crate) stop_notice: Duration,
+    pub(crate) name: String,
+    pub(crate) cluster: Option<String>,
+    pub(crate) listen: SocketAddr,
+    pub(crate) peers: Vec<String>,
+    /// `None` for the default directory, in which the first start makes certificates.
+    pub(crate) certs: Option<PathBuf>,
+    pub(crate) revoked: Vec<String>,
+    pub(crate) allowed: Vec<String>,
+    pub(crate) documents: usize,
+    pub(crate) limits: Limits,
+    /// Its cluster is replaced with that of the certificate.
+    pub(crate) config: Config,
+    pub(crate) net: NetConfig,
+    pub(crate) url: Option<String>,
+    pub(crate) url_ca: PathBuf,
+    pub(crate) token: Option<String>,
+    pub(crate) token_file: Option<PathBuf>,
+    pub(crate) renews: bool,
+    pub(crate) is_gone_for_good: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let mut net = NetConfig::default();
+        net.drain_timeout = Duration::from_secs(5);
+        Self {
+            data: "crdt-data".into(),
+            http: ([127, 0, 0, 1], 8080).into(),
+            pages: None,
+            tokens: None,
+            tls_cert: None,
+            tls_key: None,
+            origins: Vec::new(),
+            trusts_proxy: false,
+            logs_json: false,
+            commit: Commit::Now,
+            commit_interval: Duration::from_secs(2),
+            stop_notice: Duration::from_secs(1),
+            name: "host".to_owned(),
+            cluster: None,
+            listen: ([127, 0, 0, 1], 0).into(),
+            peers: Vec::new(),
+            certs: None,
+            revoked: Vec::new(),
+            allowed: Vec::new(),
+            documents: 10_000,
+            limits: Limits::default(),
+            config: Config::new(CLUSTER),
+            net,
+            url: None,
+            url_ca: "/etc/ssl/certs/ca-certificates.crt".into(),
+            token: None,
+            token_file: None,
+            renews: false,
+            is_gone_for_good: false,
+        }
+    }
+}
+
+impl Settings {
+    pub(crate) fn store_file(&self) -> PathBuf {
+        self.data.join("documents.redb")
+    }
+
+    pub(crate) fn revoked_file(&self) -> PathBuf {
+        self.data.join("revoked.txt")
+    }
+
+    pub(crate) fn certs_dir(&self) -> PathBuf {
+        self.certs.clone().unwrap_or_else(|| self.data.join("certs"))
+    }
+
+    /// Returns whether the next start makes the certificate of the host.
+    pub(crate) fn lacks_certificate(&self) -> bool {
+        self.certs.is_none() && !self.certs_dir().join(format!("{}.pem", self.name)).exists()
+    }
+
+    /// Makes the data directory if it is missing. Only its owner can enter it.
+    pub(crate) fn make_data_dir(&self) -> Result<(), String> {
+        let mut builder = std::fs::DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        let made = builder.recursive(true).create(&self.data);
+        made.map_err(|error| format!("cannot make {}: {error}", self.data.display()))
+    }
+
+    pub(crate) fn identity(&self) -> Result<Identity, String> {
+        let identity = Identity::load(self.certs_dir(), &self.name).map_err(|error| error.to_string())?;
+        match &self.cluster {
+            Some(cluster) if cluster != identity.cluster() => Err(format!(
+                "the certificate is for the cluster {:?}, and --cluster names {cluster:?}",
+                identity.cluster()
+            )),
+            _ => Ok(identity),
+        }
+    }
+
+    /// Returns the builder of the host, without its address, its peers and its store.
+    pub(crate) fn builder(&self, identity: Identity) -> Result<HostBuilder, String> {
+        let mut config = self.config.clone();
+        identity.cluster().clone_into(&mut config.cluster);
+        let builder = Host::builder().identity(identity).config(config).net(self.net.clone()).keep_all();
+        Ok(builder
+            .allow_from(&self.allowed)
+            .revoked(&self.revoked)
+            .revoked(revoked_in(&self.revoked_file())?))
+    }
+
+    /// Returns the address of each peer, and its name if the option has one.
+    pub(crate) fn named_peers(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        self.peers.iter().map(|peer| {
+            peer.split_once('@').map_or((peer.as_str(), None), |(name, address)| (address, Some(name)))
+        })
+    }
+
+    /// Returns the certificate for HTTPS, if there is one.
+    pub(crate) fn tls(&self) -> Result<Option<Tls>, String> {
+        match (&self.tls_cert, &self.tls_key) {
+            (Some(cert), Some(key)) => Tls::load(cert, key).map(Some),
+            (None, None) => Ok(None),
+            _ => Err("HTTPS needs both --tls-cert FILE and --tls-key FILE".to_owned()),
+        }
+    }
+
+    /// Returns the users. Without a token file, only this machine may connect.
+    pub(crate) fn users(&self) -> Result<Users, String> {
+        let advice = "make some with `crdt-host token`, and start the host with --tokens FILE";
+        match &self.tokens {
+            Some(path) => Ok(Users::File { path: path.clone(), tokens: RwLock::new(Tokens::load(path)?) }),
+            None if !self.http.ip().is_loopback() => {
+                Err(format!("other machines can reach {}, so their users need tokens: {advice}", self.http))
+            }
+            None if self.origins.iter().any(|origin| origin == "*") => {
+                Err(format!("--origin '*' opens the host to every web site, so users need tokens: {advice}"))
+            }
+            None => Ok(Users::Local(Arc::new(User::local()))),
+        }
+    }
+
+    /// Refuses a folder of pages that would publish data, keys or tokens.
+    pub(crate) fn check_pages(&self) -> Result<(), String> {
+        let Some(pages) = &self.pages else { return Ok(()) };
+        let folder = resolved(pages);
+        let private =
+            [Some(self.data.clone()), Some(self.certs_dir()), self.tokens.clone(), self.tls_key.clone()];
+        for path in private.into_iter().flatten() {
+            let is_visible = |rest: &Path| rest.iter().all(|part| !part.as_encoded_bytes().starts_with(b"."));
+            if resolved(&path).strip_prefix(&folder).is_ok_and(is_visible) {
+                return Err(format!(
+                    "--pages {} would publish {}; move the pages into a folder of their own. If others could reach \
+                     such a host before, replace its certificates and tokens",
+                    pages.display(),
+                    path.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an absolute path without links. Its last parts need not exist yet.
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let found = path
+        .ancestors()
+        .find_map(|start| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?)));
+    found.unwrap_or(path)
+}

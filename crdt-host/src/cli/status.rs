@@ -1,0 +1,110 @@
+//! The command `status`: the state of a running host, for people.
+
+use axum::http::Method;
+use crdt_host::health::one_line;
+use serde_json::Value;
+
+use super::settings::Settings;
+use super::{megabytes, print, remote};
+
+/// Prints the state of the host. Fails if the host is not ready.
+pub(crate) fn show(settings: &Settings) -> Result<(), String> {
+    let status = remote::ask(settings, Method::GET, "/status")?;
+    let is_ready = status["ready"].as_bool().ok_or("the answer is not from crdt-host")?;
+    let field = |name: &str| cell(&status[name]);
+    let file = status["store_file_bytes"].as_u64().map_or("-".to_owned(), megabytes);
+    let summary = [
+        [
+            "host".to_owned(),
+            format!("{}, version {}, links on {}", field("name"), field("version"), field("address")),
+        ],
+        ["state".to_owned(), if is_ready { "ready" } else { "not ready" }.to_owned()],
+        ["documents".to_owned(), format!("{}, in a file of {file}", field("documents"))],
+        [
+            "followers".to_owned(),
+            format!("{} pages, {} event streams", field("pages"), field("event_streams")),
+        ],
+    ];
+    let members = members(&status);
+    let mut problems: Vec<String> = list(&status["reasons"]).iter().map(reason).collect();
+    problems.extend(
+        members
+            .iter()
+            .filter(|row| row[1] == "missing")
+            .map(|row| format!("warning: no host reaches {}", row[0])),
+    );
+    let strangers = members.iter().filter(|row| row[0] == "-");
+    problems.extend(strangers.map(|row| format!("warning: the peer at {} has not answered yet", row[2])));
+    if problems.is_empty() {
+        problems.push("no problems".to_owned());
+    }
+    print(&format!("{}\n{}\n{}\n", table(&summary), table(&members), problems.join("\n")))?;
+    if is_ready { Ok(()) } else { Err("the host is not ready".to_owned()) }
+}
+
+fn reason(reason: &Value) -> String {
+    let kind = if reason["blocks"] == true { "error" } else { "warning" };
+    format!("{kind} {}: {}", cell(&reason["name"]), cell(&reason["text"]))
+}
+
+/// Returns the head of the table, a row for each member, and one for each configured peer that is no member.
+fn members(status: &Value) -> Vec<[String; 6]> {
+    let peers = list(&status["peers"]);
+    let members = list(&status["members"]);
+    let mut rows =
+        vec![["MEMBER", "STATE", "ADDRESS", "DOCUMENTS BEHIND", "LAG", "LAST ERROR"].map(str::to_owned)];
+    for member in members {
+        let peer = peers
+            .iter()
+            .filter(|peer| peer["name"] == member["name"])
+            .max_by_key(|peer| peer["linked"] == true);
+        let peer = peer.unwrap_or(&Value::Null);
+        let states = [
+            (list(&status["revoked"]).contains(&member["name"]), "revoked"),
+            (peer["linked"] == true, "linked"),
+            (peer["state"] == "cut", "cut"),
+            (member["missed"] == true, "missing"),
+        ];
+        let state =
+            states.into_iter().find_map(|(applies, state)| applies.then_some(state)).unwrap_or("no link");
+        let address = if peer["address"].is_null() { &member["addresses"][0] } else { &peer["address"] };
+        rows.push(row(&member["name"], state, address, peer));
+    }
+    for peer in peers {
+        let is_wanted = peer["linked"] == true || peer["configured"].is_string() && peer["state"] != "own";
+        if is_wanted && members.iter().all(|member| member["name"] != peer["name"]) {
+            let state = if peer["linked"] == true { "linked" } else { "no link" };
+            rows.push(row(&peer["name"], state, &peer["configured"], peer));
+        }
+    }
+    rows
+}
+
+fn row(name: &Value, state: &str, address: &Value, peer: &Value) -> [String; 6] {
+    let lag = peer["lag_seconds"].as_f64().map_or("-".to_owned(), |seconds| format!("{seconds:.0} s"));
+    let error = if state == "linked" { &Value::Null } else { &peer["last_error"] };
+    [cell(name), state.to_owned(), cell(address), cell(&peer["lag_documents"]), lag, cell(error)]
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => one_line(text),
+        other => one_line(&other.to_string()),
+    }
+}
+
+fn table<const N: usize>(rows: &[[String; N]]) -> String {
+    let widths: [usize; N] =
+        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let cells: Vec<String> =
+            row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        format!("{}\n", cells.join("  ").trim_end())
+    };
+    rows.iter().map(line).collect()
+}

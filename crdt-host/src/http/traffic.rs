@@ -1,0 +1,96 @@
+//! Metrics of the HTTP interface, and a log event for each answer.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use metrics::{
+    counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram, with_local_recorder,
+};
+
+use super::App;
+use super::followers::Kind;
+use crate::figures::Figures;
+
+const REQUESTS: &str = "crdt_host_http_requests_total";
+const DURATION: &str = "crdt_host_http_request_duration_seconds";
+/// The values of the label `route`. All other paths count as `files`.
+const ROUTES: [&str; 9] =
+    ["documents", "events", "replicas", "ready", "live", "status", "metrics", "backup", "admin"];
+
+/// Describes the metrics. The counters of failures start at zero, because Prometheus sees no increase in a first value.
+pub(super) fn register(recorder: &Figures, node: &str) {
+    with_local_recorder(recorder, || {
+        describe_counter!(REQUESTS, "HTTP answers by route and status");
+        describe_histogram!(DURATION, "the time from the head of a request to the head of its answer");
+        describe_gauge!("crdt_host_http_connections", "open connections, with event streams and pages");
+        describe_gauge!("crdt_host_event_streams", "open event streams");
+        describe_gauge!("crdt_host_pages", "pages with a replica of a document");
+        describe_gauge!("crdt_host_store_file_bytes", "the size of the store file");
+        describe_gauge!("crdt_host_limit_use", "the used share of the option in the label `limit`");
+        for route in ["documents", "events", "backup"] {
+            for status in ["500", "503", "507"] {
+                counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status)
+                    .increment(0);
+            }
+        }
+    });
+}
+
+/// Counts and logs an answer. The log has no query, because a query can contain a token.
+pub(super) async fn observe(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+    let begun = Instant::now();
+    let method = request.method().clone();
+    let uri = request.uri().clone();
+    let response = next.run(request).await;
+    let seconds = begun.elapsed().as_secs_f64();
+    let status = response.status().as_u16();
+    tracing::debug!(%method, path = uri.path(), status, seconds, "request answered");
+    let first = uri.path().split('/').nth(1);
+    let route = ROUTES.into_iter().find(|route| Some(*route) == first).unwrap_or("files");
+    let node = app.documents.host().name();
+    with_local_recorder(&app.metrics, || {
+        counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string())
+            .increment(1);
+        histogram!(DURATION, "node" => node.to_owned(), "route" => route).record(seconds);
+    });
+    response
+}
+
+/// Sets the gauges to their current values.
+pub(super) async fn measure(app: &App) {
+    let file_bytes = store_file_bytes(app).await;
+    let host = app.documents.host();
+    let streams = app.followers.count(Kind::Stream);
+    let pages = app.followers.count(Kind::Page);
+    // The listener holds the place for the next connection.
+    let connections = (app.limits.connections - app.connections.available_permits()).saturating_sub(1);
+    let counts = [
+        ("crdt_host_http_connections", connections),
+        ("crdt_host_event_streams", streams),
+        ("crdt_host_pages", pages),
+    ];
+    let limits = [
+        ("max-connections", connections, app.limits.connections),
+        ("max-followers", streams + pages, app.limits.followers),
+        ("max-documents", host.document_count(), app.documents.limit()),
+    ];
+    with_local_recorder(&app.metrics, || {
+        for (name, count) in counts {
+            gauge!(name, "node" => host.name().to_owned()).set(count as f64);
+        }
+        for (limit, used, most) in limits {
+            let share = used as f64 / most.max(1) as f64;
+            gauge!("crdt_host_limit_use", "node" => host.name().to_owned(), "limit" => limit).set(share);
+        }
+        if let Some(bytes) = file_bytes {
+            gauge!("crdt_host_store_file_bytes", "node" => host.name().to_owned()).set(bytes as f64);
+        }
+    });
+}
+
+pub(super) async fn store_file_bytes(app: &App) -> Option<u64> {
+    Some(tokio::fs::metadata(app.options.store_file.as_ref()?).await.ok()?.len())
+}

@@ -1,0 +1,123 @@
+//! Options, variables and the commands of an operator.
+
+use std::fs;
+use std::net::UdpSocket;
+
+use crdt_sync::Identity;
+
+use crate::{Dir, Host, expect, finish, program, until};
+
+#[test]
+fn a_wrong_argument_is_named() {
+    for (line, named) in [
+        ("start", "start"),
+        ("--name a b", "b"),
+        ("--http 8080", "8080"),
+        ("--speed 3", "--speed"),
+        ("--max-connections 0", "use 1 to"),
+        ("--stop-timeout -1", "use 0 to"),
+        ("--origin https://a.org/app", "without a path"),
+        ("--renew", "--renew has no effect"),
+        ("compact --pages x", "--pages has no effect on compact"),
+        ("certs a", "--dir"),
+        ("certs --dir c", "name of a host"),
+        ("token --tokens t ann", "right"),
+        ("token ann *=read", "--tokens"),
+        ("backup", "one file"),
+        ("retire oslo", "--gone-for-good"),
+    ] {
+        expect(&line.split(' ').collect::<Vec<_>>(), 2, named);
+    }
+    expect(&["--version"], 0, concat!("crdt-host ", env!("CARGO_PKG_VERSION")));
+    expect(&["doctor", "--help"], 0, "--max-peers NUMBER");
+    let dir = Dir::new();
+    expect(
+        &["token", "--tokens", &dir.join("t"), "--name", "x", "ann", "*=read"],
+        0,
+        "warning: --name has no effect",
+    );
+}
+
+#[test]
+fn variables_set_options_and_the_command_line_wins() {
+    let dir = Dir::new();
+    let variables = [
+        ("CRDT_HOST_DATA", &*dir.join("data")),
+        ("CRDT_HOST_HTTP", "127.0.0.1:0"),
+        ("CRDT_HOST_NAME", "tokyo"),
+        ("CRDT_HOST_REVOKE", "a, b"),
+        ("CRDT_HOST_FEW_LINKS", "true"),
+        ("CRDT_HOST_NAEM", "x"),
+    ];
+    let host = Host::spawn(program(&["--name", "oslo"]).envs(variables));
+    let status = host.get("/status");
+    assert_eq!((&status["name"], &status["revoked"]), (&"oslo".into(), &serde_json::json!(["a", "b"])));
+    assert!(dir.0.join("data/documents.redb").exists() && host.log().contains("CRDT_HOST_NAEM"));
+    let (code, text) = finish(program(&["check"]).envs(variables).env("CRDT_HOST_MAX_RATE", "fast"));
+    assert!(code == 2 && text.contains("CRDT_HOST_MAX_RATE"), "{text}");
+}
+
+#[test]
+fn certificates_are_added_and_renewed_in_the_cluster_of_their_directory() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    let load = |name| Identity::load(&certs, name).unwrap();
+    expect(&["certs", "--dir", &certs, "--cluster", "shop", "tokyo"], 0, "made");
+    let first = load("tokyo");
+    expect(&["certs", "--dir", &certs, "tokyo", "oslo"], 0, "tokyo: kept");
+    assert_eq!((load("tokyo").cert_pem(), load("oslo").cluster()), (first.cert_pem(), "shop"));
+    expect(&["certs", "--dir", &certs, "--renew", "tokyo"], 0, "renewed");
+    assert_ne!(load("tokyo").cert_pem(), first.cert_pem());
+    for file in ["tokyo.pem", "tokyo.key", "oslo.pem", "oslo.key"] {
+        fs::remove_file(dir.0.join("certs").join(file)).unwrap();
+    }
+    expect(&["certs", "--dir", &certs, "tokyo"], 0, "cluster shop");
+    expect(&["certs", "--dir", &certs, "--renew", "ca"], 1, "authority");
+}
+
+#[test]
+fn the_doctor_checks_peers_and_limits() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let doctor = ["check", "--data", &dir.join("data"), "--http", "127.0.0.1:0"];
+    let silent = silent.local_addr().unwrap().to_string();
+    let peers = ["--peer", &host.links, "--peer", &silent, "--max-frame", "5"];
+    let text = expect(&[&doctor[..], &peers].concat(), 1, "2 checks failed");
+    for line in
+        [format!("ok   peer: {}", host.links), format!("FAIL peer: {silent}"), "FAIL options".to_owned()]
+    {
+        assert!(text.contains(&line), "{text}");
+    }
+    assert!(!dir.0.join("data").exists());
+}
+
+#[test]
+fn a_stolen_host_is_retired_and_stays_revoked_after_a_restart() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    expect(&["certs", "--dir", &certs, "tokyo", "oslo"], 0, "");
+    let start = |name: &str, more: &[&str]| {
+        Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name], more].concat())
+    };
+    let state_of_oslo = |host: &Host| {
+        let table = finish(&mut program(&["status", "--url", &host.url()])).1;
+        table.lines().find_map(|line| Some(line.strip_prefix("oslo")?.split_whitespace().next()?.to_owned()))
+    };
+    let tokyo = start("tokyo", &["--allow-from", "127.0.0.0/8"]);
+    let oslo = start("oslo", &["--peer", &format!("tokyo@{}", tokyo.links)]);
+    until("the link", || state_of_oslo(&tokyo).as_deref() == Some("linked"));
+    expect(&["retire", "--url", &tokyo.url(), "--gone-for-good", "oslo"], 1, "is running");
+    expect(&["revoke", "--url", &tokyo.url(), "oslo"], 0, "refuses oslo");
+    assert_eq!(state_of_oslo(&tokyo).as_deref(), Some("revoked"));
+    drop(oslo);
+    until("the end of the link", || tokyo.get("/status")["connections"]["open"] == 0);
+    expect(&["retire", "--url", &tokyo.url(), "--gone-for-good", "oslo"], 0, "retired");
+    assert_eq!(state_of_oslo(&tokyo), None);
+    assert!(tokyo.stop());
+
+    let tokyo = start("tokyo", &["--only-peers"]);
+    assert_eq!(tokyo.get("/status")["revoked"], serde_json::json!(["oslo"]));
+    expect(&["reinstate", "--url", &tokyo.url(), "oslo"], 0, "accepts oslo");
+    assert_eq!(fs::read_to_string(dir.join("tokyo/revoked.txt")).unwrap(), "");
+}
