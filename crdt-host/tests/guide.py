@@ -1,0 +1,287 @@
+"""Runs docs/running-crdt-host.md with nginx on loopback: `python3 crdt-host/tests/guide.py PATH/crdt-host`.
+
+The first line of each shell block names its machines. A machine is a folder and a loopback address. Shell functions
+stand in for ssh, scp, useradd and chown, and one for systemctl runs the commands of the unit.
+"""
+
+import base64
+import contextlib
+import http.client
+import json
+import os
+import re
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+GUIDE = (REPOSITORY / "docs/running-crdt-host.md").read_text()
+UNIT = (REPOSITORY / "crdt-host/crdt-host.service").read_text()
+HOSTS = {"tokyo": 1, "oslo": 2, "lima": 3}
+FOLDERS = ["etc/systemd/system", "etc/ssl/private", "etc/prometheus", "usr/local/bin", "var/lib", "var/backups"]
+SITE = "app.example.org"
+GARDEN = {"title": "Garden"}
+
+# Paths in a remote command or target already have the folder of their machine.
+STAND_INS = """
+ssh() { shift; "$@"; }
+scp() { local target=${*: -1}; cp "${@:1:$#-1}" "${target#*:}"; }
+useradd() { grep -qx "User=${*: -1}" "$machine/unit"; }
+chown() { grep -qx "User=$2" "$machine/unit" && test -e "$3"; }
+curl() { command curl -sS --noproxy '*' --cacert "$machine/../site.pem" --connect-to "::$address:$https" "$@"; }
+unit() { sed -n "s/^$1=//p" "$machine/unit"; }
+systemctl() {
+    test -f "$machine/etc/systemd/system/${*: -1}.service"
+    case $1 in
+    start | enable)
+        mkdir -p "$machine/var/lib/$(unit StateDirectory)"
+        (
+            export $(unit Environment) $(cat "$(unit EnvironmentFile | sed 's/^-//')")
+            $(unit ExecStart) & echo $! > "$machine/pid"
+            code=0; wait $! || code=$?
+            rm "$machine/pid"; echo $code > "$machine/exit"
+        ) >> "$machine/log" 2>&1 &
+        ;;
+    stop | disable)
+        rm -f "$machine/exit"
+        kill "$(cat "$machine/pid")"
+        until test -s "$machine/exit"; do sleep 0.1; done
+        test "$(cat "$machine/exit")" = 0
+        ;;
+    reload) MAINPID=$(cat "$machine/pid") sh -c "$(unit ExecReload | sed 's|/bin/||')" ;;
+    *) false ;;
+    esac
+}
+"""
+
+
+def address(name):
+    return f"127.0.0.{HOSTS[name]}"
+
+
+def free_port(kind):
+    """Returns a port that is free on all machines. It is below the range that the system gives to other programs."""
+    for port in range(20000 + os.getpid() % 10000, 32000):
+        if port in free_port.taken:
+            continue
+        with contextlib.suppress(OSError), contextlib.ExitStack() as probes:
+            for name in HOSTS:
+                probes.enter_context(socket.socket(type=kind)).bind((address(name), port))
+            free_port.taken.add(port)
+            return port
+    raise AssertionError("no free port")
+
+
+free_port.taken = set()
+
+
+def until(holds):
+    while not holds():
+        time.sleep(0.1)
+
+
+class Cluster:
+    def __init__(self, root, program, cleanup):
+        self.root, self.program, self.cleanup = root, program, cleanup
+        self.http, self.https = free_port(socket.SOCK_STREAM), free_port(socket.SOCK_STREAM)
+        self.links = free_port(socket.SOCK_DGRAM)
+        self.running = list(HOSTS)
+        for name in HOSTS:
+            for folder in FOLDERS:
+                (root / name / folder).mkdir(parents=True)
+            (root / name / "unit").write_text(self.localised(UNIT, name))
+        (root / "own/crdt-host").mkdir(parents=True)
+        (root / "own/crdt-host/crdt-host.service").write_text(UNIT)
+        (root / "bin").mkdir()
+        (root / "bin/crdt-host").symlink_to(program)
+
+    def localised(self, text, name):
+        """Moves paths, addresses and ports to those of a machine."""
+        text = re.sub(r"/(etc|var|usr/local)/", lambda found: f"{self.root / name}{found[0]}", text)
+        text = text.replace("127.0.0.1:8080", f"{address(name)}:{self.http}").replace(":4433", f":{self.links}")
+        return text.replace("192.0.2.", "127.0.0.").replace("listen 443", f"listen {address(name)}:{self.https}")
+
+    def spawn(self, *command, **options):
+        """Starts a program in a process group of its own, which ends with the test."""
+        process = subprocess.Popen(command, start_new_session=True, **options)
+
+        def end():
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+        self.cleanup.callback(end)
+        return process
+
+    def shell(self, script, name, is_own):
+        machine = self.root / name
+        variables = {"name": name, "address": address(name), "machine": str(machine), "https": str(self.https)}
+        variables["PATH"] = f"{self.root / 'bin'}:{os.environ['PATH']}"
+        # The guide tells the operator to load the settings into each shell on a host.
+        if not is_own and (machine / "etc/crdt-host/settings").exists():
+            script = re.search(r"^set -a.*\n", GUIDE, re.MULTILINE)[0] + script
+        script = STAND_INS + self.localised(script, name)
+        return self.spawn("bash", "-euc", script, cwd=self.root / "own" if is_own else machine, env=variables)
+
+    def follow(self, title, together=False):
+        """Runs all shell blocks of a section. Hosts that wait for each other run a block at the same time."""
+        print(f"== {title}", flush=True)
+        for script in blocks(title, "sh"):
+            place = script.splitlines()[0]
+            names = self.running if "each host" in place else [name for name in HOSTS if name in place]
+            shells = []
+            for name in names or ["tokyo"]:
+                shells.append(self.shell(script, name, "your machine" in place))
+                if not together:
+                    shells[-1].wait()
+            assert all(shell.wait() == 0 for shell in shells), script
+
+    def start_nginx(self):
+        key, cert = self.root / "site.key", self.root / "site.pem"
+        request = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={SITE}".split()
+        files = ["-addext", f"subjectAltName=DNS:{SITE}", "-keyout", key, "-out", cert]
+        subprocess.run(["openssl", *request, *files], check=True, capture_output=True)
+        [settings] = blocks("nginx", "nginx")
+        for name in HOSTS:
+            machine = self.root / name
+            shutil.copy(cert, machine / f"etc/ssl/{SITE}.pem")
+            shutil.copy(key, machine / f"etc/ssl/private/{SITE}.key")
+            kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+            temporary = "".join(f"{kind}_temp_path {machine};" for kind in kinds)
+            head = f"daemon off; master_process off; pid {machine}/nginx.pid; events {{}}"
+            body = f"access_log off; {temporary} {self.localised(settings, name)}"
+            (machine / "nginx.conf").write_text(f"{head} http {{ {body} }}")
+            nginx = self.spawn(shutil.which("nginx") or "/usr/sbin/nginx", "-e", "stderr", "-c", machine / "nginx.conf")
+            # nginx writes this file after it has opened its port.
+            while not (machine / "nginx.pid").exists():
+                assert nginx.poll() is None, "nginx did not start"
+                time.sleep(0.05)
+
+    def token(self, user):
+        return (self.root / f"own/secrets/{user}.token").read_text().strip()
+
+    def connect(self, name):
+        context = ssl.create_default_context(cafile=self.root / "site.pem")
+        link = context.wrap_socket(socket.create_connection((address(name), self.https)), server_hostname=SITE)
+        return self.cleanup.enter_context(link)
+
+    def ask(self, name, path, user=None, method="GET", body=None, origin=f"https://{SITE}"):
+        link = http.client.HTTPConnection(SITE)
+        link.sock = self.connect(name)
+        headers = {"Origin": origin, "Content-Type": "application/json"}
+        if user:
+            headers["Authorization"] = f"Bearer {self.token(user)}"
+        link.request(method, path, body, headers)
+        return link.getresponse()
+
+    def has_garden(self):
+        return all(json.load(self.ask(name, "/documents/boards/42", "app")) == GARDEN for name in self.running)
+
+    def status(self, name):
+        return json.load(self.ask(name, "/status", "admin"))
+
+
+def blocks(title, language):
+    section = GUIDE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+    found = re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
+    assert found, title
+    blocks.used.update(found)
+    return found
+
+
+blocks.used = set()
+
+
+def check_proxy(cluster):
+    assert cluster.has_garden()
+    statuses = {path: cluster.ask("oslo", path).status for path in ["/ready", "/live", "/backup", "/documents"]}
+    assert statuses == {"/ready": 200, "/live": 200, "/backup": 401, "/documents": 401}, statuses
+    assert cluster.ask("oslo", "/documents", "app", origin="https://example.org").status == 403
+    assert cluster.ask("oslo", "/admin/heal", "prometheus", "POST").status == 403
+
+    events = (line for line in cluster.ask("lima", "/events/later", "app") if line.startswith(b"data: "))
+    assert next(events) == b"data: null\n"
+    assert cluster.ask("tokyo", "/documents/later", "app", "PUT", "7").status == 200
+    assert next(events) == b"data: 7\n"
+
+    page = cluster.connect("oslo").makefile("rwb", buffering=0)
+    head = f"GET /replicas/boards/42 HTTP/1.1\r\nHost: {SITE}\r\nOrigin: https://{SITE}\r\nConnection: upgrade\r\n"
+    key = base64.b64encode(bytes(16)).decode()
+    page.write(f"{head}Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n".encode())
+    assert b" 101 " in page.readline()
+    until(lambda: page.readline() == b"\r\n")
+    greeting = json.dumps({"token": cluster.token("app")}).encode()
+    page.write(bytes([0x81, 0x80 | len(greeting), 0, 0, 0, 0]) + greeting)
+    assert b'"node":"oslo"' in page.read(1000)
+    page.close()
+
+
+def check_files(cluster):
+    machine = cluster.root / "tokyo"
+    [settings] = blocks("Alerts", "yaml")
+    metrics = cluster.ask("tokyo", "/metrics", "prometheus").read()
+    assert b"crdt_sync_ready" in metrics
+    if shutil.which("promtool"):
+        shutil.copy(REPOSITORY / "crdt-host/alerts.yml", machine / "etc/prometheus")
+        shutil.copy(cluster.root / "own/secrets/prometheus.token", machine / "etc/prometheus")
+        (machine / "prometheus.yml").write_text(cluster.localised(settings, "tokyo"))
+        subprocess.run(["promtool", "check", "config", machine / "prometheus.yml"], check=True)
+    else:
+        print("promtool is missing, so the settings of Prometheus are not checked")
+    if shutil.which("systemd-analyze"):
+        unit = shutil.copy(machine / "unit", machine / "crdt-host.service")
+        found = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=False)
+        # An unknown setting only gives a warning.
+        assert found.returncode == 0 and "crdt-host.service" not in found.stderr, found.stderr
+    else:
+        print("systemd-analyze is missing, so the unit is not verified")
+
+
+def check(cluster):
+    cluster.follow("Prepare")
+    cluster.follow("Start", together=True)
+    cluster.start_nginx()
+    until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
+    cluster.follow("nginx")
+    check_proxy(cluster)
+    check_files(cluster)
+    cluster.follow("Back up")
+    assert cluster.ask("tokyo", "/documents/after-the-backup", "app", "PUT", "1").status == 200
+    cluster.follow("Restore")
+    assert cluster.has_garden()
+    assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "later"]
+    until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
+
+    cluster.follow("Replace a host")
+    cluster.running.remove("lima")
+    until(lambda: [member["name"] for member in cluster.status("oslo")["members"]] == ["tokyo"])
+    ends = cluster.status("oslo")["certificate_ends"]
+    cluster.follow("Renew certificates")
+    until(lambda: cluster.status("oslo")["certificate_ends"] > ends)
+    cluster.follow("Stop and upgrade")
+    assert cluster.has_garden() and cluster.status("oslo")["revoked"] == ["lima"]
+    assert blocks.used == set(re.findall(r"```\w+\n(.*?)```", GUIDE, re.DOTALL)), "a block of the guide did not run"
+
+
+def main():
+    # The limit only ends a run that has failed.
+    signal.signal(signal.SIGALRM, lambda *_: sys.exit("the guide did not finish in five minutes"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
+    signal.alarm(300)
+    with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as cleanup:
+        try:
+            check(Cluster(Path(root), Path(sys.argv[1]).resolve(), cleanup))
+        except BaseException:
+            for log in Path(root).glob("*/log"):
+                print(f"== {log}\n{log.read_text()}", file=sys.stderr)
+            raise
+    print("three hosts behind nginx followed the guide")
+
+
+main()
