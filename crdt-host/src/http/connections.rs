@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::{App, router};
@@ -38,7 +38,7 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let routes = router(app.clone());
-    let places = app.connections.clone();
+    let places = Arc::new(Semaphore::new(app.limits.connections));
     let mut stop = pin!(stop);
     loop {
         let next = async {
@@ -53,8 +53,12 @@ pub async fn serve(
         match accepted {
             Ok((stream, _)) => {
                 let allowance = Allowance::unlimited();
-                let stream =
-                    Connection { stream, stalled: None, allowance: allowance.clone(), _place: place.ok() };
+                let stream = Connection {
+                    stream,
+                    stalled: None,
+                    allowance: allowance.clone(),
+                    _place: (place.ok(), app.connections.clone()),
+                };
                 let (routes, acceptor) = (routes.clone(), tls.as_ref().map(|tls| tls.acceptor()));
                 let app = app.clone();
                 tokio::spawn(async move {
@@ -142,7 +146,7 @@ struct Connection {
     stalled: Option<Pin<Box<Sleep>>>,
     allowance: Allowance,
     /// The stream owns its place, because a WebSocket outlives the task that accepted it.
-    _place: Option<OwnedSemaphorePermit>,
+    _place: (Option<OwnedSemaphorePermit>, Arc<()>),
 }
 
 impl Connection {

@@ -30,7 +30,7 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use crdt_sync::Config;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 pub use admin::revoked_in;
 pub use backup::Backups;
@@ -172,8 +172,8 @@ pub struct App {
     rates: Rates,
     options: Options,
     followers: Arc<Followers>,
-    /// The free places for connections.
-    connections: Arc<Semaphore>,
+    /// Each open connection has a clone, so the count of references gives their number.
+    connections: Arc<()>,
     /// One command of an administrator runs at a time.
     commands: tokio::sync::Mutex<()>,
     /// Whether `/ready` announces the stop.
@@ -210,7 +210,7 @@ impl App {
             rates: Rates::new(limits.rate),
             options: Options::default(),
             followers: Arc::new(followers),
-            connections: Arc::new(Semaphore::new(limits.connections)),
+            connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
             is_leaving: AtomicBool::new(false),
             values: events::Values::default(),

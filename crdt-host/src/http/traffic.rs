@@ -65,8 +65,7 @@ pub(super) async fn measure(app: &App) {
     let host = app.documents.host();
     let streams = app.followers.count(Kind::Stream);
     let pages = app.followers.count(Kind::Page);
-    // The listener holds the place for the next connection.
-    let connections = (app.limits.connections - app.connections.available_permits()).saturating_sub(1);
+    let connections = Arc::strong_count(&app.connections) - 1;
     let counts = [
         ("crdt_host_http_connections", connections),
         ("crdt_host_event_streams", streams),

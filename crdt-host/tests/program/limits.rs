@@ -58,7 +58,7 @@ fn a_socket_keeps_its_connection_and_sends_little_without_a_token() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = token(&tokens, "ann", &["*=write", "operator"]);
-    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-connections", "4"]);
     let mut pages = [(); 3].map(|()| connect(&host, "a", &ann));
     assert!(pages.iter_mut().all(|page| page.read().unwrap().is_text()));
     let (_, metrics) = host.exchange(&format!("GET /metrics?token={ann}"), "", "");
@@ -66,6 +66,10 @@ fn a_socket_keeps_its_connection_and_sends_little_without_a_token() {
 
     let address = format!("ws://{}/replicas/a", host.http);
     let (mut socket, _) = tungstenite::client(address, TcpStream::connect(host.http).unwrap()).unwrap();
+    // All four places are taken, so this request waits until the socket has ended.
+    let mut fifth = host.send("GET /live", "", "");
+    fifth.set_read_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
+    assert!(fifth.read(&mut [0]).is_err());
     let head = [&[0x81, 0xff][..], &(4_u64 << 20).to_be_bytes(), &[0; 4]].concat();
     socket.get_mut().write_all(&[head, vec![b' '; 30_000]].concat()).unwrap();
     let mut answer = Vec::new();
