@@ -106,7 +106,7 @@ enum Content {
     /// It knows the type.
     Readable,
     /// It keeps the entries and cannot read them.
-    UntypedStruct,
+    Untyped,
     /// It has no document.
     Nothing,
 }
@@ -116,7 +116,7 @@ impl Content {
     fn feature(self) -> u64 {
         match self {
             Self::Readable => 0,
-            Self::UntypedStruct => IS_UNTYPED,
+            Self::Untyped => IS_UNTYPED,
             Self::Nothing => HAS_NO_DOCUMENT,
         }
     }

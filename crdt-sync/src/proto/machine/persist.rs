@@ -55,7 +55,7 @@ impl Machine {
             self.roster.keep_shape(&[]);
             return Ok(());
         }
-        if self.content == Content::UntypedStruct {
+        if self.content == Content::Untyped {
             return Ok(());
         }
         doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })

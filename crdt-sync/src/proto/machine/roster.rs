@@ -49,7 +49,7 @@ impl Machine {
         self.roster = Roster::named(host, &self.config);
         self.stability.due = Some(now.mono.saturating_add(PAUSE));
         if is_untyped {
-            self.content = Content::UntypedStruct;
+            self.content = Content::Untyped;
         }
         if stored.is_empty() {
             return Ok(());
