@@ -1,61 +1,10 @@
-//! The protocol reaches for nothing by itself, and its modules are rows that use only rows above.
+//! The protocol reaches for nothing by itself, and modules use only the layers above them.
 //!
 //! A use of the clock, a socket or a thread in `proto` would make a run depend on more than its seed and its
 //! inputs. A cycle of modules begins with one convenient `use`. Comments and test modules are not checked.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-/// The rows of `proto`, top first.
-const ROWS: &[&str] = &[
-    "id",
-    "by_peer",
-    "time",
-    "token",
-    "error",
-    "wire",
-    "lines",
-    "rights",
-    "document",
-    "config",
-    "meter",
-    "vector",
-    "log",
-    "relay",
-    "frame",
-    "comparison",
-    "neighbours",
-    "members",
-    "clones",
-    "roll",
-    "agreement",
-    "compaction",
-    "event",
-    "status",
-    "holdings",
-    "peer",
-    "absent",
-    "persist",
-    "saving",
-    "exchange",
-    "receiver",
-    "donation",
-    "state",
-    "machine",
-    "engine",
-    "directory",
-    "switch",
-];
-
-/// The rows of `net`, top first. Modules in one row may use each other: a host owns its links and documents, and these
-/// call it back.
-const NET_ROWS: &str = "
-    world, access, admission, archive, blind, config, described, fault, socket, validity, allow, clock, conflicts, health,
-    inbound, ready, reset, certs, cert_files, notice, peer_table, tls, error, transport, status, undo, trust,
-    hub link stream talks awake typed documents saver,
-    keeper, settle, tasks, few, picture, subscribe, dial names, metrics, user, mesh, watch,
-    node builder host host_builder,
-    backup, operate, pipe, retire, mod";
 
 /// Names that would make a run depend on its machine.
 const OUTSIDE: &[&str] = &[
@@ -102,72 +51,104 @@ fn code(file: &Path) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// `src/proto/log/mod.rs` is `[log]`, `src/proto/frame/hello.rs` is `[frame, hello]`.
+/// `src/proto/log/mod.rs` is `[proto, log]`, and `src/net/env.rs` is `[net, env]`.
 fn module_path(file: &Path) -> Vec<String> {
-    let proto = source_dir().join("proto");
-    let below = file.strip_prefix(proto).expect("a source of proto").with_extension("");
+    let below = file.strip_prefix(source_dir()).expect("a source of this crate").with_extension("");
     let parts = below.iter().map(|part| part.to_string_lossy().into_owned());
     parts.filter(|part| part != "mod").collect()
 }
 
-/// The sources of `proto` that are not tests and not its door.
-fn modules() -> Vec<(Vec<String>, String)> {
-    let files = rust_files(&source_dir().join("proto"));
-    let modules = files.iter().map(|file| (module_path(file), code(file)));
-    modules.filter(|(path, _)| !path.is_empty() && path.last().is_some_and(|name| name != "tests")).collect()
+/// The sources in a folder that are not tests.
+fn modules(dir: &Path) -> Vec<(Vec<String>, String)> {
+    let modules = rust_files(dir).into_iter().map(|file| (module_path(&file), code(&file)));
+    modules.filter(|(path, _)| path.last().is_some_and(|name| name != "tests")).collect()
 }
 
-/// The names that follow `prefix`, or stand in the braces that follow it.
-fn names_after<'a>(code: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> + 'a {
-    code.match_indices(prefix).flat_map(move |(at, _)| {
-        let rest = &code[at + prefix.len()..];
-        let list = rest.strip_prefix('{').map(|list| list.split('}').next().unwrap_or_default());
-        let paths = list.unwrap_or(rest).split(',').take(if list.is_some() { usize::MAX } else { 1 });
-        paths.map(|path| {
-            let path = path.trim_start();
-            let end = path.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(path.len());
-            &path[..end]
-        })
-    })
-}
-
-/// The modules of `proto` that a source names.
-fn used(path: &[String], code: &str) -> BTreeSet<String> {
-    let own = if path.len() == 1 { "super::" } else { "super::super::" };
-    let names = names_after(code, own).chain(names_after(code, "crate::proto::"));
-    names.filter(|name| ROWS.contains(name)).map(str::to_owned).collect()
-}
-
-fn row(module: &str) -> usize {
-    let row = ROWS.iter().position(|row| *row == module);
-    row.unwrap_or_else(|| unreachable!("`{module}` has no row: give it one in {}", file!()))
-}
-
-#[test]
-fn a_row_of_the_protocol_uses_only_rows_above_it() {
-    for (path, code) in modules() {
-        let own = row(&path[0]);
-        for name in used(&path, &code) {
-            assert!(row(&name) <= own, "`{}` uses `{name}`, a row below it", path.join("::"));
+/// Adds the paths of the tree at the start of `code`, such as `super::{a::B, c}`. Returns the code after it.
+fn read_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<String>>) -> &'a str {
+    let code = code.trim_start();
+    if let Some(mut rest) = code.strip_prefix('{') {
+        loop {
+            rest = read_tree(rest, path.clone(), found).trim_start();
+            match rest.strip_prefix(',') {
+                Some(more) => rest = more,
+                None => return rest.strip_prefix('}').unwrap_or(rest),
+            }
+        }
+    }
+    let (name, rest) =
+        code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len()));
+    match name {
+        "crate" => path.clear(),
+        "super" => drop(path.pop()),
+        "" | "self" => {}
+        name => path.push(name.to_owned()),
+    }
+    match rest.strip_prefix("::") {
+        Some(rest) => read_tree(rest, path, found),
+        None => {
+            found.insert(path);
+            rest
         }
     }
 }
 
-#[test]
-fn a_row_of_the_driver_uses_only_rows_above_it() {
-    let row = |name: &str| NET_ROWS.split(',').position(|row| row.split_whitespace().any(|it| it == name));
-    for file in rust_files(&source_dir().join("net")) {
-        let own = file.file_stem().unwrap_or_default().to_string_lossy();
-        assert!(row(&own).is_some(), "`{own}` has no row: give it one in {}", file!());
-        for name in names_after(&code(&file), "super::") {
-            assert!(row(name) <= row(&own), "`{own}` uses `{name}`, a row below it");
-        }
+/// The paths in this crate that the source of a module names.
+fn used(module: &[String], mut code: &str) -> BTreeSet<Vec<String>> {
+    let mut found = BTreeSet::new();
+    while let Some(at) = ["crate::", "super::"].iter().filter_map(|start| code.find(start)).min() {
+        code = read_tree(&code[at..], module.to_vec(), &mut found);
     }
+    found
+}
+
+/// The layers that a `mod.rs` lists in a comment, top first.
+fn layers(file: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(file).expect("a source can be read");
+    let items = text.lines().filter_map(|line| line.trim_start_matches(['/', '!']).strip_prefix(" - `"));
+    items.filter_map(|item| Some(item.split_once("`:")?.0.to_owned())).collect()
+}
+
+#[test]
+fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
+    let (mut checked, mut wrong) = (BTreeSet::new(), Vec::new());
+    for list in rust_files(&source_dir()).iter().filter(|file| file.ends_with("mod.rs")) {
+        let (folder, layers) = (module_path(list), layers(list));
+        if layers.is_empty() || !matches!(folder[0].as_str(), "net" | "proto") {
+            continue;
+        }
+        let layer = |path: &[String]| {
+            let name = path.strip_prefix(&folder[..])?.first()?;
+            layers.iter().position(|layer| layer == name)
+        };
+        for (module, code) in modules(list.parent().unwrap()).iter().filter(|(path, _)| *path != folder) {
+            assert!(layer(module).is_some(), "{} does not list {module:?}", list.display());
+            let later = used(module, code).into_iter().filter(|path| layer(path) > layer(module));
+            wrong.extend(later.map(|path| format!("{} uses {}", module.join("::"), path.join("::"))));
+        }
+        checked.insert(folder.join("/"));
+    }
+    assert!(wrong.is_empty(), "uses of a later layer: {wrong:#?}");
+    for folder in ["net", "net/api", "net/tasks", "net/document", "proto", "proto/multidoc"] {
+        assert!(checked.contains(folder), "{folder}/mod.rs lists no layers");
+    }
+}
+
+#[test]
+fn the_scan_sees_every_spelling() {
+    let module = ["net", "link", "table"].map(str::to_owned);
+    let code =
+        "use super::super::hub::Hub; use crate::{net::{api::{self, Node},\n env,}, proto}; super::a::b();";
+    let found: Vec<String> = used(&module, code).iter().map(|path| path.join("::")).collect();
+    assert_eq!(
+        found,
+        ["net", "net::api", "net::api::Node", "net::env", "net::hub::Hub", "net::link::a::b", "proto"]
+    );
 }
 
 #[test]
 fn the_protocol_reaches_for_nothing_by_itself() {
-    for (path, code) in modules() {
+    for (path, code) in modules(&source_dir().join("proto")) {
         for outside in OUTSIDE {
             assert!(!code.contains(outside), "`{}` mentions `{outside}`", path.join("::"));
         }
@@ -203,15 +184,6 @@ fn the_crate_root_is_only_a_door() {
     for item in ["fn ", "struct ", "enum ", "impl ", "trait ", "const ", "static "] {
         assert!(!code.contains(item), "lib.rs is for docs, lints and re-exports: move `{item}` away");
     }
-}
-
-#[test]
-fn the_scan_sees_every_spelling() {
-    let path = |parts: &[&str]| parts.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>();
-    let flat = used(&path(&["log"]), "use super::engine::Engine; use crate::proto::{state, frame::Frame};");
-    assert_eq!(flat, BTreeSet::from(["engine", "state", "frame"].map(str::to_owned)));
-    let deep = used(&path(&["frame", "hello"]), "use super::log::X; use super::super::peer::Peer;");
-    assert_eq!(deep, BTreeSet::from(["peer".to_owned()]), "`super` is `frame` there");
 }
 
 #[test]

@@ -1,12 +1,19 @@
 //! The only source of time and randomness for a node.
 #![expect(clippy::disallowed_methods, reason = "the driver gives the protocol its time and its seed")]
 
+use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use rand::{Rng, RngExt};
 use tokio::time::Instant;
+
+/// A future whose code is in this crate.
+///
+/// Rust generates the body of an `async fn` in the crate that awaits it, with every task that it spawns. A plain
+/// function with `#[inline(never)]` that returns this type is compiled once, and not again in each program.
+pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Monotonic time.
 pub(super) fn instant() -> Instant {

@@ -23,6 +23,20 @@
 //!   everything except `durable` continues.
 //! - No lock is held across an await, and a panic in a user's closure does not damage the node.
 
+// The layers. Each one uses only those above it.
+// - `env`: time and randomness
+// - `replicated`: the types that a node can replicate
+// - `config`: limits and intervals of the connections
+// - `tls`: certificates and their verification
+// - `transport`: the socket and QUIC
+// - `status`: the values that a node reports
+// - `error`: the errors of the public API
+// - `document`: one loaded document, and the table of all documents
+// - `link`: one connection, and the tables of all peers
+// - `hub`: the shared state of a host
+// - `tasks`: everything that runs or waits
+// - `api`: `Node`, `Host` and their builders
+
 mod api;
 mod config;
 mod document;
@@ -55,5 +69,3 @@ pub use status::store_health::Health;
 pub use tls::certs;
 pub use tls::certs::Identity;
 pub use transport::link_error::LinkError;
-
-use replicated::SharedMachine;

@@ -51,6 +51,31 @@
 //! - An interrupted state transfer can bring a part of an update. It stays a part if all nodes with the whole
 //!   update are lost.
 
+// The layers. Each one uses only those above it.
+// - `backoff`: pauses between attempts
+// - `peer_id`: ids of connections
+// - `time`: time as an argument
+// - `token`: the result of a write
+// - `error`: all errors
+// - `rights`: which node should have the rights of bounded counters
+// - `document`: the access to a document of any type
+// - `config`: limits and intervals
+// - `wire`: numbers, ids and version vectors as bytes
+// - `log`: recent updates
+// - `frame`: the frames and datagrams
+// - `membership`: member list, roster, and agreements of all members
+// - `event`: reports to the application
+// - `status`: the status report
+// - `peer`: the state of one connection
+// - `persist`: batches for the store
+// - `transfer`: state transfers
+// - `state`: the document with its version vector
+// - `machine`: the state machine of one document
+// - `engine`: its public, typed form
+// - `multidoc`: many documents on one link
+
+#[cfg(any(feature = "quic", feature = "sim"))]
+mod backoff;
 mod config;
 mod document;
 mod engine;
@@ -76,6 +101,8 @@ mod token;
 mod transfer;
 mod wire;
 
+#[cfg(feature = "quic")]
+pub(crate) use backoff::Backoff;
 pub use config::Config;
 #[cfg(feature = "quic")]
 pub(crate) use config::check;

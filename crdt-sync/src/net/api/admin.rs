@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use super::node::Node;
-use crate::net::Replicated;
 use crate::net::error::{NodeError, ReloadError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::DialTarget;
+use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::NodeStatus;
-use crate::net::tasks::dial::configured::{call, dial_too};
+use crate::net::tasks::collect_status;
+use crate::net::tasks::dial::{configured::call, dial_too};
+use crate::net::tasks::readiness;
 use crate::net::tls::certs::Identity;
 use crate::net::transport::link_error::Close;
 use crate::net::transport::trust::explain;
@@ -41,7 +43,7 @@ impl<T: Replicated> Node<T> {
     pub fn status(&self) -> Result<NodeStatus, NodeError> {
         let (hub, loaded) = (self.hub(), self.loaded());
         let engine = loaded.ask(|engine| engine.status_at(hub.now().mono))?;
-        Ok(hub.collect_status(engine, loaded.conflicts.counts()))
+        Ok(collect_status::collect_status(hub, engine, loaded.conflicts.counts()))
     }
 
     /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and people need
@@ -52,7 +54,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("ready", "healthy", "health check", "probe"))]
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        self.hub().readiness()
+        readiness::readiness(self.hub())
     }
 
     /// Dials this peer too, as if it had been among [`Builder::peers`](crate::Builder::peers). Use it for
@@ -80,7 +82,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the address has no port.
     #[doc(alias("connect", "dial"))]
     pub fn add_peer(&self, address: impl ToString) -> Result<bool, NodeError> {
-        self.hub().add_peer(address.to_string())
+        add_peer(self.hub(), address.to_string())
     }
 
     /// Stops dialling this address, which must be written as it was added, and the peer that was found there.
@@ -89,20 +91,20 @@ impl<T: Replicated> Node<T> {
     /// An open link stays, and the peer may dial this node. To end the link and refuse the peer,
     /// [`revoke`](Node::revoke) its name. The node dials the peer again after [`add_peer`](Node::add_peer).
     pub fn remove_peer(&self, address: impl ToString) -> bool {
-        self.hub().remove_peer(&address.to_string())
+        remove_peer(self.hub(), &address.to_string())
     }
 
     /// Cuts the links to one peer, or to all peers, for a drill. No data passes and no link is made until
     /// [`heal`](Node::heal).
     #[doc(alias = "partition")]
     pub fn cut(&self, peer: Option<&str>) {
-        self.hub().cut(peer);
+        cut(self.hub(), peer);
     }
 
     /// Ends all cuts of this node. Dials all peers that were cut off or unreachable at once, without the
     /// pause that follows failed attempts.
     pub fn heal(&self) {
-        self.hub().heal();
+        heal(self.hub());
     }
 
     /// Replaces the certificate and the trusted authorities without a restart.
@@ -141,7 +143,7 @@ impl<T: Replicated> Node<T> {
     /// If the certificate has another name or cluster, cannot be used, or would not be accepted by a peer
     /// that trusts the same authorities. Nothing was changed.
     pub fn reload(&self, identity: Identity) -> Result<(), ReloadError> {
-        self.hub().reload(&identity)
+        reload(self.hub(), &identity)
     }
 
     /// Refuses the node with this name from now on, even with a valid certificate, and closes the link to it.
@@ -165,114 +167,103 @@ impl<T: Replicated> Node<T> {
     /// # }
     /// ```
     pub fn revoke(&self, name: &str) -> bool {
-        self.hub().revoke(name)
+        revoke(self.hub(), name)
     }
 
     /// Accepts the node with this name again if its certificate is valid. Returns whether the name was
     /// refused.
     pub fn reinstate(&self, name: &str) -> bool {
-        self.hub().reinstate(name)
+        reinstate(self.hub(), name)
     }
 }
 
-impl Hub {
-    /// Returns the status of the node or host. Its field `engine` is about the document without a name.
-    pub(in crate::net) fn status(&self) -> NodeStatus {
-        let mut engine = self.read(|engine| engine.status_at(self.now().mono));
-        // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
-        engine.frozen &= self.has_root;
-        self.collect_status(engine, self.root.conflicts.counts())
+pub(in crate::net) fn add_peer(hub: &Arc<Hub>, address: String) -> Result<bool, NodeError> {
+    let target = DialTarget::new(address, None);
+    hub.check_running()?;
+    if !target.is_address() {
+        return Err(NodeError::PeerAddress { address: target.host });
     }
+    Ok(dial_too(hub, target))
+}
 
-    pub(in crate::net) fn add_peer(self: &Arc<Self>, address: String) -> Result<bool, NodeError> {
-        let target = DialTarget::new(address, None);
-        self.check_running()?;
-        if !target.is_address() {
-            return Err(NodeError::PeerAddress { address: target.host });
+pub(in crate::net) fn remove_peer(hub: &Hub, address: &str) -> bool {
+    let address = address.to_string();
+    let mut links = hub.links();
+    let linked = links.live.values().find(|link| link.address().to_string() == address);
+    let linked = linked.map(|link| link.name.clone());
+    let removed = links.peers.remove(&address, linked);
+    drop(links);
+    hub.links_changed();
+    removed
+}
+
+pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
+    let _in_span = hub.span().entered();
+    let mut links = hub.links();
+    match peer {
+        Some(peer) => {
+            links.cut.insert(peer.to_owned());
         }
-        Ok(dial_too(self, target))
+        None => links.all_cut = true,
     }
+    let is_cut = |name: &str| peer.is_none_or(|peer| peer == name);
+    let gone: Vec<_> = links.live.values().filter(|link| is_cut(&link.name)).cloned().collect();
+    let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
+    links.cut_off.extend(places);
+    drop(links);
+    gone.iter().for_each(|link| link.close(Close::Cut, "links cut for a test"));
+    tracing::info!(peer, "links cut for a test");
+    hub.links_changed();
+}
 
-    pub(in crate::net) fn remove_peer(&self, address: &str) -> bool {
-        let address = address.to_string();
-        let mut links = self.links();
-        let linked = links.live.values().find(|link| link.address().to_string() == address);
-        let linked = linked.map(|link| link.name.clone());
-        let removed = links.peers.remove(&address, linked);
-        drop(links);
-        self.links_changed();
-        removed
+pub(in crate::net) fn heal(hub: &Arc<Hub>) {
+    let _in_span = hub.span().entered();
+    let mut links = hub.links();
+    links.cut.clear();
+    links.all_cut = false;
+    let cut_off = std::mem::take(&mut links.cut_off);
+    drop(links);
+    tracing::info!("healed");
+    hub.retry_now();
+    for (name, address) in cut_off {
+        spawn(hub, call(hub.clone(), name, address));
     }
+}
 
-    pub(in crate::net) fn cut(&self, peer: Option<&str>) {
-        let _in_span = self.span().entered();
-        let mut links = self.links();
-        match peer {
-            Some(peer) => {
-                links.cut.insert(peer.to_owned());
-            }
-            None => links.all_cut = true,
-        }
-        let is_cut = |name: &str| peer.is_none_or(|peer| peer == name);
-        let gone: Vec<_> = links.live.values().filter(|link| is_cut(&link.name)).cloned().collect();
-        let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
-        links.cut_off.extend(places);
-        drop(links);
-        gone.iter().for_each(|link| link.close(Close::Cut, "links cut for a test"));
-        tracing::info!(peer, "links cut for a test");
-        self.links_changed();
+pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), ReloadError> {
+    if hub.is_stopping() {
+        return Err(ReloadError::Stopped);
     }
-
-    pub(in crate::net) fn heal(self: &Arc<Self>) {
-        let _in_span = self.span().entered();
-        let mut links = self.links();
-        links.cut.clear();
-        links.all_cut = false;
-        let cut_off = std::mem::take(&mut links.cut_off);
-        drop(links);
-        tracing::info!("healed");
-        self.retry_now();
-        for (name, address) in cut_off {
-            spawn(self, call(self.clone(), name, address));
+    let names = [("cluster", hub.cluster.as_str(), identity.cluster()), ("name", &hub.name, identity.name())];
+    for (field, current, offered) in names {
+        if current != offered {
+            let (current, offered) = (current.to_owned(), offered.to_owned());
+            return Err(ReloadError::OtherNode { field, current, offered });
         }
     }
+    let _in_span = hub.span().entered();
+    let replaced = hub.trust.replace(identity, &hub.endpoint);
+    replaced.map_err(|error| ReloadError::Identity { reason: explain(&error) })?;
+    tracing::info!("identity replaced");
+    hub.shows(identity.validity());
+    hub.recheck_all();
+    hub.retry_now();
+    Ok(())
+}
 
-    pub(in crate::net) fn reload(&self, identity: &Identity) -> Result<(), ReloadError> {
-        if self.is_stopping() {
-            return Err(ReloadError::Stopped);
-        }
-        let names =
-            [("cluster", self.cluster.as_str(), identity.cluster()), ("name", &self.name, identity.name())];
-        for (field, current, offered) in names {
-            if current != offered {
-                let (current, offered) = (current.to_owned(), offered.to_owned());
-                return Err(ReloadError::OtherNode { field, current, offered });
-            }
-        }
-        let _in_span = self.span().entered();
-        let replaced = self.trust.replace(identity, &self.endpoint);
-        replaced.map_err(|error| ReloadError::Identity { reason: explain(&error) })?;
-        tracing::info!("identity replaced");
-        self.shows(identity.validity());
-        self.recheck_all();
-        self.retry_now();
-        Ok(())
-    }
+pub(in crate::net) fn revoke(hub: &Hub, name: &str) -> bool {
+    let _in_span = hub.span().entered();
+    let new = hub.trust.revoke(name);
+    tracing::info!(peer = name, "revoked");
+    hub.recheck_all();
+    hub.links_changed();
+    new
+}
 
-    pub(in crate::net) fn revoke(&self, name: &str) -> bool {
-        let _in_span = self.span().entered();
-        let new = self.trust.revoke(name);
-        tracing::info!(peer = name, "revoked");
-        self.recheck_all();
-        self.links_changed();
-        new
-    }
-
-    pub(in crate::net) fn reinstate(&self, name: &str) -> bool {
-        let _in_span = self.span().entered();
-        let was = self.trust.reinstate(name);
-        tracing::info!(peer = name, "reinstated");
-        self.retry_now();
-        was
-    }
+pub(in crate::net) fn reinstate(hub: &Hub, name: &str) -> bool {
+    let _in_span = hub.span().entered();
+    let was = hub.trust.reinstate(name);
+    tracing::info!(peer = name, "reinstated");
+    hub.retry_now();
+    was
 }

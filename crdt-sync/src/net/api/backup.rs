@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::host::Host;
 use super::node::Node;
-use crate::net::Replicated;
 use crate::net::document::store::panicked;
 use crate::net::hub::Hub;
+use crate::net::replicated::Replicated;
 use crate::store::StoreError;
 
 impl<T: Replicated> Node<T> {
@@ -46,7 +46,7 @@ impl<T: Replicated> Node<T> {
     /// If the file exists or cannot be written, the store has no file, or the node was shut down.
     #[doc(alias("backup", "snapshot", "copy"))]
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
-        self.hub().back_up(file.as_ref()).await
+        back_up(self.hub(), file.as_ref()).await
     }
 }
 
@@ -56,14 +56,12 @@ impl Host {
     /// # Errors
     /// As [`Node::back_up`].
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
-        self.hub().back_up(file.as_ref()).await
+        back_up(self.hub(), file.as_ref()).await
     }
 }
 
-impl Hub {
-    async fn back_up(&self, file: &Path) -> Result<(), StoreError> {
-        let file = file.to_owned();
-        let copied = self.store_handle.with(move |store| store.copy_to(&file)).await;
-        copied.unwrap_or_else(|| Err(panicked(&self.store_handle.place)))
-    }
+async fn back_up(hub: &Hub, file: &Path) -> Result<(), StoreError> {
+    let file = file.to_owned();
+    let copied = hub.store_handle.with(move |store| store.copy_to(&file)).await;
+    copied.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
 }

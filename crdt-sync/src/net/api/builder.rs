@@ -9,25 +9,23 @@ use std::sync::atomic::Ordering;
 
 use tracing::Instrument;
 
-use super::host::Running;
 use super::node::Node;
-use crate::net::Replicated;
-use crate::net::SharedMachine;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
 use crate::net::document::typed::Document;
 use crate::net::env;
+use crate::net::env::Boxed;
 use crate::net::error::StartError;
-use crate::net::hub::{Hub, spawn};
+use crate::net::hub::{Hub, Running, spawn};
 use crate::net::link::peer_table::DialTarget;
-use crate::net::tasks::accept;
-use crate::net::tasks::dial::configured::dial_too;
+use crate::net::replicated::{Replicated, SharedMachine};
+use crate::net::tasks::dial::dial_too;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
-use crate::net::tasks::persist::named;
 use crate::net::tasks::persist::root;
+use crate::net::tasks::{accept, evict, timers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::quic::Liveness;
@@ -41,6 +39,13 @@ use crate::store::Store;
 pub struct Builder<T> {
     pub(in crate::net) settings: Settings,
     value: PhantomData<fn() -> T>,
+}
+
+impl<T: Replicated> Node<T> {
+    /// Returns a builder for the settings of a node.
+    pub fn builder() -> Builder<T> {
+        Builder::default()
+    }
 }
 
 /// All settings except the type of the document.
@@ -199,7 +204,8 @@ impl<T: Replicated> Builder<T> {
         let engine = Machine::<Typed<T>>::new(config, env::random(), Now::default())?;
         let engine = Arc::new(SharedMachine::new(engine));
         let hub = self.settings.start(engine.clone(), true).await?;
-        let document = Document::new(&hub, hub.root.clone(), engine);
+        let document = Document::new(hub.root.clone(), engine);
+        timers::start(&hub, &hub.root, Arc::<Document<T>>::downgrade(&document));
         let in_use = DocumentGuard::new(hub.root.clone());
         Ok(Node::new(Arc::new(Running(hub)), in_use, document))
     }
@@ -224,11 +230,16 @@ impl Settings {
     }
 
     /// Starts everything around the new engine. `has_root` tells whether its document is in the store.
-    pub(in crate::net) async fn start(
+    #[inline(never)]
+    pub(super) fn start(
         self,
         engine: Arc<SharedMachine>,
         has_root: bool,
-    ) -> Result<Arc<Hub>, StartError> {
+    ) -> Boxed<'static, Result<Arc<Hub>, StartError>> {
+        Box::pin(self.start_hub(engine, has_root))
+    }
+
+    async fn start_hub(self, engine: Arc<SharedMachine>, has_root: bool) -> Result<Arc<Hub>, StartError> {
         let (listen, identity) = needed(self.listen, self.identity)?;
         let liveness = Liveness { idle_timeout: self.net.idle_timeout, keep_alive: self.net.keep_alive };
         let (trust, quic, server) = Trust::new(&identity, self.revoked, liveness)
@@ -258,11 +269,11 @@ impl Settings {
         }
         hub.store.opened(has_store);
         tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
-        spawn(&hub, named::sweep(hub.clone()));
-        spawn(&hub, accept::expire(hub.clone()));
+        spawn(&hub, evict::sweep(hub.clone()));
+        spawn(&hub, monitor::expire(hub.clone()));
         #[cfg(feature = "metrics")]
         crate::net::tasks::metrics::spawn(&hub);
-        spawn(&hub, accept::guard(hub.clone(), replacement));
+        spawn(&hub, monitor::guard(hub.clone(), replacement));
         spawn(&hub, accept::accept(hub.clone()));
         spawn(&hub, link_members(hub.clone()));
         // A node that starts with data, or without peers, has no data to wait for.

@@ -1,16 +1,22 @@
 //! A host: one process with any number of documents.
 
+use std::any::Any;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::host_builder::HostBuilder;
+use super::admin;
 use super::node::Node;
-use crate::net::Replicated;
+use crate::net::document::typed::make;
 use crate::net::error::{NodeError, OpenError, ReloadError};
-use crate::net::hub::Hub;
+use crate::net::hub::{Hub, Running};
+use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::NodeStatus;
+use crate::net::tasks::collect_status;
+use crate::net::tasks::documents;
+use crate::net::tasks::readiness;
+use crate::net::tasks::shutdown;
 use crate::net::tls::certs::Identity;
 use crate::proto::{Machine, Member};
 
@@ -51,15 +57,6 @@ pub struct Host {
     running: Arc<Running>,
 }
 
-/// Ends the host when its last handle is gone.
-pub(in crate::net) struct Running(pub(in crate::net) Arc<Hub>);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.end("dropped");
-    }
-}
-
 impl fmt::Debug for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut host = f.debug_struct("Host");
@@ -70,11 +67,6 @@ impl fmt::Debug for Host {
 impl Host {
     pub(in crate::net) fn new(running: Arc<Running>) -> Self {
         Self { running }
-    }
-
-    /// Returns a builder for the settings of a host. They are those of a node.
-    pub fn builder() -> HostBuilder {
-        HostBuilder::default()
     }
 
     pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
@@ -95,7 +87,9 @@ impl Host {
     /// # Errors
     /// If the name is not possible, the document is open with another type, or the host was shut down.
     pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
-        let (in_use, document) = self.hub().open::<T>(name).await?;
+        let (in_use, document) = documents::open(self.hub(), name, make::<T>).await?;
+        let document: Arc<dyn Any + Send + Sync> = document;
+        let document = document.downcast().map_err(|_| OpenError::OtherType { name: name.to_owned() })?;
         let node = Node::new(self.running.clone(), in_use, document);
         if node.loaded().is_first_use() {
             self.hub().offer(name);
@@ -111,7 +105,7 @@ impl Host {
     /// [`BoundedCounter`](crdt_core::BoundedCounter) that no linked peer took: link one that has the document open. If the
     /// host was shut down.
     pub async fn forget(&self, name: &str) -> Result<bool, OpenError> {
-        self.hub().forget(name).await
+        documents::forget(self.hub(), name).await
     }
 
     /// Applies the rule of [`HostBuilder::access`] to all peers again. Call it after a change of the rule.
@@ -175,22 +169,22 @@ impl Host {
     /// # Errors
     /// If the host was shut down, or the address has no port.
     pub fn add_peer(&self, address: impl ToString) -> Result<bool, NodeError> {
-        self.hub().add_peer(address.to_string())
+        admin::add_peer(self.hub(), address.to_string())
     }
 
     /// Stops dialling this address: see [`Node::remove_peer`].
     pub fn remove_peer(&self, address: impl ToString) -> bool {
-        self.hub().remove_peer(&address.to_string())
+        admin::remove_peer(self.hub(), &address.to_string())
     }
 
     /// Refuses the peer with this name from now on: see [`Node::revoke`].
     pub fn revoke(&self, name: &str) -> bool {
-        self.hub().revoke(name)
+        admin::revoke(self.hub(), name)
     }
 
     /// Accepts the peer with this name again: see [`Node::reinstate`].
     pub fn reinstate(&self, name: &str) -> bool {
-        self.hub().reinstate(name)
+        admin::reinstate(self.hub(), name)
     }
 
     /// Replaces the certificate and the trusted authorities: see [`Node::reload`].
@@ -198,34 +192,59 @@ impl Host {
     /// # Errors
     /// If the certificate belongs to another host, or cannot be used. Nothing was changed.
     pub fn reload(&self, identity: &Identity) -> Result<(), ReloadError> {
-        self.hub().reload(identity)
+        admin::reload(self.hub(), identity)
     }
 
     /// Cuts the links to one peer, or to all peers, for a drill: see [`Node::cut`].
     pub fn cut(&self, peer: Option<&str>) {
-        self.hub().cut(peer);
+        admin::cut(self.hub(), peer);
     }
 
     /// Ends all cuts: see [`Node::heal`].
     pub fn heal(&self) {
-        self.hub().heal();
+        admin::heal(self.hub());
     }
 
     /// Returns the state of the host and its connections. Its field `engine` is about the document without a name.
     /// [`Node::status`] returns the state of each open document.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
-        self.hub().status()
+        collect_status::status(self.hub())
     }
 
     /// Returns whether the host is ready, and all its problems: see [`Node::readiness`].
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        self.hub().readiness()
+        readiness::readiness(self.hub())
     }
 
     /// Stops the host and all its documents: see [`Node::shutdown`].
     pub async fn shutdown(&self) -> bool {
-        self.hub().shutdown().await
+        shutdown::shutdown(self.hub()).await
+    }
+}
+
+impl<T: Replicated> Node<T> {
+    /// Returns the host of this node. It opens more documents, on the same port and links.
+    ///
+    /// ```
+    /// use crdt_core::{OrSet, PnCounter};
+    /// use crdt_sync::{Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Node::<OrSet<String>>::builder()
+    ///     .listen("127.0.0.1:0".parse()?)
+    ///     .identity(Ca::generate("shop")?.issue("tokyo")?);
+    /// let node = node.start().await?;
+    /// let visits = node.host().open::<PnCounter>("visits").await?;
+    /// visits.update(|visits| visits.add(1))?;
+    /// assert_eq!(visits.local_addr(), node.local_addr());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn host(&self) -> Host {
+        Host::new(self.running().clone())
     }
 }

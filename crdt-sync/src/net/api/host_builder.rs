@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::builder::Builder;
-use super::host::{Host, Running};
-use crate::net::SharedMachine;
+use super::host::Host;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Access;
-use crate::net::document::typed::keep_time;
 use crate::net::env;
 use crate::net::error::StartError;
-use crate::net::hub::spawn;
+use crate::net::hub::Running;
+use crate::net::replicated::SharedMachine;
+use crate::net::tasks::timers;
 use crate::net::tls::certs::Identity;
 use crate::proto::{Config, Machine, Now};
 use crate::store::Store;
@@ -22,6 +22,13 @@ use crate::store::Store;
 pub struct HostBuilder {
     /// The settings that a node has too. Its type is not used.
     node: Builder<()>,
+}
+
+impl Host {
+    /// Returns a builder for the settings of a host. They are those of a node.
+    pub fn builder() -> HostBuilder {
+        HostBuilder::default()
+    }
 }
 
 impl HostBuilder {
@@ -116,8 +123,7 @@ impl HostBuilder {
         let config = self.node.settings.check()?;
         let engine = Machine::without_document(config, env::random(), Now::default())?;
         let hub = self.node.settings.start(Arc::new(SharedMachine::new(engine)), false).await?;
-        let (root, timer) = (Arc::downgrade(&hub.root), hub.root.timer());
-        spawn(&hub, keep_time(hub.clone(), root, timer));
+        timers::start_timer(&hub, &hub.root);
         Ok(Host::new(Arc::new(Running(hub))))
     }
 }

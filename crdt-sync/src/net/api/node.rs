@@ -8,17 +8,16 @@ use std::time::Duration;
 use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
 
-use super::builder::Builder;
-use super::host::{Host, Running};
 use super::subscription::Subscription;
-use crate::net::Replicated;
 use crate::net::document::loaded::{Loaded, Unlock};
+use crate::net::document::reentrancy::Inside;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::Document;
 use crate::net::error::{NodeError, TryError, WaitError};
-use crate::net::hub::Hub;
+use crate::net::hub::{Hub, Running};
+use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::ConflictRecord;
-use crate::net::tasks::wait::Inside;
+use crate::net::tasks::shutdown;
 use crate::proto::{Machine, Now, Token, Typed, Written};
 
 /// A running node. All nodes of a cluster hold the same document.
@@ -90,41 +89,17 @@ impl<T: Replicated> Node<T> {
         Self { inner: Arc::new(Inner { document, in_use, dropped: watch::Sender::new(()), running }) }
     }
 
-    /// Returns a builder for the settings of a node.
-    pub fn builder() -> Builder<T> {
-        Builder::default()
-    }
-
     pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
         &self.inner.running.0
+    }
+
+    pub(super) fn running(&self) -> &Arc<Running> {
+        &self.inner.running
     }
 
     /// Returns the document in memory, without its type.
     pub(in crate::net) fn loaded(&self) -> &Arc<Loaded> {
         &self.inner.document.loaded
-    }
-
-    /// Returns the host of this node. It opens more documents, on the same port and links.
-    ///
-    /// ```
-    /// use crdt_core::{OrSet, PnCounter};
-    /// use crdt_sync::{Node, certs::Ca};
-    ///
-    /// # #[tokio::main]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let node = Node::<OrSet<String>>::builder()
-    ///     .listen("127.0.0.1:0".parse()?)
-    ///     .identity(Ca::generate("shop")?.issue("tokyo")?);
-    /// let node = node.start().await?;
-    /// let visits = node.host().open::<PnCounter>("visits").await?;
-    /// visits.update(|visits| visits.add(1))?;
-    /// assert_eq!(visits.local_addr(), node.local_addr());
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn host(&self) -> Host {
-        Host::new(self.inner.running.clone())
     }
 
     /// Edits the document. Every node will receive the changes.
@@ -534,8 +509,8 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
         match self.loaded().is_root() {
-            true => self.hub().shutdown().await,
-            false => self.loaded().shutdown(self.hub()).await,
+            true => shutdown::shutdown(self.hub()).await,
+            false => self.loaded().shutdown_document(self.hub()).await,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +11,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::node::Node;
-use crate::net::Replicated;
 use crate::net::document::loaded::{Loaded, PeerSink};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
+use crate::net::replicated::Replicated;
 use crate::proto::{PeerError, PeerId};
 
 /// The size of a message if the engine can choose it.
@@ -90,8 +91,10 @@ impl PeerSink for End {
         self.wake.notify_one();
     }
 
-    fn refuse(&self, _: &Hub, error: &PeerError) {
-        self.refused(error);
+    fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)> {
+        self.lock().refused = Some(error.clone());
+        self.wake.notify_one();
+        None
     }
 }
 
@@ -170,7 +173,7 @@ impl Pipe {
             (taken, engine.pause(self.peer, now))
         });
         if let Err(error) = taken {
-            self.end.refused(&error);
+            self.end.refuse(&error);
             return Err(PipeError::Refused(error));
         }
         if let Some(pause) = pause {
@@ -210,11 +213,6 @@ impl Drop for Pipe {
 impl End {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
-    }
-
-    fn refused(&self, error: &PeerError) {
-        self.lock().refused = Some(error.clone());
-        self.wake.notify_one();
     }
 }
 

@@ -1,14 +1,11 @@
 //! Retirement of members.
 
-use std::sync::atomic::Ordering;
-
 use super::host::Host;
 use super::node::Node;
-use crate::net::Replicated;
+use crate::net::document::reentrancy::Inside;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
-use crate::net::tasks::dial::configured::GOOD_LINK;
-use crate::net::tasks::wait::Inside;
+use crate::net::replicated::Replicated;
 use crate::proto::GoneForGood;
 
 impl<T: Replicated> Node<T> {
@@ -53,7 +50,7 @@ impl<T: Replicated> Node<T> {
     /// Nothing has changed.
     #[doc(alias("decommission", "forget", "removenode"))]
     pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
-        self.hub().retire(member)
+        retire(self.hub(), member)
     }
 
     /// Retires all nodes that no member knows. Only clusters with data from version 0.1.0 need this call, once, after
@@ -79,23 +76,14 @@ impl Host {
     /// As [`Node::retire`].
     #[doc(alias("decommission", "removenode"))]
     pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
-        self.hub().retire(member)
+        retire(self.hub(), member)
     }
 }
 
-impl Hub {
-    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So one lasting link
-    /// outweighs the word of another peer, and no single peer can stop the writes of a linked node.
-    pub(in crate::net) fn is_retired(&self) -> bool {
-        self.is_called_retired.load(Ordering::Acquire)
-            && self.links().live.values().all(|link| link.since.elapsed() < GOOD_LINK)
-    }
-
-    fn retire(&self, member: &str) -> Result<(), NodeError> {
-        let _inside = Inside::enter(&self.root)?;
-        self.check_running()?;
-        self.root.input(self, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
-        tracing::info!(node = %self.name, member, "member retired");
-        Ok(())
-    }
+fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
+    let _inside = Inside::enter(&hub.root)?;
+    hub.check_running()?;
+    hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
+    tracing::info!(node = %hub.name, member, "member retired");
+    Ok(())
 }

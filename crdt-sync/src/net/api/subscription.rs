@@ -8,9 +8,9 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::watch;
 
-use crate::net::Replicated;
 use crate::net::document::loaded::Loaded;
 use crate::net::hub::Hub;
+use crate::net::replicated::Replicated;
 use crate::net::status::notice::Notice;
 use crate::proto::{Event, Machine};
 

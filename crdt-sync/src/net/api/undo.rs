@@ -2,8 +2,9 @@
 
 use crdt_core::UndoLog;
 
+use super::node::Node;
 use crate::net::error::NodeError;
-use crate::net::{Node, Replicated};
+use crate::net::replicated::Replicated;
 use crate::proto::Written;
 
 /// Undo and redo of a user's own changes: see [`UndoLog`].

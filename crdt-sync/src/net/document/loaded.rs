@@ -1,29 +1,29 @@
 //! A document in memory: its engine, its peers, and the signals for waiting tasks.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use crate::net::SharedMachine;
 use crate::net::env;
 use crate::net::error::NodeError;
-use crate::net::hub::Hub;
+use crate::net::replicated::SharedMachine;
 use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
-use crate::proto::{Event, Machine, MemberState, Now, ParkedWriter, PeerError, PeerId, UpdateError};
+use crate::proto::{Machine, ParkedWriter, PeerError, PeerId, UpdateError};
 
 /// The other end of one peer of an engine, such as a QUIC link.
 pub(in crate::net) trait PeerSink: Send + Sync {
     /// The engine may have a frame or a datagram for the peer.
     fn wake(&self);
 
-    /// The engine refuses the peer.
-    fn refuse(&self, hub: &Hub, error: &PeerError);
+    /// The engine refuses the peer. Returns the name and the address of a member, if the refusal is new.
+    fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)>;
 }
 
 /// A document in memory. It does not depend on the type of the document.
@@ -37,7 +37,7 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) conflicts: Arc<ConflictWatch>,
     /// Whether the node had data when it started, or has since received all data of its peers.
     pub(in crate::net) joined: AtomicBool,
-    engine: Arc<SharedMachine>,
+    pub(in crate::net) engine: Arc<SharedMachine>,
     /// The number of uses that keep the document in memory: handles, conversations and tasks.
     uses: AtomicUsize,
     /// The number of handles that the application has, without their clones.
@@ -45,13 +45,13 @@ pub(in crate::net) struct Loaded {
     /// The state hash at the last time when a peer had the same document, or 0.
     compared: AtomicU64,
     /// Whether a peer that has the document may have no conversation about it. The next change then opens one.
-    is_quiet: AtomicBool,
+    pub(in crate::net) is_quiet: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
     /// The last known activity, and its time.
     active: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
-    attached: AtomicU64,
+    pub(in crate::net) attached: AtomicU64,
     /// The memory that the document takes, in bytes, and the number of updates when it was measured.
     size: Mutex<(usize, u64)>,
     /// Whether the application had a handle since the document is in memory.
@@ -59,7 +59,7 @@ pub(in crate::net) struct Loaded {
     /// Whether each peer that answered lets this host write, by name.
     grants: Mutex<BTreeMap<String, bool>>,
     /// Whether the document was shut down and not opened since.
-    is_closed: AtomicBool,
+    pub(in crate::net) is_closed: AtomicBool,
     /// The peers of the engine.
     sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
@@ -67,7 +67,7 @@ pub(in crate::net) struct Loaded {
     /// Counts the inputs of the engine. Tasks that wait for an update or a report watch it.
     progress: watch::Sender<u64>,
     /// The latest time for the next call of the engine.
-    timer: watch::Sender<Option<Instant>>,
+    pub(in crate::net) timer: watch::Sender<Option<Instant>>,
     /// Exists from the first subscription on, because it allocates room for all its events.
     notices: OnceLock<broadcast::Sender<Notice>>,
 }
@@ -79,24 +79,6 @@ pub(in crate::net) enum Unlock {
     Fair,
     /// The same thread can take the lock again at once. The application can then write in a loop without a pause.
     Fast,
-}
-
-/// Returns an engine without the type of its document.
-type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
-
-/// The actions that an engine requests.
-struct Wanted {
-    refused: Vec<(PeerId, PeerError)>,
-    ready: Vec<PeerId>,
-    due: Option<Duration>,
-    /// Whether an update was applied.
-    is_changed: bool,
-    /// Members without a conversation that the others wait for.
-    missing: Vec<String>,
-    /// Whether there is something for the store, and whether it is urgent.
-    store: Option<bool>,
-    /// Whether a write lacked rights that no peer of the engine could give.
-    lacks_peers: bool,
 }
 
 impl Loaded {
@@ -228,13 +210,6 @@ impl Loaded {
         self.is_closed.store(true, Ordering::Release);
     }
 
-    /// Accepts writes again.
-    pub(in crate::net) fn reopen(&self, hub: &Hub) {
-        if self.is_closed.swap(false, Ordering::AcqRel) {
-            self.input(hub, |engine, now| engine.stay(now));
-        }
-    }
-
     /// Notes whether a peer lets this host write the document.
     pub(in crate::net) fn granted(&self, peer: &str, may_write: bool) {
         let mut grants = self.grants.lock();
@@ -257,29 +232,8 @@ impl Loaded {
         if is_read_only { Err(NodeError::Update(UpdateError::ReadOnly)) } else { Ok(()) }
     }
 
-    fn sinks(&self) -> MutexGuard<'_, BTreeMap<PeerId, Arc<dyn PeerSink>>> {
+    pub(in crate::net) fn sinks(&self) -> MutexGuard<'_, BTreeMap<PeerId, Arc<dyn PeerSink>>> {
         self.sinks.lock()
-    }
-
-    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
-    /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
-    /// [`input`](Loaded::input).
-    pub(in crate::net) fn attach(
-        &self,
-        hub: &Hub,
-        peer: PeerId,
-        sink: Arc<dyn PeerSink>,
-        connect: impl FnOnce(&mut Machine, Now),
-    ) {
-        self.sinks().insert(peer, sink);
-        self.attached.fetch_add(1, Ordering::Relaxed);
-        self.input(hub, connect);
-    }
-
-    /// Disconnects a peer from the engine.
-    pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
-        self.sinks().remove(&peer);
-        self.input(hub, |engine, now| engine.disconnected(peer, now));
     }
 
     /// Reads the engine.
@@ -302,131 +256,9 @@ impl Loaded {
         self.visits.load(Ordering::Relaxed)
     }
 
-    /// Passes an input of a task to the engine, and performs the actions that it requests.
-    pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
-        let engine = self.engine.try_write().unwrap_or_else(|| {
-            let _waits = hub.inbound.wait();
-            self.engine.write()
-        });
-        self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
-    }
-
-    /// Passes an input to the locked engine, releases the lock, and performs the actions that the engine requests.
-    /// `untyped` drops the type of the document.
-    pub(in crate::net) fn drive<D: ?Sized, R>(
-        &self,
-        hub: &Hub,
-        (mut engine, untyped): (RwLockWriteGuard<'_, Machine<D>>, Untyped<D>),
-        unlock: Unlock,
-        input: impl FnOnce(&mut Machine<D>, Now) -> R,
-    ) -> R {
-        let now = hub.now();
-        let result = input(&mut engine, now);
-        let wanted = self.wanted(hub, untyped(&mut engine), now);
-        match unlock {
-            Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
-            Unlock::Fast => drop(engine),
-        }
-        self.fulfil(hub, &wanted);
-        result
-    }
-
-    /// Returns the actions that the engine requests after an input at this time. Publishes its events under
-    /// the lock, so that subscribers see them in the right order.
-    fn wanted(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Wanted {
-        let is_changed = self.publish(hub, engine);
-        let missing = engine.take_missing();
-        let refused = std::iter::from_fn(|| engine.poll_refused()).collect();
-        let store = if self.is_root() { None } else { engine.wants_store() };
-        let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
-        Wanted {
-            refused,
-            ready: engine.ready(now),
-            due: engine.poll_timeout(),
-            is_changed,
-            missing,
-            store,
-            lacks_peers,
-        }
-    }
-
-    /// Performs the requested actions after the lock is released.
-    fn fulfil(&self, hub: &Hub, wanted: &Wanted) {
-        for (peer, error) in &wanted.refused {
-            let sink = self.sinks().get(peer).cloned();
-            if let Some(sink) = sink {
-                sink.refuse(hub, error);
-            }
-        }
-        self.set_timer(hub, wanted.due);
-        if let Some(is_urgent) = wanted.store {
-            hub.dirty.add(self, is_urgent);
-        }
-        let lacks_members = !wanted.missing.is_empty() && !self.is_root();
-        let seeks_members = lacks_members && hub.are_linked(&wanted.missing);
-        if lacks_members && !seeks_members && hub.few_links {
-            hub.input(|engine, now| engine.seek_members(&wanted.missing, now));
-        }
-        if wanted.is_changed && self.is_quiet.swap(false, Ordering::SeqCst) || seeks_members {
-            hub.changed(&self.name);
-        }
-        if wanted.lacks_peers {
-            // Silent hosts give rights in a new conversation.
-            hub.offer(&self.name);
-        }
-        if !wanted.ready.is_empty() {
-            let sinks = self.sinks();
-            wanted.ready.iter().filter_map(|peer| sinks.get(peer)).for_each(|sink| sink.wake());
-        }
-        self.progressed();
-    }
-
-    /// Takes an output from the engine. A waiting thread gets the lock next.
-    pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
-        let mut guard = self.engine.write();
-        let engine: &mut Machine = &mut *guard;
-        let result = output(engine, hub.now());
-        self.publish(hub, engine);
-        let due = engine.poll_timeout();
-        RwLockWriteGuard::unlock_fair(guard);
-        self.set_timer(hub, due);
-        result
-    }
-
-    /// Sets the time of the next call of the engine. An earlier time stays: an early call does no harm, and
-    /// setting a timer costs time.
-    fn set_timer(&self, hub: &Hub, due: Option<Duration>) {
-        // A time beyond the range of the clock never comes.
-        let Some(due) = due.and_then(|due| hub.started.checked_add(due)) else { return };
-        self.timer.send_if_modified(|timer| {
-            let earlier = timer.is_none_or(|timer| due < timer);
-            if earlier {
-                *timer = Some(due);
-            }
-            earlier
-        });
-    }
-
-    /// Calls the engine when its timer is due. The engine then sets the timer again.
-    pub(in crate::net) fn timeout(&self, hub: &Hub) {
-        self.timer.send_replace(None);
-        self.input(hub, |engine, now| engine.handle_timeout(now));
-    }
-
     /// Returns a receiver for the time of the next call of the engine.
     pub(in crate::net) fn timer(&self) -> watch::Receiver<Option<Instant>> {
         self.timer.subscribe()
-    }
-
-    /// Passes on the events of the engine. Returns whether the document has changed.
-    fn publish(&self, hub: &Hub, engine: &mut Machine) -> bool {
-        let mut is_changed = false;
-        while let Some(event) = engine.poll_event() {
-            is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
-            self.note(hub, &event);
-            self.notify(Notice::Event(event));
-        }
-        is_changed
     }
 
     /// Wakes all waiting tasks.
@@ -452,57 +284,6 @@ impl Loaded {
     /// Returns a receiver that can be this many notices behind.
     pub(in crate::net) fn subscribe(&self, room: usize) -> broadcast::Receiver<Notice> {
         self.notices.get_or_init(|| broadcast::Sender::new(room)).subscribe()
-    }
-
-    /// Logs the events that matter to operators.
-    fn note(&self, hub: &Hub, event: &Event) {
-        let document = (!self.name.is_empty()).then_some(self.name.as_str());
-        match event {
-            // Conversations about named documents begin and end all the time, while their link stays.
-            Event::PeerUp { peer, name } | Event::PeerDown { peer, name } if document.is_some() => {
-                tracing::trace!(document, peer = %name, link = peer.0, "conversation changed");
-            }
-            Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
-            Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
-            // The dialling tasks now read the member list.
-            Event::Member(member) => {
-                if self.is_root() && member.state == MemberState::Retired {
-                    hub.retired().push(member.name.clone());
-                }
-                hub.links_changed();
-            }
-            Event::Diverged { peer, ours, theirs } => {
-                tracing::error!(
-                    document,
-                    link = peer.0,
-                    ours,
-                    theirs,
-                    "replicas diverged: same updates, different state"
-                );
-            }
-            Event::Drift { ahead, .. } => {
-                hub.clock.stamp_ahead(*ahead);
-                tracing::warn!(document, ?ahead, "timestamp ahead of the local clock");
-            }
-            Event::NearLimit { limit, used, allowed } => {
-                tracing::warn!(document, limit, used, allowed, "80 % of a limit in use");
-            }
-            Event::TooLarge { peer, name, update, size, allowed } => {
-                tracing::warn!(document, link = peer.0, peer = %name, ?update, size, allowed, "data above the limit of a peer");
-            }
-            // The texts come from peers: `Debug` escapes them.
-            Event::Unreadable { path, reason, entries, .. } => {
-                tracing::warn!(document, ?path, ?reason, entries, "value not readable by this build");
-            }
-            Event::Conflict { update, dot } => self.conflicts.found(*update, *dot),
-            Event::WalkStarted { peer, role } => {
-                tracing::info!(document, link = peer.0, ?role, "state transfer started");
-            }
-            Event::WalkFinished { peer, role, outcome } => {
-                tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
-            }
-            _ => tracing::trace!(document, ?event, "event"),
-        }
     }
 }
 

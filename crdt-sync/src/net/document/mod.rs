@@ -4,11 +4,15 @@
 //! - `store`: the open store of a host
 //! - `untyped`: documents whose type the program does not know
 //! - `loaded`: an engine with its peers and signals
+//! - `dirty`: the documents that wait for the store
+//! - `reentrancy`: calls from within a closure
 //! - `typed`: a loaded document with its type
 //! - `registry`: all named documents, loaded or evicted
 
 pub(super) mod access;
+pub(super) mod dirty;
 pub(super) mod loaded;
+pub(super) mod reentrancy;
 pub(super) mod registry;
 pub(super) mod store;
 pub(super) mod typed;

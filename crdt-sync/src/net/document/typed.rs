@@ -1,71 +1,68 @@
-//! A document in memory with its type, and its two tasks.
+//! A loaded document with its type.
 
-use std::sync::{Arc, Weak};
-
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use std::any::{Any, TypeId};
+use std::sync::Arc;
 
 use super::loaded::Loaded;
-use crate::net::hub::{Hub, spawn};
-use crate::net::status::conflicts::{ConflictWatch, Journal, look_at_some};
-use crate::net::{Replicated, SharedMachine};
-use crate::proto::Typed;
+use super::untyped::{UntypedBytes, UntypedStruct};
+use crate::net::env;
+use crate::net::replicated::{Replicated, SharedMachine};
+use crate::net::status::conflicts::{Journal, look_at_some};
+use crate::proto::{Config, ConfigError, Machine, Now, Typed};
 
-/// A document in memory, with its type.
+/// A loaded document with its type.
 pub(in crate::net) struct Document<T: Replicated> {
     pub(in crate::net) loaded: Arc<Loaded>,
-    /// The same engine as that of `awake`.
+    /// The same engine as that of `loaded`.
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The last conflicts.
     pub(in crate::net) journal: Journal<T>,
 }
 
+/// A [`Document`] of any type. The tasks use this trait, so that they are compiled once.
+pub(in crate::net) trait AnyDocument: Any + Send + Sync {
+    /// Examines some conflicts. Returns whether there are more.
+    fn examine_conflicts(&self) -> bool;
+}
+
+/// A named document in the table of loaded ones.
+pub(in crate::net) struct Entry {
+    pub(in crate::net) loaded: Arc<Loaded>,
+    pub(in crate::net) typed: Arc<dyn AnyDocument>,
+    pub(in crate::net) make: Make,
+    /// Whether the type is not known.
+    pub(in crate::net) is_untyped: bool,
+}
+
+/// Makes an empty named document of one type.
+pub(in crate::net) type Make = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
+
 impl<T: Replicated> Document<T> {
-    /// Starts the tasks of a document that is in memory from now on.
-    pub(in crate::net) fn new(
-        hub: &Arc<Hub>,
-        loaded: Arc<Loaded>,
-        engine: Arc<SharedMachine<Typed<T>>>,
-    ) -> Arc<Self> {
-        let document = Arc::new(Self { loaded, engine, journal: Journal::default() });
-        let (loaded, this) = (Arc::downgrade(&document.loaded), Arc::downgrade(&document));
-        spawn(hub, keep_time(hub.clone(), loaded, document.loaded.timer()));
-        spawn(hub, watch_conflicts(document.loaded.conflicts.clone(), this));
-        document
+    pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
+        Arc::new(Self { loaded, engine, journal: Journal::default() })
     }
 }
 
-/// Calls the engine of a document when its timer is due, until the document leaves memory.
-pub(in crate::net) async fn keep_time(
-    hub: Arc<Hub>,
-    document: Weak<Loaded>,
-    mut timer: watch::Receiver<Option<Instant>>,
-) {
-    loop {
-        let due = *timer.borrow_and_update();
-        let wait = async {
-            match due {
-                Some(due) => sleep_until(due).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            () = wait => match document.upgrade() {
-                Some(document) => document.timeout(&hub),
-                None => return,
-            },
-            changed = timer.changed() => if changed.is_err() { return },
-        }
+impl<T: Replicated> AnyDocument for Document<T> {
+    fn examine_conflicts(&self) -> bool {
+        look_at_some(&self.loaded.conflicts, &self.engine, &self.journal)
     }
 }
 
-/// Examines conflicts as they come, until the document leaves memory.
-async fn watch_conflicts<T: Replicated>(conflicts: Arc<ConflictWatch>, document: Weak<Document<T>>) {
-    loop {
-        conflicts.due().await;
-        let Some(document) = document.upgrade() else { return };
-        while look_at_some(&conflicts, &document.engine, &document.journal) {
-            tokio::task::yield_now().await;
-        }
-    }
+pub(in crate::net) fn make<T: Replicated>(
+    name: &str,
+    config: Config,
+    now: Now,
+) -> Result<Entry, ConfigError> {
+    let is_opaque = TypeId::of::<T>() == TypeId::of::<UntypedBytes>();
+    let is_untyped = is_opaque || TypeId::of::<T>() == TypeId::of::<UntypedStruct>();
+    let engine =
+        Arc::new(SharedMachine::new(Machine::<Typed<T>>::named(config, env::random(), now, is_opaque)?));
+    let loaded = Arc::new(Loaded::new(name, T::IS_STRUCT, engine.clone()));
+    Ok(Entry { typed: Document::new(loaded.clone(), engine), loaded, make: make::<T>, is_untyped })
+}
+
+/// Returns the function that makes a document without its type.
+pub(in crate::net) fn make_untyped(is_struct: bool) -> Make {
+    if is_struct { make::<UntypedStruct> } else { make::<UntypedBytes> }
 }

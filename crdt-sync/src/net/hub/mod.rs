@@ -1,6 +1,13 @@
 //! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
+//!
+//! - `catalog`: finds documents by name
+//! - `engine`: calls an engine, and performs the actions that it requests
+//! - `substreams`: opens and ends substreams
 
-use std::collections::{BTreeMap, BTreeSet};
+mod catalog;
+mod engine;
+mod substreams;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,31 +19,30 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::SharedMachine;
 use super::config::NetConfig;
 use super::document::access::{Access, Rule};
+use super::document::dirty::DirtySet;
 use super::document::loaded::Loaded;
+use super::document::loaded::PeerSink;
 use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
 use super::env;
 use super::error::NodeError;
 use super::link::connection::Link;
-use super::link::peer_table::PeerTable;
+use super::link::table::{GOOD_LINK, Links};
+use super::replicated::SharedMachine;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
 use super::status::notice::Notice;
-use super::status::report::{Connections, Traffic};
 use super::status::store_health::StoreHealth;
-use super::tasks::persist::named::DirtySet;
 use super::tls::validity::Validity;
 use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{Admission, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
+use crate::proto::PeerError;
 use crate::proto::{Batch, Machine, Now, PeerId};
 
-/// The interval between two warnings about failed handshakes of strangers.
-const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
 /// of them.
 const SUBSCRIBER_EVENTS: usize = 1 << 20;
@@ -95,65 +101,6 @@ pub(super) struct Hub {
     link_changes: watch::Sender<u64>,
     /// Ends the pauses between attempts to dial.
     retry_now: watch::Sender<()>,
-}
-
-/// The connections of a node.
-#[derive(Default)]
-pub(super) struct Links {
-    /// The current links by the name of the peer.
-    pub(super) live: BTreeMap<String, Arc<Link>>,
-    /// Names whose links are cut for a test.
-    pub(super) cut: BTreeSet<String>,
-    /// Whether all links are cut.
-    pub(super) all_cut: bool,
-    /// The addresses of the peers whose links were cut.
-    pub(super) cut_off: BTreeMap<String, SocketAddr>,
-    /// Names with a connection that is being settled.
-    pub(super) resolving: BTreeSet<String>,
-    /// The known state of each peer.
-    pub(super) peers: PeerTable,
-    /// Counts of connections. The number of open ones is not kept here.
-    pub(super) counts: Connections,
-    /// The traffic of closed links.
-    pub(super) past: Traffic,
-    /// The numbers of links that calls need at the moment.
-    pub(super) demands: Vec<usize>,
-    /// The time of the last warning about a failed handshake.
-    told: Option<Instant>,
-}
-
-impl Links {
-    /// Registers this link for its peer, and returns the previous one.
-    pub(super) fn link(&mut self, link: &Arc<Link>) -> Option<Arc<Link>> {
-        self.counts.made += 1;
-        let old = self.live.insert(link.name.clone(), link.clone());
-        let Self { peers, live, .. } = self;
-        peers.linked(&link.name, link.connection.remote_address(), |name| live.contains_key(name));
-        old
-    }
-
-    /// Counts a failed incoming handshake. Returns whether to log a warning. The warnings are limited,
-    /// because strangers can cause any number of failures.
-    pub(super) fn incoming_failed(&mut self) -> bool {
-        self.counts.incoming_failed += 1;
-        let tell = self.told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
-        if tell {
-            self.told = Some(env::instant());
-        }
-        tell
-    }
-
-    /// Returns how many links the node should have at least.
-    pub(super) fn demand(&self) -> usize {
-        self.demands.iter().copied().max().unwrap_or(0)
-    }
-
-    fn fail(&mut self, name: &str, address: SocketAddr, error: LinkError) {
-        let Self { peers, live, counts, .. } = self;
-        counts.refused += u64::from(error.is_refusal());
-        counts.duplicate_names += u64::from(matches!(error, LinkError::DuplicateName { .. }));
-        peers.failed(name, address, error, |name| live.contains_key(name));
-    }
 }
 
 impl Hub {
@@ -266,20 +213,25 @@ impl Hub {
 
     /// Closes a link whose peer broke a rule, unless it is closed already.
     pub(super) fn refuse_link(&self, link: &Link, error: LinkError) {
-        if link.connection.close_reason().is_none() {
-            link.close(Close::refusal(&error), &error.to_string());
-            self.report(&link.name, link.connection.remote_address(), error);
+        self.close_link(link, Close::refusal(&error), error);
+    }
+
+    /// Closes a link because of an error, unless it is closed already.
+    fn close_link(&self, link: &Link, close: Close, error: LinkError) {
+        if link.connection.close_reason().is_some() {
+            return;
         }
+        let address = link.connection.remote_address();
+        // Another thread removes a closed link at once. The status must have the cause by then.
+        self.links().fail(&link.name, address, error.clone());
+        link.close(close, &error.to_string());
+        self.announce(&link.name, address, error);
     }
 
     /// Closes a link if its peer is no longer acceptable.
     pub(super) fn recheck(&self, link: &Link) -> Result<(), Close> {
         let Err(error) = self.trust.allows(&link.connection) else { return Ok(()) };
-        if link.connection.close_reason().is_none() {
-            let error = LinkError::Untrusted { reason: error.to_string() };
-            link.close(Close::Untrusted, &error.to_string());
-            self.report(&link.name, link.connection.remote_address(), error);
-        }
+        self.close_link(link, Close::Untrusted, LinkError::Untrusted { reason: error.to_string() });
         Err(Close::Untrusted)
     }
 
@@ -294,15 +246,21 @@ impl Hub {
 
     /// Records an error between this node and a member. Notifies subscribers if a person should look.
     pub(super) fn report(&self, name: &str, address: SocketAddr, error: LinkError) {
+        // A reader that finds this error in the status also finds the node retired.
+        if matches!(error, LinkError::Retired { .. }) {
+            self.is_called_retired.store(true, Ordering::Release);
+        }
+        self.links().fail(name, address, error.clone());
+        self.announce(name, address, error);
+    }
+
+    /// Passes a recorded error to the log, the engine and the subscribers.
+    fn announce(&self, name: &str, address: SocketAddr, error: LinkError) {
         match &error {
             LinkError::DuplicateName { .. } => tracing::error!(peer = %name, %address, %error, "refused"),
             error if error.is_refusal() => tracing::warn!(peer = %name, %address, %error, "refused"),
             error => tracing::debug!(peer = %name, %address, %error, "not linked"),
         }
-        if matches!(error, LinkError::Retired { .. }) {
-            self.is_called_retired.store(true, Ordering::Release);
-        }
-        self.links().fail(name, address, error.clone());
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
             self.root.input(self, |engine, now| engine.refused_as_double(name, now));
         }
@@ -312,10 +270,22 @@ impl Hub {
     }
 
     /// Records that a document is not exchanged with a peer. The link and its other documents continue.
-    pub(super) fn fault(&self, link: &Link, document: &Loaded, error: LinkError) {
-        let (name, address) = (link.name.clone(), link.address());
+    pub(super) fn fault(&self, document: &Loaded, (name, address): (String, SocketAddr), error: LinkError) {
         tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
         document.notify(Notice::Refused { name, address, error });
+    }
+
+    /// Ends the exchange of a document with a peer that its engine refuses.
+    pub(in crate::net) fn refuse(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
+        let Some((name, address)) = sink.refuse(error) else { return };
+        let error = LinkError::Protocol(error.clone());
+        if !document.is_root() {
+            return self.fault(document, (name, address), error);
+        }
+        let link = self.links().live.get(&name).cloned();
+        if let Some(link) = link.filter(|link| std::ptr::addr_eq(Arc::as_ptr(link), sink)) {
+            self.refuse_link(&link, error);
+        }
     }
 
     /// Returns a receiver that sees every change of the table of links from now on.
@@ -384,6 +354,19 @@ impl Hub {
 
     pub(super) fn is_orphaned(&self) -> bool {
         self.orphaned.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So one lasting link
+    /// outweighs the word of another peer, and no single peer can stop the writes of a linked node.
+    pub(in crate::net) fn is_retired(&self) -> bool {
+        self.is_called_retired.load(Ordering::Acquire)
+            && self.links().live.values().all(|link| link.since.elapsed() < GOOD_LINK)
+    }
+
+    /// Returns the address that the node listens on.
+    pub(in crate::net) fn address(&self) -> SocketAddr {
+        let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
+        self.endpoint.local_addr().unwrap_or(unspecified)
     }
 
     /// Returns an error if the node refuses new work.
@@ -466,4 +449,13 @@ pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'sta
         }
     };
     hub.runtime.spawn(until_end.instrument(hub.span()));
+}
+
+/// Ends the host when its last handle is gone.
+pub(in crate::net) struct Running(pub(in crate::net) Arc<Hub>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.end("dropped");
+    }
 }

@@ -10,12 +10,11 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::substreams::Substreams;
 use crate::net::document::loaded::PeerSink;
 use crate::net::env;
-use crate::net::hub::Hub;
 use crate::net::status::report::{LinkStatus, Traffic};
-use crate::net::tasks::substreams::Substreams;
-use crate::net::transport::link_error::{Close, LinkError};
+use crate::net::transport::link_error::Close;
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
 use crate::proto::{PeerError, PeerId};
@@ -50,7 +49,7 @@ pub(in crate::net) struct Link {
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
     /// The conversations about named documents.
-    pub(in crate::net) substreams: Substreams,
+    pub(in crate::net) substreams: Arc<Substreams>,
     heard: Mutex<Heard>,
     /// The number of the last probe. `answered` has the number of the last probe that the peer answered.
     asked: AtomicU64,
@@ -70,8 +69,9 @@ impl PeerSink for Link {
         self.wake.notify_one();
     }
 
-    fn refuse(&self, hub: &Hub, error: &PeerError) {
-        hub.refuse_link(self, LinkError::Protocol(error.clone()));
+    /// The hub closes the link, because it must record the cause first.
+    fn refuse(&self, _: &PeerError) -> Option<(String, SocketAddr)> {
+        self.connection.close_reason().is_none().then(|| (self.name.clone(), self.address()))
     }
 }
 
@@ -85,10 +85,10 @@ impl Link {
         let dialled = connection.side().is_client();
         Arc::new(Self {
             peer,
+            substreams: Substreams::new(&name, &connection, keeps_all, max_frame),
             name,
             incarnation,
             dialled,
-            substreams: Substreams::new(dialled, keeps_all, max_frame),
             connection,
             wake: Notify::new(),
             frames_sent: AtomicU64::new(0),

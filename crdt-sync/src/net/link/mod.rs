@@ -1,7 +1,11 @@
 //! One connection with its substreams, and the tables of all peers. Nothing here starts a task.
 //!
 //! - `peer_table`: addresses to dial, and former peers
+//! - `substreams`: the named documents on one connection
 //! - `connection`: one connection to a peer
+//! - `table`: all connections
 
 pub(super) mod connection;
 pub(super) mod peer_table;
+pub(super) mod substreams;
+pub(super) mod table;

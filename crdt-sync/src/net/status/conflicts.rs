@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::net::env;
-use crate::net::{Replicated, SharedMachine};
+use crate::net::replicated::{Replicated, SharedMachine};
 use crate::proto::Typed;
 
 /// Conflicts that are kept in full.

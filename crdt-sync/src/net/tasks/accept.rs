@@ -1,37 +1,16 @@
-//! The background tasks of a node: timers, accepting and dialling.
+//! Accepts incoming connections.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use quinn::Incoming;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::handshake::{ExpectedPeer, Greeted, HandshakeError, greet};
+use super::handshake::{ExpectedPeer, HandshakeError, greet, in_time, serve};
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::report::Connections;
 use crate::net::transport::admission::{Answer, COOLING, Shaking};
-use crate::net::transport::link_error::{Close, LinkError};
-use crate::net::transport::socket::{Replacement, canonical};
-
-/// Checks the certificates of linked peers again and again. A certificate can expire during a connection.
-pub(in crate::net) async fn expire(hub: Arc<Hub>) {
-    loop {
-        sleep(hub.net.idle_timeout).await;
-        hub.recheck_all();
-    }
-}
-
-/// Replaces the socket each time the operating system has closed it.
-pub(in crate::net) async fn guard(hub: Arc<Hub>, socket: Replacement) {
-    let is_without = |is_without: bool| {
-        hub.socket_lost.store(is_without, Ordering::Relaxed);
-        if !is_without {
-            // Dial unreachable peers at once.
-            hub.retry_now();
-        }
-    };
-    socket.run(&hub.endpoint, is_without).await;
-}
+use crate::net::transport::link_error::LinkError;
+use crate::net::transport::socket::canonical;
 
 /// Accepts connections from members of the cluster.
 pub(in crate::net) async fn accept(hub: Arc<Hub>) {
@@ -72,7 +51,7 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
             let _ = serve(&hub, greeted, Some(shaking)).await;
         }
         Err(failed) => {
-            if hub.is_stranger(address, failed) {
+            if is_stranger(&hub, address, failed) {
                 shaking.fail();
                 sleep(COOLING).await;
             }
@@ -80,40 +59,18 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
     }
 }
 
-pub(in crate::net) async fn in_time(
+/// Records a failed handshake. Returns whether the peer is no member.
+fn is_stranger(
     hub: &Hub,
-    handshake: impl Future<Output = Result<Greeted, HandshakeError>>,
-) -> Result<Greeted, HandshakeError> {
-    timeout(hub.net.handshake_timeout, handshake).await.unwrap_or(Err(LinkError::Timeout.into()))
-}
-
-/// Settles which connection to keep, and serves this one while it lasts. If it is not kept, returns the
-/// reason.
-pub(in crate::net) async fn serve(
-    hub: &Arc<Hub>,
-    greeted: Greeted,
-    shaking: Option<Shaking>,
-) -> Result<(), Close> {
-    let (kept, send, receive) = hub.resolve_duplicates(greeted).await?;
-    drop(shaking);
-    hub.run(&kept.link, send, receive).await;
-    Ok(())
-}
-
-impl Hub {
-    /// Records a failed handshake. Returns whether the peer is no member.
-    fn is_stranger(
-        &self,
-        address: std::net::SocketAddr,
-        HandshakeError { name, error, .. }: HandshakeError,
-    ) -> bool {
-        let tell = self.links().incoming_failed();
-        match &name {
-            Some(name) if error.is_refusal() => self.report(name, address, error),
-            Some(name) => tracing::debug!(peer = %name, %address, %error, "not linked"),
-            None if tell => tracing::warn!(%address, %error, "incoming handshake failed"),
-            None => tracing::debug!(%address, %error, "incoming handshake failed"),
-        }
-        name.is_none()
+    address: std::net::SocketAddr,
+    HandshakeError { name, error, .. }: HandshakeError,
+) -> bool {
+    let tell = hub.links().incoming_failed();
+    match &name {
+        Some(name) if error.is_refusal() => hub.report(name, address, error),
+        Some(name) => tracing::debug!(peer = %name, %address, %error, "not linked"),
+        None if tell => tracing::warn!(%address, %error, "incoming handshake failed"),
+        None => tracing::debug!(%address, %error, "incoming handshake failed"),
     }
+    name.is_none()
 }

@@ -1,45 +1,37 @@
 //! Collects the status of a running node.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::net::hub::{Hub, Links};
+use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::link::peer_table::{DialTarget, Failure, Met, Phase};
+use crate::net::link::table::Links;
 use crate::net::status::conflicts::ConflictCounts;
 use crate::net::status::report::{Connections, KnownPeer, LinkState, NodeStatus};
 use crate::proto::{Machine, PeerId, Status};
 
-impl Hub {
-    /// Returns the address that the node listens on.
-    pub(in crate::net) fn address(&self) -> SocketAddr {
-        let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
-        self.endpoint.local_addr().unwrap_or(unspecified)
-    }
-
-    /// Returns the status of the node, with the given status of a document.
-    pub(in crate::net) fn collect_status(&self, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
-        let (revoked, members) = (self.trust.revoked(), self.read(Machine::members));
-        let links = self.links();
-        let peers = links.peers(&revoked, &engine);
-        let mut traffic = links.past;
-        links.live.values().for_each(|link| traffic += link.traffic());
-        NodeStatus {
-            name: self.name.clone(),
-            health: self.store.health(),
-            address: self.address(),
-            links: links.live.values().map(|link| link.status()).collect(),
-            peers,
-            members,
-            revoked: revoked.into_iter().collect(),
-            connections: Connections { open: links.live.len(), ..links.counts },
-            traffic,
-            certificate_ends: self.validity().map(|validity| validity.until),
-            conflicts,
-            inbound: self.inbound.status(),
-            engine,
-        }
+/// Returns the status of the node, with the given status of a document.
+pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
+    let (revoked, members) = (hub.trust.revoked(), hub.read(Machine::members));
+    let links = hub.links();
+    let peers = links.peers(&revoked, &engine);
+    let mut traffic = links.past;
+    links.live.values().for_each(|link| traffic += link.traffic());
+    NodeStatus {
+        name: hub.name.clone(),
+        health: hub.store.health(),
+        address: hub.address(),
+        links: links.live.values().map(|link| link.status()).collect(),
+        peers,
+        members,
+        revoked: revoked.into_iter().collect(),
+        connections: Connections { open: links.live.len(), ..links.counts },
+        traffic,
+        certificate_ends: hub.validity().map(|validity| validity.until),
+        conflicts,
+        inbound: hub.inbound.status(),
+        engine,
     }
 }
 
@@ -106,4 +98,12 @@ fn lag(engine: &Status, name: Option<&str>, linked: Option<PeerId>) -> Option<u6
             engine.absent.iter().find(|line| Some(line.name.as_str()) == name).map(|line| line.lag_updates)
         }
     }
+}
+
+/// Returns the status of the node or host. Its field `engine` is about the document without a name.
+pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
+    let mut engine = hub.read(|engine| engine.status_at(hub.now().mono));
+    // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
+    engine.frozen &= hub.has_root;
+    collect_status(hub, engine, hub.root.conflicts.counts())
 }

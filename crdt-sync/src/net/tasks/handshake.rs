@@ -13,9 +13,11 @@ use std::sync::Arc;
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
+use super::stream;
 use crate::net::hub::Hub;
 use crate::net::link::connection::{Link, PROBE};
 use crate::net::tls::certs::node_of;
+use crate::net::transport::admission::Shaking;
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::net::transport::socket::canonical;
 use crate::net::transport::trust::chain_of;
@@ -158,7 +160,7 @@ impl Drop for Kept {
         }
         drop(links);
         self.hub.root.detach(&self.hub, self.link.peer);
-        self.link.substreams.end(&self.hub);
+        self.hub.end_substreams(&self.link);
         self.hub.links_changed();
     }
 }
@@ -197,102 +199,99 @@ impl Drop for NameGuard<'_> {
     }
 }
 
-impl Hub {
-    /// Keeps the connection, or closes it and returns the reason.
-    pub(in crate::net) async fn resolve_duplicates(
-        self: &Arc<Self>,
-        greeted: Greeted,
-    ) -> Result<(Kept, SendStream, RecvStream), Close> {
-        let (name, connection) = (greeted.name.clone(), greeted.connection.clone());
-        let decided = timeout(self.net.handshake_timeout + PROBE, self.decide(greeted)).await;
-        let unkept = match decided {
-            Ok(Ok(kept)) => return Ok(kept),
-            Ok(Err(unkept)) => unkept,
-            Err(_) => Close::Redundant.into(),
-        };
-        let error = match unkept.close {
-            Close::DuplicateName if unkept.error.is_none() => {
-                Some(LinkError::DuplicateName { name: name.clone() })
-            }
-            _ => unkept.error,
-        };
-        if let Some(error) = error {
-            self.report(&name, canonical(connection.remote_address()), error);
+/// Keeps the connection, or closes it and returns the reason.
+pub(in crate::net) async fn resolve_duplicates(
+    hub: &Arc<Hub>,
+    greeted: Greeted,
+) -> Result<(Kept, SendStream, RecvStream), Close> {
+    let (name, connection) = (greeted.name.clone(), greeted.connection.clone());
+    let decided = timeout(hub.net.handshake_timeout + PROBE, decide(hub, greeted)).await;
+    let unkept = match decided {
+        Ok(Ok(kept)) => return Ok(kept),
+        Ok(Err(unkept)) => unkept,
+        Err(_) => Close::Redundant.into(),
+    };
+    let error = match unkept.close {
+        Close::DuplicateName if unkept.error.is_none() => {
+            Some(LinkError::DuplicateName { name: name.clone() })
         }
-        connection.close(unkept.close.code(), b"not kept");
-        Err(unkept.close)
+        _ => unkept.error,
+    };
+    if let Some(error) = error {
+        hub.report(&name, canonical(connection.remote_address()), error);
     }
+    connection.close(unkept.close.code(), b"not kept");
+    Err(unkept.close)
+}
 
-    async fn decide(self: &Arc<Self>, greeted: Greeted) -> Result<(Kept, SendStream, RecvStream), Unkept> {
-        let Greeted { name, incarnation, connection, mut send, mut receive, pending } = greeted;
-        pending.done();
-        if name == self.name {
-            let own = incarnation == self.incarnation;
-            return Err(if own { Close::Own } else { Close::DuplicateName }.into());
-        }
-        let decides = self.name < name;
-        if !decides {
-            let mut verdict = [0];
-            if receive.read_exact(&mut verdict).await.is_err() || verdict != [KEEP] {
-                return Err(Unkept::by_peer(&connection, &self.name));
-            }
-        }
-        let link =
-            Link::new((self.next_peer(), name), incarnation, connection, (self.keeps_all, self.max_frame));
-        let _guard = self.lock_name(&link.name)?;
-        let old = self.links().live.get(&link.name).cloned();
-        if let Some(old) = &old
-            && let Some(reason) = objection(old, &link, decides).await
-        {
-            return Err(reason.into());
-        }
-        if decides && send.write_all(&[KEEP]).await.is_err() {
-            return Err(Unkept::by_peer(&link.connection, &self.name));
-        }
-        Ok((self.keep(link.clone())?, send, receive))
+async fn decide(hub: &Arc<Hub>, greeted: Greeted) -> Result<(Kept, SendStream, RecvStream), Unkept> {
+    let Greeted { name, incarnation, connection, mut send, mut receive, pending } = greeted;
+    pending.done();
+    if name == hub.name {
+        let own = incarnation == hub.incarnation;
+        return Err(if own { Close::Own } else { Close::DuplicateName }.into());
     }
+    let decides = hub.name < name;
+    if !decides {
+        let mut verdict = [0];
+        if receive.read_exact(&mut verdict).await.is_err() || verdict != [KEEP] {
+            return Err(Unkept::by_peer(&connection, &hub.name));
+        }
+    }
+    let link = Link::new((hub.next_peer(), name), incarnation, connection, (hub.keeps_all, hub.max_frame));
+    let _guard = lock_name(hub, &link.name)?;
+    let old = hub.links().live.get(&link.name).cloned();
+    if let Some(old) = &old
+        && let Some(reason) = objection(old, &link, decides).await
+    {
+        return Err(reason.into());
+    }
+    if decides && send.write_all(&[KEEP]).await.is_err() {
+        return Err(Unkept::by_peer(&link.connection, &hub.name));
+    }
+    Ok((keep(hub, link.clone())?, send, receive))
+}
 
-    fn lock_name<'a>(&'a self, name: &'a str) -> Result<NameGuard<'a>, Close> {
-        let mut links = self.links();
-        if links.all_cut || links.cut.contains(name) {
-            return Err(Close::Cut);
-        }
-        if links.peers.is_banished(name) {
-            return Err(Close::Refused);
-        }
-        if !links.resolving.insert(name.to_owned()) {
-            return Err(Close::Redundant);
-        }
-        Ok(NameGuard { hub: self, name })
+fn lock_name<'a>(hub: &'a Hub, name: &'a str) -> Result<NameGuard<'a>, Close> {
+    let mut links = hub.links();
+    if links.all_cut || links.cut.contains(name) {
+        return Err(Close::Cut);
     }
+    if links.peers.is_banished(name) {
+        return Err(Close::Refused);
+    }
+    if !links.resolving.insert(name.to_owned()) {
+        return Err(Close::Redundant);
+    }
+    Ok(NameGuard { hub, name })
+}
 
-    /// Makes this the only connection to its peer.
-    fn keep(self: &Arc<Self>, link: Arc<Link>) -> Result<Kept, Close> {
-        let mut links = self.links();
-        if self.is_stopping() {
-            return Err(Close::Bye);
-        }
-        if links.all_cut || links.cut.contains(&link.name) {
-            return Err(Close::Cut);
-        }
-        let old = links.link(&link);
-        drop(links);
-        let kept = Kept { hub: self.clone(), link };
-        // Check trust after the connection is in the table. A concurrent change of trust then sees the
-        // connection, or this check sees the change.
-        let trusted = self.recheck(&kept.link);
-        if let Some(old) = old {
-            old.close(Close::Redundant, "replaced");
-        }
-        trusted?;
-        let address = kept.link.address().to_string();
-        self.root.attach(self, kept.link.peer, kept.link.clone(), |engine, now| {
-            engine.connected(kept.link.peer, &kept.link.name, now);
-            engine.saw(kept.link.peer, address, now);
-        });
-        self.links_changed();
-        Ok(kept)
+/// Makes this the only connection to its peer.
+fn keep(hub: &Arc<Hub>, link: Arc<Link>) -> Result<Kept, Close> {
+    let mut links = hub.links();
+    if hub.is_stopping() {
+        return Err(Close::Bye);
     }
+    if links.all_cut || links.cut.contains(&link.name) {
+        return Err(Close::Cut);
+    }
+    let old = links.link(&link);
+    drop(links);
+    let kept = Kept { hub: hub.clone(), link };
+    // Check trust after the connection is in the table. A concurrent change of trust then sees the
+    // connection, or this check sees the change.
+    let trusted = hub.recheck(&kept.link);
+    if let Some(old) = old {
+        old.close(Close::Redundant, "replaced");
+    }
+    trusted?;
+    let address = kept.link.address().to_string();
+    hub.root.attach(hub, kept.link.peer, kept.link.clone(), |engine, now| {
+        engine.connected(kept.link.peer, &kept.link.name, now);
+        engine.saw(kept.link.peer, address, now);
+    });
+    hub.links_changed();
+    Ok(kept)
 }
 
 /// Returns why the old connection stays and the new one is closed. Returns `None` if the new one replaces it.
@@ -308,4 +307,24 @@ async fn objection(old: &Link, new: &Link, decides: bool) -> Option<Close> {
         return None;
     }
     Some(if same_start { Close::Redundant } else { Close::DuplicateName })
+}
+
+pub(in crate::net) async fn in_time(
+    hub: &Hub,
+    handshake: impl Future<Output = Result<Greeted, HandshakeError>>,
+) -> Result<Greeted, HandshakeError> {
+    timeout(hub.net.handshake_timeout, handshake).await.unwrap_or(Err(LinkError::Timeout.into()))
+}
+
+/// Settles which connection to keep, and serves this one while it lasts. If it is not kept, returns the
+/// reason.
+pub(in crate::net) async fn serve(
+    hub: &Arc<Hub>,
+    greeted: Greeted,
+    shaking: Option<Shaking>,
+) -> Result<(), Close> {
+    let (kept, send, receive) = resolve_duplicates(hub, greeted).await?;
+    drop(shaking);
+    stream::run(hub, &kept.link, send, receive).await;
+    Ok(())
 }

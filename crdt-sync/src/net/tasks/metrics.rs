@@ -15,7 +15,9 @@ use metrics::{counter, gauge, with_recorder};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use super::collect_status;
 use super::described;
+use super::readiness;
 use crate::net::hub::Hub;
 use crate::net::status::report::NodeStatus;
 use crate::net::status::store_health::Health;
@@ -38,9 +40,9 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     hub.runtime.clone().spawn(async move {
         let mut counters = Counters::default();
         loop {
-            let status = hub.status();
+            let status = collect_status::status(&hub);
             counters.give(&status);
-            gauges(&status, hub.readiness().is_ready());
+            gauges(&status, readiness::readiness(&hub).is_ready());
             if *ended.borrow_and_update() {
                 return;
             }

@@ -1,14 +1,19 @@
 //! Everything that runs or waits. Each function takes the `Hub`.
 //!
+//! - `timers`: the timer and the conflicts of one loaded document
+//! - `wait`: the calls that wait for updates, peers or the store
+//! - `documents`: opens, loads and forgets named documents
 //! - `substreams`: moves the frames of named documents
 //! - `stream`: moves the frames of the document without a name
 //! - `handshake`: from a handshake to the one connection that both sides keep
 //! - `accept`: incoming connections
 //! - `dial`: outgoing connections
 //! - `persist`: writes to the store
-//! - `wait`: the calls that wait for peers or the store, and the shutdown
+//! - `evict`: ends idle substreams and evicts documents
+//! - `shutdown`: the orderly stop
 //! - `collect_status`: builds the status
-//! - `monitor`: finds and logs problems
+//! - `readiness`: finds problems
+//! - `monitor`: logs problems, and looks after certificates and the socket
 //! - `described`: help texts of metrics
 //! - `metrics`: exports the metrics
 
@@ -17,11 +22,16 @@ pub(super) mod collect_status;
 #[cfg(feature = "metrics")]
 pub(super) mod described;
 pub(super) mod dial;
+pub(super) mod documents;
+pub(super) mod evict;
 pub(super) mod handshake;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;
 pub(super) mod monitor;
 pub(super) mod persist;
+pub(super) mod readiness;
+pub(super) mod shutdown;
 pub(super) mod stream;
 pub(super) mod substreams;
+pub(super) mod timers;
 pub(super) mod wait;

@@ -1,24 +1,22 @@
 //! Moves frames and datagrams between the engine and one connection.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quinn::{RecvStream, SendStream, WriteError};
+use quinn::{RecvStream, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
+use super::substreams;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::transport::framing::{BATCH, FRAME, next_frame, write_all};
 use crate::net::transport::link_error::{Close, LinkError};
-use crate::net::transport::quic::SEND_WINDOW;
-use crate::proto::{FrameError, Machine, Now, put_frame};
+use crate::proto::{Machine, Now, put_frame};
 
-/// Bytes that the node passes to the stream at once. The stream copies them. With twice as much, a new node
-/// receives a million entries in half the time, but a concurrent edit waits twice as long.
-pub(in crate::net) const BATCH: usize = 32 << 10;
 /// A link with large batches is sending a backlog if the application makes fewer calls than this between
 /// them. The link then pauses after each batch, so that the application gets the lock. It does not pause if
 /// there were no calls. If there are more calls, the application writes the data itself, and the link must
@@ -27,9 +25,6 @@ const FEW: u64 = 32;
 /// The link pauses only if a batch has locked the engine for this long. Batches of few large entries take less, and
 /// pauses would make their transfer ten times slower.
 const LONG_LOCK_TIME: Duration = Duration::from_micros(150);
-/// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
-/// millisecond under its lock.
-pub(in crate::net) const FRAME: usize = 16 << 10;
 /// After this many small batches within [`COALESCE_WINDOW`], the node gathers the next ones for as long. A busy link
 /// cannot afford a packet, two wake-ups and a lock for each update.
 const SMALL_BATCHES: u32 = 4;
@@ -39,111 +34,104 @@ const COALESCE_WINDOW: Duration = Duration::from_millis(1);
 /// get the lock. With a shorter time, a busy link would spend its time on handing over the lock.
 const MAX_LOCK_TIME: Duration = Duration::from_micros(25);
 
-impl Hub {
-    /// Moves bytes until the connection ends. Reading and writing are separate tasks, so a peer that sends
-    /// without pause cannot keep this node from answering.
-    pub(in crate::net) async fn run(
-        self: &Arc<Self>,
-        link: &Arc<Link>,
-        send: SendStream,
-        receive: RecvStream,
-    ) {
-        let span = tracing::info_span!("link", node = %self.name, peer = %link.name);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(self.clone().write(link.clone(), send).instrument(span.clone()));
-        tasks.spawn(self.clone().read_frames(link.clone(), receive).instrument(span.clone()));
-        tasks.spawn(self.clone().read_datagrams(link.clone()).instrument(span.clone()));
-        tasks.spawn(self.clone().substream(link.clone()).instrument(span));
-        tasks.spawn(link.clone().listen());
-        tasks.join_next().await;
-        let Some(reason) = link.connection.close_reason() else { return };
-        if let Some(error) = Close::explain(&reason, &self.name) {
-            self.report(&link.name, link.address(), error);
+/// Moves bytes until the connection ends. Reading and writing are separate tasks, so a peer that sends
+/// without pause cannot keep this node from answering.
+pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStream, receive: RecvStream) {
+    let span = tracing::info_span!("link", node = %hub.name, peer = %link.name);
+    let mut tasks = JoinSet::new();
+    tasks.spawn(write(hub.clone(), link.clone(), send).instrument(span.clone()));
+    tasks.spawn(read_frames(hub.clone(), link.clone(), receive).instrument(span.clone()));
+    tasks.spawn(read_datagrams(hub.clone(), link.clone()).instrument(span.clone()));
+    tasks.spawn(substreams::substream(hub.clone(), link.clone()).instrument(span));
+    tasks.spawn(link.clone().listen());
+    tasks.join_next().await;
+    let Some(reason) = link.connection.close_reason() else { return };
+    if let Some(error) = Close::explain(&reason, &hub.name) {
+        hub.report(&link.name, link.address(), error);
+    }
+}
+
+/// Sends the engine's frames whenever the stream accepts them. An idle link sends at once, and a busy
+/// link sends batches.
+async fn write(hub: Arc<Hub>, link: Arc<Link>, mut send: SendStream) {
+    let (mut batch, mut pace) = (Vec::new(), Pace::new());
+    loop {
+        let (datagram, locked) = fill(&hub, &link, &mut batch);
+        if let Some(datagram) = datagram {
+            // Digests may be lost, so it is fine if a full buffer drops one.
+            let _ = link.connection.send_datagram(datagram.into());
         }
-    }
-
-    /// Sends the engine's frames whenever the stream accepts them. An idle link sends at once, and a busy
-    /// link sends batches.
-    async fn write(self: Arc<Self>, link: Arc<Link>, mut send: SendStream) {
-        let (mut batch, mut pace) = (Vec::new(), Pace::new());
-        loop {
-            let (datagram, locked) = self.fill(&link, &mut batch);
-            if let Some(datagram) = datagram {
-                // Digests may be lost, so it is fine if a full buffer drops one.
-                let _ = link.connection.send_datagram(datagram.into());
-            }
-            if batch.is_empty() {
-                link.wake.notified().await;
-                continue;
-            }
-            if write_all(&link, &link.waiting, &mut send, &batch).await.is_err() {
-                return;
-            } else if pace.is_too_fast(batch.len(), locked, self.root.visits()) {
-                sleep(COALESCE_WINDOW).await;
-            }
-            batch.clear();
-            // A batch can be as long as the longest frame.
-            batch.shrink_to(2 * BATCH);
+        if batch.is_empty() {
+            link.wake.notified().await;
+            continue;
         }
-    }
-
-    /// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
-    /// between. Returns the next datagram, and how long the engine was locked.
-    fn fill(&self, link: &Link, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
-        let mut locked = Duration::ZERO;
-        let mut datagram = None;
-        while self.root.output(self, |engine, now| {
-            datagram = datagram.take().or_else(|| engine.poll_datagram(link.peer, now));
-            let begun = env::instant();
-            let has_more = poll(engine, link, (now, begun), batch);
-            locked += begun.elapsed();
-            has_more
-        }) {}
-        (datagram, locked)
-    }
-
-    async fn read_frames(self: Arc<Self>, link: Arc<Link>, receive: RecvStream) {
-        if let Err(error) = self.handle_frames(&link, receive).await {
-            self.refuse_link(&link, error);
+        if write_all(&link.connection, &link.waiting, &mut send, &batch).await.is_err() {
+            return;
+        } else if pace.is_too_fast(batch.len(), locked, hub.root.visits()) {
+            sleep(COALESCE_WINDOW).await;
         }
+        batch.clear();
+        // A batch can be as long as the longest frame.
+        batch.shrink_to(2 * BATCH);
     }
+}
 
-    /// Reads frames until one is refused or the stream ends. The error is sent to the peer.
-    async fn handle_frames(&self, link: &Link, mut receive: RecvStream) -> Result<(), LinkError> {
-        let mut frame = Vec::new();
-        loop {
-            next_frame(&mut receive, self.max_frame, &mut frame).await?;
-            link.frames_received.fetch_add(1, Ordering::Relaxed);
-            let (taken, pause) = self.input(|engine, now| {
-                let taken = engine.handle_frame(link.peer, &frame, now);
-                (taken, engine.pause(link.peer, now))
-            });
-            taken.map_err(LinkError::Protocol)?;
-            if let Some(pause) = pause {
-                sleep(pause).await;
-            }
-            tokio::task::coop::consume_budget().await;
+/// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
+/// between. Returns the next datagram, and how long the engine was locked.
+fn fill(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
+    let mut locked = Duration::ZERO;
+    let mut datagram = None;
+    while hub.root.output(hub, |engine, now| {
+        datagram = datagram.take().or_else(|| engine.poll_datagram(link.peer, now));
+        let begun = env::instant();
+        let has_more = poll(engine, link, (now, begun), batch);
+        locked += begun.elapsed();
+        has_more
+    }) {}
+    (datagram, locked)
+}
+
+async fn read_frames(hub: Arc<Hub>, link: Arc<Link>, receive: RecvStream) {
+    if let Err(error) = handle_frames(&hub, &link, receive).await {
+        hub.refuse_link(&link, error);
+    }
+}
+
+/// Reads frames until one is refused or the stream ends. The error is sent to the peer.
+async fn handle_frames(hub: &Hub, link: &Link, mut receive: RecvStream) -> Result<(), LinkError> {
+    let mut frame = Vec::new();
+    loop {
+        next_frame(&mut receive, hub.max_frame, &mut frame).await?;
+        link.frames_received.fetch_add(1, Ordering::Relaxed);
+        let (taken, pause) = hub.input(|engine, now| {
+            let taken = engine.handle_frame(link.peer, &frame, now);
+            (taken, engine.pause(link.peer, now))
+        });
+        taken.map_err(LinkError::Protocol)?;
+        if let Some(pause) = pause {
+            sleep(pause).await;
         }
+        tokio::task::coop::consume_budget().await;
     }
+}
 
-    async fn read_datagrams(self: Arc<Self>, link: Arc<Link>) {
-        while let Ok(datagram) = link.connection.read_datagram().await {
-            if datagram.is_empty() || link.handle_datagram(&datagram) {
-                // Only a few arrive while two connections are settled. The transport may drop faster ones.
-                sleep(COALESCE_WINDOW).await;
-                continue;
-            }
-            let (taken, pause) = self.input(|engine, now| {
-                let taken = engine.handle_datagram(link.peer, &datagram, now);
-                (taken, engine.pause(link.peer, now))
-            });
-            if let Err(error) = taken {
-                self.refuse_link(&link, LinkError::Protocol(error));
-                return;
-            }
-            if let Some(pause) = pause {
-                sleep(pause).await;
-            }
+async fn read_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
+    while let Ok(datagram) = link.connection.read_datagram().await {
+        if datagram.is_empty() || link.handle_datagram(&datagram) {
+            // Only a few arrive while two connections are settled. The transport may drop faster ones.
+            sleep(COALESCE_WINDOW).await;
+            continue;
+        }
+        let (taken, pause) = hub.input(|engine, now| {
+            let taken = engine.handle_datagram(link.peer, &datagram, now);
+            (taken, engine.pause(link.peer, now))
+        });
+        if let Err(error) = taken {
+            hub.refuse_link(&link, LinkError::Protocol(error));
+            return;
+        }
+        if let Some(pause) = pause {
+            sleep(pause).await;
         }
     }
 }
@@ -159,12 +147,6 @@ fn poll(engine: &mut Machine, link: &Link, (now, begun): (Now, Instant), batch: 
         }
     }
     false
-}
-
-/// Returns how many bytes the transport may hold if `under_way` bytes may be in flight. The engine keeps the
-/// rest, because it sends urgent data first.
-fn ahead(under_way: u64) -> u64 {
-    under_way.saturating_add(BATCH as u64).min(SEND_WINDOW)
 }
 
 /// Measures how fast batches follow each other.
@@ -192,65 +174,6 @@ impl Pace {
         self.small += 1;
         self.small > SMALL_BATCHES
     }
-}
-
-/// Writes all bytes, and counts the remaining ones in `waiting`.
-///
-/// The send window follows the congestion window before each partial write. A new connection starts with a
-/// small congestion window. Without the updates, a long frame would keep the small window until its end.
-pub(in crate::net) async fn write_all(
-    link: &Link,
-    waiting: &AtomicUsize,
-    send: &mut SendStream,
-    mut bytes: &[u8],
-) -> Result<(), WriteError> {
-    while !bytes.is_empty() {
-        link.connection.set_send_window(ahead(link.connection.stats().path.cwnd));
-        waiting.store(bytes.len(), Ordering::Relaxed);
-        let written = send.write(bytes).await?;
-        bytes = &bytes[written..];
-    }
-    waiting.store(0, Ordering::Relaxed);
-    Ok(())
-}
-
-/// Reads a whole frame. The buffer grows with the received bytes, not with the announced length.
-pub(in crate::net) async fn next_frame(
-    receive: &mut RecvStream,
-    max: usize,
-    frame: &mut Vec<u8>,
-) -> Result<(), LinkError> {
-    let len = next_len(receive, max).await?;
-    frame.clear();
-    frame.shrink_to(2 * BATCH);
-    while frame.len() < len {
-        match receive.read_chunk(len - frame.len(), true).await {
-            Ok(Some(chunk)) => frame.extend_from_slice(&chunk.bytes),
-            Ok(None) | Err(_) => return Err(LinkError::StreamEnded),
-        }
-    }
-    Ok(())
-}
-
-/// Reads the length of a frame, in its shortest form.
-async fn next_len(receive: &mut RecvStream, max: usize) -> Result<usize, LinkError> {
-    let mut len = 0u64;
-    for shift in (0..u32::BITS).step_by(7) {
-        let mut byte = [0];
-        // If the connection is lost, the transport reports the cause. This error is for a stream that ends
-        // alone.
-        receive.read_exact(&mut byte).await.map_err(|_| LinkError::StreamEnded)?;
-        len |= u64::from(byte[0] & 0x7f) << shift;
-        if len > max as u64 {
-            return Err(LinkError::FrameTooLong { len, allowed: max as u64 });
-        }
-        match byte[0] {
-            0 if shift > 0 => break,
-            0x80.. => {}
-            _ => return Ok(len as usize),
-        }
-    }
-    Err(LinkError::Protocol(FrameError::Number.into()))
 }
 
 #[cfg(test)]

@@ -4,12 +4,14 @@
 //! - `socket`: the UDP socket, and its replacement
 //! - `stateless_reset`: ends the connections of an earlier start
 //! - `quic`: the settings of QUIC
+//! - `framing`: frames on a stream
 //! - `trust`: the trusted peers, and the own certificate
 //! - `admission`: limits on concurrent handshakes
 //! - `allowlist`: the networks from which peers may come
 
 pub(super) mod admission;
 pub(super) mod allowlist;
+pub(super) mod framing;
 pub(super) mod link_error;
 pub(super) mod quic;
 pub(super) mod socket;

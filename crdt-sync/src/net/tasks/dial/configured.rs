@@ -6,32 +6,17 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::dns::follow;
 use crate::net::env::{self, spread_below};
-use crate::net::hub::{Hub, Links, spawn};
+use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialTarget, Phase};
-use crate::net::tasks::accept::{in_time, serve};
-use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, greet};
+use crate::net::link::table::GOOD_LINK;
+use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, greet, in_time, serve};
 use crate::net::transport::link_error::{Close, LinkError};
 
 /// The server name that clients send. Nodes are identified by the name in their certificate instead.
 const SERVER_NAME: &str = "node.crdt";
 /// The first address of a host name is dialled this much earlier than the others, if the node has few links.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// After a link that lasted at least this long, dialling starts again with the shortest pause.
-pub(in crate::net) const GOOD_LINK: Duration = Duration::from_secs(5);
-
-/// Starts to dial this peer. Returns false if the node dials it already.
-pub(in crate::net) fn dial_too(hub: &Arc<Hub>, target: DialTarget) -> bool {
-    let (host, is_literal) = (target.host.clone(), target.address.is_some());
-    let Some(target) = hub.links().peers.add(target) else { return false };
-    if is_literal {
-        spawn(hub, dial(hub.clone(), target));
-    } else {
-        spawn(hub, follow(hub.clone(), target, host));
-    }
-    true
-}
 
 /// Keeps a link to this target until it is removed. Either side may have dialled the link.
 pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
@@ -44,11 +29,11 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
     while !hub.is_stopping() {
         changes.mark_unchanged();
         retries.mark_unchanged();
-        let Some((known, address)) = hub.target(target) else { return };
-        if !hub.wants(target, &known) {
+        let Some((known, address)) = locate(&hub, target) else { return };
+        if !wants(&hub, target, &known) {
             // The peer was reachable, so the next attempt after a lost link is fast.
             backoff = hub.net.dial_backoff_min;
-            hub.set_phase(target, Phase::Idle);
+            set_phase(&hub, target, Phase::Idle);
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = known.moved.notified() => {}
@@ -66,7 +51,7 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
         if own && known.phase != Phase::Own {
             tracing::info!(peer = %known.host, %address, "peer address leads to this node");
         }
-        hub.set_phase(target, if own { Phase::Own } else { Phase::Pausing });
+        set_phase(&hub, target, if own { Phase::Own } else { Phase::Pausing });
         // Also ends the pause for changes that came during the attempt.
         let retry_now = async {
             tokio::select! {
@@ -105,7 +90,7 @@ async fn attempt(
     address: SocketAddr,
     expected: Option<String>,
 ) -> Option<Close> {
-    hub.set_phase(target, Phase::Dialling);
+    set_phase(hub, target, Phase::Dialling);
     let under_way = UnderWay::begin(hub);
     let expected_peer = expected.as_deref().map_or(ExpectedPeer::Anybody, ExpectedPeer::Configured);
     let greeted = in_time(hub, reach(hub, address, expected_peer)).await;
@@ -119,7 +104,7 @@ async fn attempt(
             if failed.close == Some(Close::Own) {
                 hub.links().peers.found(target, &hub.name);
             } else {
-                hub.dial_failed(target, Some(address), failed.name, failed.error);
+                dial_failed(hub, target, Some(address), failed.name, failed.error);
             }
             failed.close
         }
@@ -157,78 +142,49 @@ impl Drop for UnderWay<'_> {
     }
 }
 
-impl Links {
-    /// Returns whether this target has a link.
-    fn reach(&self, target: &DialTarget) -> bool {
-        let name = target.name.as_ref().filter(|_| !target.doubtful);
-        if name.is_some_and(|name| self.live.contains_key(name)) {
-            return true;
-        }
-        // An expected peer can be linked from another address. Any other peer at this address does not count.
-        target.expected.is_none() && self.live.values().any(|link| Some(link.address()) == target.address)
-    }
+/// Returns a target and its address.
+fn locate(hub: &Hub, target: u64) -> Option<(DialTarget, SocketAddr)> {
+    let target = hub.links().peers.target(target).cloned()?;
+    let address = target.address?;
+    Some((target, address))
+}
 
-    /// Makes the node dial one of the targets without a link.
-    pub(in crate::net) fn visit(&mut self, random: u64) {
-        let unlinked =
-            self.peers.numbered().filter(|(_, target)| target.phase == Phase::Idle && !self.reach(target));
-        let unlinked: Vec<u64> = unlinked.map(|(number, _)| number).collect();
-        if !unlinked.is_empty() {
-            self.peers.visit(unlinked[random as usize % unlinked.len()]);
-        }
+/// Returns whether the node should dial a target. With few links, it needs only one to find all members. It visits the
+/// others now and then.
+fn wants(hub: &Hub, number: u64, target: &DialTarget) -> bool {
+    if hub.is_barred(target.name.as_deref()) {
+        return false;
     }
+    let mut links = hub.links();
+    let is_visit = links.peers.take_visit(number);
+    !links.reach(target) && (is_visit || !hub.few_links || links.live.is_empty())
+}
 
-    /// Returns whether all addresses of a configured host have a link, or belong to this node.
-    pub(in crate::net) fn reach_all(&self, configured: u64) -> bool {
-        self.peers.places(configured).all(|target| target.phase == Phase::Own || self.reach(target))
+pub(in crate::net) fn set_phase(hub: &Hub, target: u64, phase: Phase) {
+    if let Some(target) = hub.links().peers.target_mut(target) {
+        target.phase = phase;
     }
 }
 
-impl Hub {
-    /// Returns a target and its address.
-    fn target(&self, target: u64) -> Option<(DialTarget, SocketAddr)> {
-        let target = self.links().peers.target(target).cloned()?;
-        let address = target.address?;
-        Some((target, address))
+pub(in crate::net) fn dial_failed(
+    hub: &Hub,
+    target: u64,
+    address: Option<SocketAddr>,
+    name: Option<String>,
+    error: LinkError,
+) {
+    let mut links = hub.links();
+    links.counts.dials_failed += 1;
+    let news = links.peers.dial_failed(target, error.clone()).map(str::to_owned);
+    drop(links);
+    let at = address.map(tracing::field::display);
+    match news {
+        Some(peer) => tracing::warn!(%peer, address = at, %error, "peer unreachable, retrying"),
+        None => tracing::debug!(number = target, %error, "dialling failed again"),
     }
-
-    /// Returns whether the node should dial a target. With few links, it needs only one to find all members. It visits the
-    /// others now and then.
-    fn wants(&self, number: u64, target: &DialTarget) -> bool {
-        if self.is_barred(target.name.as_deref()) {
-            return false;
-        }
-        let mut links = self.links();
-        let is_visit = links.peers.take_visit(number);
-        !links.reach(target) && (is_visit || !self.few_links || links.live.is_empty())
-    }
-
-    pub(in crate::net) fn set_phase(&self, target: u64, phase: Phase) {
-        if let Some(target) = self.links().peers.target_mut(target) {
-            target.phase = phase;
-        }
-    }
-
-    pub(in crate::net) fn dial_failed(
-        &self,
-        target: u64,
-        address: Option<SocketAddr>,
-        name: Option<String>,
-        error: LinkError,
-    ) {
-        let mut links = self.links();
-        links.counts.dials_failed += 1;
-        let news = links.peers.dial_failed(target, error.clone()).map(str::to_owned);
-        drop(links);
-        let at = address.map(tracing::field::display);
-        match news {
-            Some(peer) => tracing::warn!(%peer, address = at, %error, "peer unreachable, retrying"),
-            None => tracing::debug!(number = target, %error, "dialling failed again"),
-        }
-        if let (Some(address), Some(name)) = (address, name)
-            && error.is_refusal()
-        {
-            self.report(&name, address, error);
-        }
+    if let (Some(address), Some(name)) = (address, name)
+        && error.is_refusal()
+    {
+        hub.report(&name, address, error);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::net::lookup_host;
 use tokio::time::sleep_until;
 
+use super::configured;
 use super::configured::dial;
 use crate::net::env::{self, spread_below};
 use crate::net::hub::{Hub, spawn};
@@ -26,7 +27,7 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
         let found = look_up(&hub, &host).await.unwrap_or_default();
         let found = usable(&found, hub.address());
         if found.is_empty() {
-            hub.unresolved(target);
+            unresolved(&hub, target);
         } else {
             let begun = hub.links().peers.locate(target, &found);
             begun.into_iter().for_each(|target| spawn(&hub, dial(hub.clone(), target)));
@@ -84,15 +85,13 @@ pub(in crate::net) fn usable(found: &[SocketAddr], own: SocketAddr) -> Vec<Socke
     if usable.is_empty() { others } else { usable }
 }
 
-impl Hub {
-    /// Records a failed lookup if no lookup of the host has succeeded yet.
-    fn unresolved(&self, target: u64) {
-        let is_known = self.links().peers.target(target).is_none_or(|target| target.address.is_some());
-        if !is_known {
-            self.links().counts.dialled += 1;
-            self.set_phase(target, Phase::Pausing);
-            self.dial_failed(target, None, None, LinkError::Unresolved);
-        }
+/// Records a failed lookup if no lookup of the host has succeeded yet.
+fn unresolved(hub: &Hub, target: u64) {
+    let is_known = hub.links().peers.target(target).is_none_or(|target| target.address.is_some());
+    if !is_known {
+        hub.links().counts.dialled += 1;
+        configured::set_phase(hub, target, Phase::Pausing);
+        configured::dial_failed(hub, target, None, None, LinkError::Unresolved);
     }
 }
 

@@ -15,13 +15,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::Instrument;
 
-use super::configured::{GOOD_LINK, UnderWay, reach};
+use super::configured::{UnderWay, reach};
 use super::dns::{look_up, usable};
 use super::overlay::Upkeep;
 use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
-use crate::net::tasks::accept::{in_time, serve};
-use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError};
+use crate::net::link::table::GOOD_LINK;
+use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, in_time, serve};
 use crate::net::transport::link_error::LinkError;
 use crate::proto::{Member, PeerId};
 

@@ -1,4 +1,4 @@
-//! Nodes with few links: when links end, when a call needs more of them, and visits to configured peers.
+//! Nodes with few links: when links end, and visits to configured peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,29 +19,6 @@ const FIRST_VISIT: Duration = Duration::from_secs(1);
 
 /// How long a spare link stays if the node has many links. New members have the member list by then.
 const CROWDED: Duration = Duration::from_millis(250);
-
-/// A number of links that a call needs, until this value is dropped.
-pub(in crate::net) struct Demand<'a> {
-    hub: &'a Hub,
-    links: usize,
-}
-
-impl<'a> Demand<'a> {
-    pub(in crate::net) fn new(hub: &'a Hub, links: usize) -> Self {
-        hub.links().demands.push(links);
-        hub.links_changed();
-        Self { hub, links }
-    }
-}
-
-impl Drop for Demand<'_> {
-    fn drop(&mut self) {
-        let demands = &mut self.hub.links().demands;
-        if let Some(place) = demands.iter().position(|links| *links == self.links) {
-            demands.swap_remove(place);
-        }
-    }
-}
 
 /// The upkeep of a node with few links.
 pub(in crate::net) struct Upkeep {

@@ -1,82 +1,30 @@
-//! Writes the named documents to the store, many in one batch, and moves idle ones out of memory.
+//! Writes the named documents to the store, many in one batch.
 
-use std::collections::BTreeSet;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::sleep;
 
 use crate::net::document::loaded::Loaded;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile, panicked};
-use crate::net::env::{self, spread_below};
+use crate::net::env::spread_below;
 use crate::net::hub::Hub;
-use crate::net::link::connection::Link;
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
-use crate::proto::{Batch, CloseReason, Machine};
+use crate::proto::Backoff;
+use crate::proto::{Batch, Machine};
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
-/// The shortest and the longest pause between attempts to write to a failing store.
-pub(in crate::net) const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
-/// Documents in one batch, and the bytes after which no further one is added.
-const DOCUMENTS: usize = 4_096;
+/// The pauses between attempts to write to a failing store.
+pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+/// The bytes of a batch after which no further document is added.
 const BYTES: usize = 4 << 20;
-/// The interval between two searches for idle documents.
-const SWEEP: Duration = Duration::from_millis(200);
-/// The same for each document in memory, if that is longer. The search then takes a small share of one core.
-const SWEEP_EACH: Duration = Duration::from_micros(30);
-/// A conversation about a document that no program uses ends after this time without changes.
-const COMPARED_IDLE: Duration = Duration::from_secs(1);
-
-/// The names of documents with something to write.
-#[derive(Default)]
-pub(in crate::net) struct DirtySet {
-    names: Mutex<(BTreeSet<String>, bool)>,
-    news: Notify,
-}
-
-impl DirtySet {
-    fn names(&self) -> MutexGuard<'_, (BTreeSet<String>, bool)> {
-        self.names.lock()
-    }
-
-    pub(in crate::net) fn add(&self, document: &Loaded, is_urgent: bool) {
-        if document.is_dirty.swap(true, Ordering::AcqRel) && !is_urgent {
-            return;
-        }
-        let mut names = self.names();
-        names.0.insert(document.name.clone());
-        names.1 |= is_urgent;
-        drop(names);
-        self.news.notify_one();
-    }
-
-    /// Waits until there is something to write, and then for more, unless it is urgent.
-    async fn due(&self, wait: Duration) {
-        while self.names().0.is_empty() {
-            self.news.notified().await;
-        }
-        let until = env::instant() + wait;
-        while !self.names().1 && timeout_at(until, self.news.notified()).await.is_ok() {}
-    }
-
-    fn take(&self) -> BTreeSet<String> {
-        let mut names = self.names();
-        names.1 = false;
-        let rest = names.0.iter().nth(DOCUMENTS).cloned();
-        let rest = rest.map(|first| names.0.split_off(&first)).unwrap_or_default();
-        std::mem::replace(&mut names.0, rest)
-    }
-}
 
 /// Writes all changes until the host ends.
 pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
-    let (mut ended, mut pause) = (hub.ended(), PAUSES.0);
+    let (mut ended, mut pause) = (hub.ended(), PAUSES);
     loop {
         tokio::select! {
             () = hub.dirty.due(hub.store_handle.wait) => {}
@@ -93,11 +41,11 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
         }
         if has_failed {
             tokio::select! {
-                () = sleep(spread_below(pause)) => pause = (2 * pause).min(PAUSES.1),
+                () = sleep(spread_below(pause.failed())) => {}
                 _ = ended.wait_for(|ended| *ended) => {}
             }
         } else {
-            pause = PAUSES.0;
+            pause.reset();
         }
     }
 }
@@ -110,7 +58,7 @@ async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
         for name in hub.dirty.take() {
             let Some(document) = hub.find(&name) else { continue };
             if bytes > BYTES {
-                hub.dirty.names().0.insert(name);
+                hub.dirty.put_back(name);
                 continue;
             }
             document.is_dirty.store(false, Ordering::Release);
@@ -191,62 +139,4 @@ pub(in crate::net) fn note(hub: &Hub, failure: Option<StoreError>) {
 fn size(batch: &Batch) -> usize {
     let pieces = batch.snapshot.iter().flat_map(|snapshot| &snapshot.pieces).map(Vec::len);
     pieces.chain(batch.records.iter().map(|record| record.bytes.len())).sum()
-}
-
-/// Ends conversations in which both sides are silent, and moves unused documents out of memory.
-pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
-    loop {
-        let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);
-        while let Some((key, document)) = hub.documents.next_loaded(from) {
-            from = Bound::Excluded(key);
-            count += 1;
-            bytes += document.measure();
-            hub.evict_if_idle(document);
-            tokio::task::coop::consume_budget().await;
-        }
-        hub.documents.measured(bytes);
-        if count == 0 {
-            hub.documents_changed.notified().await;
-        }
-        sleep(SWEEP.max(SWEEP_EACH * count)).await;
-    }
-}
-
-impl Hub {
-    fn evict_if_idle(&self, document: DocumentGuard) {
-        let retired = self.retired().clone();
-        if document.read(|engine| engine.lacks_retired(&retired)) {
-            document.input(self, |engine, now| engine.retire_all(&retired, now));
-        }
-        let idle = document.idle();
-        let is_idle = idle >= self.net.rest_after;
-        let is_full = self.documents.bytes() > self.net.awake_bytes;
-        let moment = if is_full { Duration::ZERO } else { COMPARED_IDLE };
-        if document.has_peers() && document.read(Machine::is_settled) {
-            self.each_link(|link| {
-                if is_idle || idle >= moment && !link.substreams.is_used(&document.name) {
-                    self.close_idle(link, &document);
-                }
-            });
-        }
-        // A document that no program has used was only compared.
-        let is_recent = document.visits() > 0 && !is_idle;
-        // Without a store, this process has the only copy of an update that no peer has.
-        let is_alone = self.store_handle.is_volatile && !is_volatile(&document.name) && !document.is_shared();
-        let is_needed = document.has_handles() || document.has_peers() || is_recent || is_alone;
-        let key = self.key_of(&document.name);
-        drop(document);
-        if !is_needed {
-            self.documents.evict(&key);
-        }
-    }
-
-    /// Ends a conversation in which both sides are silent. The next change opens another one.
-    fn close_idle(&self, link: &Link, document: &DocumentGuard) {
-        let state = document.read(Machine::state_hash);
-        if link.substreams.close(&document.name, CloseReason::Idle(state)) {
-            document.compared(state);
-            self.watch_quiet(link, &document.name, state);
-        }
-    }
 }

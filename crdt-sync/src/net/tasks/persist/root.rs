@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::named;
 use super::named::{PAUSES, note};
-use crate::net::SharedMachine;
 use crate::net::document::store::panicked;
 use crate::net::env::{self, spread_below};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
+use crate::net::replicated::SharedMachine;
 use crate::proto::{Batch, Machine, Now};
 use crate::store::{Store, StoreError, inherit};
 
@@ -97,7 +97,7 @@ async fn overdue(hub: &Hub) {
 /// Writes the document of the empty name and the list of members until the node ends.
 async fn write_root(hub: &Arc<Hub>) {
     let (mut progress, mut ended) = (hub.root.progress(), hub.ended());
-    let (mut pause, mut due) = (PAUSES.0, env::instant());
+    let (mut pause, mut due) = (PAUSES, env::instant());
     let mut nears = warn_of_limits(hub, false);
     while !*ended.borrow() {
         gather(hub, due).await;
@@ -114,9 +114,9 @@ async fn write_root(hub: &Arc<Hub>) {
         }
         note(hub, written.err());
         tokio::select! {
-            () = sleep(spread_below(pause)), if failed => pause = (2 * pause).min(PAUSES.1),
+            () = sleep(spread_below(pause.failed())), if failed => {}
             changed = progress.changed(), if !failed => {
-                pause = PAUSES.0;
+                pause.reset();
                 if changed.is_err() { break }
             }
             _ = ended.wait_for(|ended| *ended) => {}

@@ -1,0 +1,61 @@
+//! The named documents that wait for the store.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::timeout_at;
+
+use super::loaded::Loaded;
+use crate::net::env;
+
+/// The largest number of documents in one batch.
+const DOCUMENTS: usize = 4_096;
+
+/// The names of documents with something to write.
+#[derive(Default)]
+pub(in crate::net) struct DirtySet {
+    names: Mutex<(BTreeSet<String>, bool)>,
+    news: Notify,
+}
+
+impl DirtySet {
+    fn names(&self) -> MutexGuard<'_, (BTreeSet<String>, bool)> {
+        self.names.lock()
+    }
+
+    pub(in crate::net) fn add(&self, document: &Loaded, is_urgent: bool) {
+        if document.is_dirty.swap(true, Ordering::AcqRel) && !is_urgent {
+            return;
+        }
+        let mut names = self.names();
+        names.0.insert(document.name.clone());
+        names.1 |= is_urgent;
+        drop(names);
+        self.news.notify_one();
+    }
+
+    /// Waits until there is something to write, and then for more, unless it is urgent.
+    pub(in crate::net) async fn due(&self, wait: Duration) {
+        while self.names().0.is_empty() {
+            self.news.notified().await;
+        }
+        let until = env::instant() + wait;
+        while !self.names().1 && timeout_at(until, self.news.notified()).await.is_ok() {}
+    }
+
+    /// Returns a document that did not fit into a batch.
+    pub(in crate::net) fn put_back(&self, name: String) {
+        self.names().0.insert(name);
+    }
+
+    pub(in crate::net) fn take(&self) -> BTreeSet<String> {
+        let mut names = self.names();
+        names.1 = false;
+        let rest = names.0.iter().nth(DOCUMENTS).cloned();
+        let rest = rest.map(|first| names.0.split_off(&first)).unwrap_or_default();
+        std::mem::replace(&mut names.0, rest)
+    }
+}

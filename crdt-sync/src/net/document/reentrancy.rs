@@ -1,0 +1,48 @@
+//! Detects a call to a document from within its own closure, which would wait for itself.
+
+use std::cell::RefCell;
+
+use super::loaded::Loaded;
+use crate::net::error::NodeError;
+use crate::proto::Machine;
+
+thread_local! {
+    /// The documents whose closures this thread is running.
+    static INSIDE: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Marks that this thread runs a closure of a document.
+pub(in crate::net) struct Inside;
+
+impl Inside {
+    pub(in crate::net) fn enter(document: &Loaded) -> Result<Self, NodeError> {
+        let document = std::ptr::from_ref(document).addr();
+        INSIDE.with_borrow_mut(|inside| {
+            if inside.contains(&document) {
+                return Err(NodeError::Reentrant);
+            }
+            inside.push(document);
+            Ok(Self)
+        })
+    }
+}
+
+impl Drop for Inside {
+    fn drop(&mut self) {
+        INSIDE.with_borrow_mut(Vec::pop);
+    }
+}
+
+impl Loaded {
+    /// Reads the engine for the user.
+    pub(in crate::net) fn ask<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
+        self.visited();
+        self.look(read)
+    }
+
+    /// Reads the engine for a waiting call. The access was counted before.
+    pub(in crate::net) fn look<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
+        let _inside = Inside::enter(self)?;
+        Ok(self.read(read))
+    }
+}

@@ -1,0 +1,45 @@
+//! Finds documents by their names, as far as a peer may see them.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use super::Hub;
+use crate::net::document::access::Access;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::store::{StoreHandle, is_volatile};
+use crate::proto::{Digest, Key, Terms, key_of};
+
+impl Hub {
+    pub(in crate::net) fn key_of(&self, name: &str) -> Key {
+        key_of(&self.cluster, name)
+    }
+
+    /// Returns the store of a document.
+    pub(in crate::net) fn store_of(&self, name: &str) -> &Arc<StoreHandle> {
+        if is_volatile(name) { &self.memory } else { &self.store_handle }
+    }
+
+    /// Returns a loaded document.
+    pub(in crate::net) fn find(&self, name: &str) -> Option<DocumentGuard> {
+        self.documents.find(&self.key_of(name))
+    }
+
+    /// Returns the digests of the documents among these that this host exchanges with the peer, sorted.
+    pub(in crate::net) fn digests(&self, peer: &str, keys: RangeInclusive<Key>) -> Vec<Digest> {
+        self.documents.digests(keys, |name| self.may_see(peer, name))
+    }
+
+    /// Returns the terms of a substream with a peer. Returns `None` if the peer may not see the document, or if
+    /// this host does not have it.
+    pub(in crate::net) fn terms(&self, peer: &str, name: &str) -> Option<Terms> {
+        let access = self.access(peer, name);
+        let terms = self.documents.terms(&self.key_of(name)).filter(|_| access != Access::None)?;
+        Some(Terms { is_read_only: access == Access::Read, ..terms })
+    }
+
+    /// Returns the state hash of a document, if this host has it.
+    pub(in crate::net) fn state_of(&self, name: &str) -> Option<u64> {
+        let key = self.key_of(name);
+        self.documents.digests(key..=key, |_| true).pop().map(|(_, state)| state)
+    }
+}

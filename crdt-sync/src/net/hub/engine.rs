@@ -1,0 +1,233 @@
+//! Calls the engine of a loaded document, and performs the actions that it requests.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::RwLockWriteGuard;
+
+use super::Hub;
+use crate::net::document::loaded::{Loaded, PeerSink, Unlock};
+use crate::net::status::notice::Notice;
+use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId};
+
+/// Returns an engine without the type of its document.
+type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
+
+/// The actions that an engine requests.
+struct Effects {
+    refused: Vec<(PeerId, PeerError)>,
+    ready: Vec<PeerId>,
+    due: Option<Duration>,
+    /// Whether an update was applied.
+    is_changed: bool,
+    /// Members without a conversation that the others wait for.
+    missing: Vec<String>,
+    /// Whether there is something for the store, and whether it is urgent.
+    store: Option<bool>,
+    /// Whether a write lacked rights that no peer of the engine could give.
+    lacks_peers: bool,
+}
+
+impl Loaded {
+    /// Accepts writes again.
+    pub(in crate::net) fn reopen(&self, hub: &Hub) {
+        if self.is_closed.swap(false, Ordering::AcqRel) {
+            self.input(hub, |engine, now| engine.stay(now));
+        }
+    }
+
+    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
+    /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
+    /// [`input`](Loaded::input).
+    pub(in crate::net) fn attach(
+        &self,
+        hub: &Hub,
+        peer: PeerId,
+        sink: Arc<dyn PeerSink>,
+        connect: impl FnOnce(&mut Machine, Now),
+    ) {
+        self.sinks().insert(peer, sink);
+        self.attached.fetch_add(1, Ordering::Relaxed);
+        self.input(hub, connect);
+    }
+
+    /// Disconnects a peer from the engine.
+    pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
+        self.sinks().remove(&peer);
+        self.input(hub, |engine, now| engine.disconnected(peer, now));
+    }
+
+    /// Passes an input of a task to the engine, and performs the actions that it requests.
+    pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        let engine = self.engine.try_write().unwrap_or_else(|| {
+            let _waits = hub.inbound.wait();
+            self.engine.write()
+        });
+        self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
+    }
+
+    /// Passes an input to the locked engine, releases the lock, and performs the actions that the engine requests.
+    /// `untyped` drops the type of the document.
+    pub(in crate::net) fn drive<D: ?Sized, R>(
+        &self,
+        hub: &Hub,
+        (mut engine, untyped): (RwLockWriteGuard<'_, Machine<D>>, Untyped<D>),
+        unlock: Unlock,
+        input: impl FnOnce(&mut Machine<D>, Now) -> R,
+    ) -> R {
+        let now = hub.now();
+        let result = input(&mut engine, now);
+        let effects = self.effects(hub, untyped(&mut engine), now);
+        match unlock {
+            Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
+            Unlock::Fast => drop(engine),
+        }
+        self.apply(hub, &effects);
+        result
+    }
+
+    /// Returns the actions that the engine requests after an input at this time. Publishes its events under
+    /// the lock, so that subscribers see them in the right order.
+    fn effects(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Effects {
+        let is_changed = self.publish(hub, engine);
+        let missing = engine.take_missing();
+        let refused = std::iter::from_fn(|| engine.poll_refused()).collect();
+        let store = if self.is_root() { None } else { engine.wants_store() };
+        let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
+        Effects {
+            refused,
+            ready: engine.ready(now),
+            due: engine.poll_timeout(),
+            is_changed,
+            missing,
+            store,
+            lacks_peers,
+        }
+    }
+
+    /// Performs the requested actions after the lock is released.
+    fn apply(&self, hub: &Hub, effects: &Effects) {
+        for (peer, error) in &effects.refused {
+            let sink = self.sinks().get(peer).cloned();
+            if let Some(sink) = sink {
+                hub.refuse(self, &*sink, error);
+            }
+        }
+        self.set_timer(hub, effects.due);
+        if let Some(is_urgent) = effects.store {
+            hub.dirty.add(self, is_urgent);
+        }
+        let lacks_members = !effects.missing.is_empty() && !self.is_root();
+        let seeks_members = lacks_members && hub.are_linked(&effects.missing);
+        if lacks_members && !seeks_members && hub.few_links {
+            hub.input(|engine, now| engine.seek_members(&effects.missing, now));
+        }
+        if effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst) || seeks_members {
+            hub.changed(&self.name);
+        }
+        if effects.lacks_peers {
+            // Silent hosts give rights in a new conversation.
+            hub.offer(&self.name);
+        }
+        if !effects.ready.is_empty() {
+            let sinks = self.sinks();
+            effects.ready.iter().filter_map(|peer| sinks.get(peer)).for_each(|sink| sink.wake());
+        }
+        self.progressed();
+    }
+
+    /// Takes an output from the engine. A waiting thread gets the lock next.
+    pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        let mut guard = self.engine.write();
+        let engine: &mut Machine = &mut *guard;
+        let result = output(engine, hub.now());
+        self.publish(hub, engine);
+        let due = engine.poll_timeout();
+        RwLockWriteGuard::unlock_fair(guard);
+        self.set_timer(hub, due);
+        result
+    }
+
+    /// Sets the time of the next call of the engine. An earlier time stays: an early call does no harm, and
+    /// setting a timer costs time.
+    fn set_timer(&self, hub: &Hub, due: Option<Duration>) {
+        // A time beyond the range of the clock never comes.
+        let Some(due) = due.and_then(|due| hub.started.checked_add(due)) else { return };
+        self.timer.send_if_modified(|timer| {
+            let earlier = timer.is_none_or(|timer| due < timer);
+            if earlier {
+                *timer = Some(due);
+            }
+            earlier
+        });
+    }
+
+    /// Calls the engine when its timer is due. The engine then sets the timer again.
+    pub(in crate::net) fn timeout(&self, hub: &Hub) {
+        self.timer.send_replace(None);
+        self.input(hub, |engine, now| engine.handle_timeout(now));
+    }
+
+    /// Passes on the events of the engine. Returns whether the document has changed.
+    fn publish(&self, hub: &Hub, engine: &mut Machine) -> bool {
+        let mut is_changed = false;
+        while let Some(event) = engine.poll_event() {
+            is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
+            self.note(hub, &event);
+            self.notify(Notice::Event(event));
+        }
+        is_changed
+    }
+
+    /// Logs the events that matter to operators.
+    fn note(&self, hub: &Hub, event: &Event) {
+        let document = (!self.name.is_empty()).then_some(self.name.as_str());
+        match event {
+            // Conversations about named documents begin and end all the time, while their link stays.
+            Event::PeerUp { peer, name } | Event::PeerDown { peer, name } if document.is_some() => {
+                tracing::trace!(document, peer = %name, link = peer.0, "conversation changed");
+            }
+            Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
+            Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
+            // The dialling tasks now read the member list.
+            Event::Member(member) => {
+                if self.is_root() && member.state == MemberState::Retired {
+                    hub.retired().push(member.name.clone());
+                }
+                hub.links_changed();
+            }
+            Event::Diverged { peer, ours, theirs } => {
+                tracing::error!(
+                    document,
+                    link = peer.0,
+                    ours,
+                    theirs,
+                    "replicas diverged: same updates, different state"
+                );
+            }
+            Event::Drift { ahead, .. } => {
+                hub.clock.stamp_ahead(*ahead);
+                tracing::warn!(document, ?ahead, "timestamp ahead of the local clock");
+            }
+            Event::NearLimit { limit, used, allowed } => {
+                tracing::warn!(document, limit, used, allowed, "80 % of a limit in use");
+            }
+            Event::TooLarge { peer, name, update, size, allowed } => {
+                tracing::warn!(document, link = peer.0, peer = %name, ?update, size, allowed, "data above the limit of a peer");
+            }
+            // The texts come from peers: `Debug` escapes them.
+            Event::Unreadable { path, reason, entries, .. } => {
+                tracing::warn!(document, ?path, ?reason, entries, "value not readable by this build");
+            }
+            Event::Conflict { update, dot } => self.conflicts.found(*update, *dot),
+            Event::WalkStarted { peer, role } => {
+                tracing::info!(document, link = peer.0, ?role, "state transfer started");
+            }
+            Event::WalkFinished { peer, role, outcome } => {
+                tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
+            }
+            _ => tracing::trace!(document, ?event, "event"),
+        }
+    }
+}

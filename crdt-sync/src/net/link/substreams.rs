@@ -1,0 +1,101 @@
+//! The substreams of one link: one for each named document that the two hosts exchange at the moment.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, MutexGuard};
+use quinn::Connection;
+use tokio::sync::Notify;
+
+use crate::net::document::access::Access;
+use crate::net::document::loaded::PeerSink;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::transport::socket::canonical;
+use crate::proto::{CloseReason, Mux, PeerError, PeerId, Terms};
+
+/// The conversations on one link.
+pub(in crate::net) struct Substreams {
+    /// The name of the peer.
+    name: String,
+    connection: Connection,
+    mux: Mutex<Mux<Arc<Substream>>>,
+    pub(in crate::net) wake: Notify,
+    /// Bytes that the stream has not accepted yet.
+    pub(in crate::net) waiting: AtomicUsize,
+    /// Whether a task will open deferred conversations.
+    pub(in crate::net) is_resuming: AtomicBool,
+}
+
+/// One conversation. It is a peer of the document's engine.
+pub(in crate::net) struct Substream {
+    pub(in crate::net) owner: Weak<Substreams>,
+    pub(in crate::net) document: DocumentGuard,
+    pub(in crate::net) peer: PeerId,
+    /// The rights of the peer for the document.
+    pub(in crate::net) access: Access,
+    /// Whether one side may only read.
+    pub(in crate::net) is_restricted: bool,
+}
+
+impl Substreams {
+    pub(in crate::net) fn new(
+        name: &str,
+        connection: &Connection,
+        keeps_all: bool,
+        max_frame: usize,
+    ) -> Arc<Self> {
+        let dialled = connection.side().is_client();
+        Arc::new(Self {
+            name: name.to_owned(),
+            connection: connection.clone(),
+            mux: Mutex::new(Mux::new(dialled, keeps_all, max_frame)),
+            wake: Notify::new(),
+            waiting: AtomicUsize::new(0),
+            is_resuming: AtomicBool::new(false),
+        })
+    }
+
+    pub(in crate::net) fn mux(&self) -> MutexGuard<'_, Mux<Arc<Substream>>> {
+        self.mux.lock()
+    }
+
+    /// Opens a conversation about this document, unless one is open.
+    pub(in crate::net) fn open(&self, name: &str, terms: Terms) {
+        self.mux().open(name, terms);
+        self.wake.notify_one();
+    }
+
+    /// Opens a conversation about a document that has changed, if the peer has the document.
+    pub(in crate::net) fn changed(&self, name: &str, terms: Terms) {
+        self.mux().changed(name, terms);
+        self.wake.notify_one();
+    }
+
+    /// Returns whether a program uses the document of a conversation, here or at the peer.
+    pub(in crate::net) fn is_used(&self, name: &str) -> bool {
+        self.mux().is_used(name)
+    }
+
+    /// Ends a conversation. Returns whether there was one.
+    pub(in crate::net) fn close(&self, name: &str, reason: CloseReason<'_>) -> bool {
+        let was_open = self.mux().close(name, reason);
+        self.wake.notify_one();
+        was_open
+    }
+}
+
+impl PeerSink for Substream {
+    fn wake(&self) {
+        if let Some(owner) = self.owner.upgrade() {
+            owner.mux().wake(&self.document.name);
+            owner.wake.notify_one();
+        }
+    }
+
+    fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)> {
+        let owner = self.owner.upgrade()?;
+        let is_new = owner.close(&self.document.name, CloseReason::Fault(&error.to_string()));
+        is_new.then(|| (owner.name.clone(), canonical(owner.connection.remote_address())))
+    }
+}

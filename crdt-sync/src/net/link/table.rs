@@ -1,0 +1,104 @@
+//! All connections of a node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::connection::Link;
+use super::peer_table::{DialTarget, PeerTable, Phase};
+use crate::net::env;
+use crate::net::status::report::{Connections, Traffic};
+use crate::net::transport::link_error::LinkError;
+
+/// The interval between two warnings about failed handshakes of strangers.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The connections of a node.
+#[derive(Default)]
+pub(in crate::net) struct Links {
+    /// The current links by the name of the peer.
+    pub(in crate::net) live: BTreeMap<String, Arc<Link>>,
+    /// Names whose links are cut for a test.
+    pub(in crate::net) cut: BTreeSet<String>,
+    /// Whether all links are cut.
+    pub(in crate::net) all_cut: bool,
+    /// The addresses of the peers whose links were cut.
+    pub(in crate::net) cut_off: BTreeMap<String, SocketAddr>,
+    /// Names with a connection that is being settled.
+    pub(in crate::net) resolving: BTreeSet<String>,
+    /// The known state of each peer.
+    pub(in crate::net) peers: PeerTable,
+    /// Counts of connections. The number of open ones is not kept here.
+    pub(in crate::net) counts: Connections,
+    /// The traffic of closed links.
+    pub(in crate::net) past: Traffic,
+    /// The numbers of links that calls need at the moment.
+    pub(in crate::net) demands: Vec<usize>,
+    /// The time of the last warning about a failed handshake.
+    told: Option<Instant>,
+}
+
+impl Links {
+    /// Registers this link for its peer, and returns the previous one.
+    pub(in crate::net) fn link(&mut self, link: &Arc<Link>) -> Option<Arc<Link>> {
+        self.counts.made += 1;
+        let old = self.live.insert(link.name.clone(), link.clone());
+        let Self { peers, live, .. } = self;
+        peers.linked(&link.name, link.connection.remote_address(), |name| live.contains_key(name));
+        old
+    }
+
+    /// Counts a failed incoming handshake. Returns whether to log a warning. The warnings are limited,
+    /// because strangers can cause any number of failures.
+    pub(in crate::net) fn incoming_failed(&mut self) -> bool {
+        self.counts.incoming_failed += 1;
+        let tell = self.told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
+        if tell {
+            self.told = Some(env::instant());
+        }
+        tell
+    }
+
+    /// Returns how many links the node should have at least.
+    pub(in crate::net) fn demand(&self) -> usize {
+        self.demands.iter().copied().max().unwrap_or(0)
+    }
+
+    pub(in crate::net) fn fail(&mut self, name: &str, address: SocketAddr, error: LinkError) {
+        let Self { peers, live, counts, .. } = self;
+        counts.refused += u64::from(error.is_refusal());
+        counts.duplicate_names += u64::from(matches!(error, LinkError::DuplicateName { .. }));
+        peers.failed(name, address, error, |name| live.contains_key(name));
+    }
+
+    /// Returns whether this target has a link.
+    pub(in crate::net) fn reach(&self, target: &DialTarget) -> bool {
+        let name = target.name.as_ref().filter(|_| !target.doubtful);
+        if name.is_some_and(|name| self.live.contains_key(name)) {
+            return true;
+        }
+        // An expected peer can be linked from another address. Any other peer at this address does not count.
+        target.expected.is_none() && self.live.values().any(|link| Some(link.address()) == target.address)
+    }
+
+    /// Makes the node dial one of the targets without a link.
+    pub(in crate::net) fn visit(&mut self, random: u64) {
+        let unlinked =
+            self.peers.numbered().filter(|(_, target)| target.phase == Phase::Idle && !self.reach(target));
+        let unlinked: Vec<u64> = unlinked.map(|(number, _)| number).collect();
+        if !unlinked.is_empty() {
+            self.peers.visit(unlinked[random as usize % unlinked.len()]);
+        }
+    }
+
+    /// Returns whether all addresses of a configured host have a link, or belong to this node.
+    pub(in crate::net) fn reach_all(&self, configured: u64) -> bool {
+        self.peers.places(configured).all(|target| target.phase == Phase::Own || self.reach(target))
+    }
+}
+
+/// After a link that lasted at least this long, dialling starts again with the shortest pause.
+pub(in crate::net) const GOOD_LINK: Duration = Duration::from_secs(5);

@@ -1,0 +1,231 @@
+//! Opens, loads and forgets named documents.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::timers;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::typed::{AnyDocument, Entry, Make, make_untyped};
+use crate::net::env;
+use crate::net::env::Boxed;
+use crate::net::error::{NodeError, OpenError};
+use crate::net::hub::Hub;
+use crate::proto::{CloseReason, Config, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
+use crate::store::{Store, StoreError, StoreFault, inherit};
+
+/// The number of documents from which on peers cannot add more.
+const MAX_DOCUMENTS: usize = 1_000_000;
+
+/// Opens a document, or returns the open one.
+#[inline(never)]
+pub(in crate::net) fn open<'a>(
+    hub: &'a Arc<Hub>,
+    name: &'a str,
+    make: Make,
+) -> Boxed<'a, Result<Opened, OpenError>> {
+    Box::pin(async move {
+        if name.is_empty() || name.len() > MAX_NAME {
+            return Err(OpenError::Name { len: name.len() });
+        }
+        hub.check_running()?;
+        if !hub.store_of(name).has_names {
+            return Err(OpenError::OneDocument { place: hub.store_of(name).place.clone() });
+        }
+        if let Some(document) = opened(hub, name) {
+            return Ok(document);
+        }
+        let loading = hub.documents.loading.lock().await;
+        if let Some(document) = opened(hub, name) {
+            return Ok(document);
+        }
+        unload_untyped(hub, name).await?;
+        load(hub, name, make).await?;
+        let document = opened(hub, name).ok_or(OpenError::Host(NodeError::Stopped))?;
+        drop(loading);
+        Ok(document)
+    })
+}
+
+/// Returns a document that is loaded with its type.
+fn opened(hub: &Hub, name: &str) -> Option<Opened> {
+    let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
+    guard.reopen(hub);
+    Some((guard, typed))
+}
+
+/// Moves a document out of memory that is held without its type, so that it can be loaded with the type.
+async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
+    if !hub.documents.is_untyped(&hub.key_of(name)) {
+        return Ok(());
+    }
+    let (key, begun) = (hub.key_of(name), env::instant());
+    while let Some(document) = hub.find(name) {
+        let state = document.read(Machine::state_hash);
+        hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
+        document.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
+        hub.dirty.add(&document, true);
+        drop(document);
+        if hub.documents.evict(&key) {
+            break;
+        }
+        if begun.elapsed() > hub.net.drain_timeout {
+            let reason = "the document is still in exchange or not stored yet; open it again".to_owned();
+            let fault = StoreFault::Disk { kind: ErrorKind::TimedOut, reason };
+            return Err(OpenError::Store(StoreError::new(&*hub.store_of(name).place, fault)));
+        }
+        sleep(Duration::from_millis(2)).await;
+    }
+    Ok(())
+}
+
+/// Returns a document, and loads it if it rests. A host that keeps all documents adds those that a peer opens.
+///
+/// # Errors
+/// The answer for the peer, if this host does not have the document or has no memory for it.
+pub(in crate::net) async fn find_or_load(
+    hub: &Arc<Hub>,
+    name: &str,
+    theirs: Terms,
+) -> Result<DocumentGuard, CloseReason<'static>> {
+    if let Some(document) = hub.find(name) {
+        return Ok(document);
+    }
+    let _loading = hub.documents.loading.lock().await;
+    if let Some(document) = hub.find(name) {
+        return Ok(document);
+    }
+    let evicted = hub.documents.maker(&hub.key_of(name));
+    let make = match evicted {
+        Some(make) => make,
+        None if !hub.keeps_all => return Err(CloseReason::Absent),
+        None if hub.documents.len() >= MAX_DOCUMENTS => return Err(CloseReason::Later),
+        None => make_untyped(theirs.is_struct),
+    };
+    if hub.documents.bytes() > hub.net.awake_bytes {
+        return Err(CloseReason::Later);
+    }
+    if let Err(error) = load(hub, name, make).await {
+        tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
+    }
+    hub.find(name).ok_or(CloseReason::Absent)
+}
+
+/// Loads a document that is not in memory. It is empty if the store does not have it.
+async fn load(hub: &Arc<Hub>, name: &str, make: Make) -> Result<(), OpenError> {
+    let key = hub.key_of(name);
+    let config = hub.read(|engine| named(engine.config()));
+    let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
+    let parked = hub.documents.take_parked(&key);
+    let here = hub.clone();
+    let load = hub.store_of(name).with(move |store| recover(&here, &entry, store, parked).map(|()| entry));
+    let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
+    timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
+    hub.documents.insert(key, entry);
+    hub.documents_changed.notify_one();
+    Ok(())
+}
+
+/// Removes a document without handles. Returns whether the host had it.
+#[inline(never)]
+pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<bool, OpenError>> {
+    Box::pin(async move {
+        hub.check_running()?;
+        give_up_rights(hub, name).await?;
+        let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
+        let was_held = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
+        hub.each_link(|link| _ = link.substreams.close(name, CloseReason::Absent));
+        let called = name.to_owned();
+        match hub.store_of(name).with(move |store| store.forget_document(&called)).await {
+            Some(Err(error)) => Err(OpenError::Store(error)),
+            _ => Ok(was_held),
+        }
+    })
+}
+
+/// Gives the rights in a document to a peer before the document is forgotten.
+async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
+    let holds_rights = || OpenError::HoldsRights { name: name.to_owned() };
+    if hub.state_of(name).is_none() {
+        return Ok(());
+    }
+    let Ok(document) = find_or_load(hub, name, Terms::default()).await else { return Ok(()) };
+    if document.has_handles() {
+        return Err(OpenError::InUse { name: name.to_owned() });
+    }
+    if hub.documents.is_untyped(&hub.key_of(name)) {
+        // Only documents with rights have a list of starts.
+        let called = name.to_owned();
+        let starts = hub.store_of(name).with(move |store| store.begin_start(&called, &[])).await;
+        let has_starts = matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty());
+        return if has_starts { Err(holds_rights()) } else { Ok(()) };
+    }
+    hub.offer(name);
+    if !document.input(hub, |engine, now| engine.give_up(now)) {
+        return Ok(());
+    }
+    let is_given = |engine: &Machine| !engine.holds_rights() && engine.is_settled();
+    if document.wait(hub, hub.net.drain_timeout, is_given).await? {
+        return Ok(());
+    }
+    document.input(hub, |engine, now| engine.stay(now));
+    Err(holds_rights())
+}
+
+fn refused(name: &str, error: RecoverError) -> OpenError {
+    OpenError::Recover { name: name.to_owned(), error }
+}
+
+/// Loads the content of a document into its new engine, and gives the engine its right to write.
+fn recover(
+    hub: &Hub,
+    entry: &Entry,
+    store: &mut dyn Store,
+    parked: Option<ParkedWriter>,
+) -> Result<(), OpenError> {
+    let (name, is_struct, is_untyped) =
+        (entry.loaded.name.as_str(), entry.loaded.is_struct, entry.is_untyped);
+    let engine: &mut Machine = &mut *entry.loaded.engine.write();
+    let (stored, now) = (store.load_document(name).map_err(OpenError::Store)?, hub.now());
+    let members = store.document_members(name).map_err(OpenError::Store)?;
+    let recovered = engine.recover_from(now, stored);
+    let recovered = recovered.and_then(|()| engine.keep_roster(&hub.name, &members, is_untyped, now));
+    recovered.map_err(|error| refused(name, error))?;
+    if hub.store_of(name).is_volatile {
+        engine.assume_volatile();
+    }
+    let resumes = parked.is_some_and(|parked| engine.resume(parked));
+    if !resumes && let Err(error) = inherit(engine, store, (name, is_struct), now) {
+        tracing::warn!(document = name, %error, "replica id not stored, rights of earlier starts not taken over");
+    }
+    Ok(())
+}
+
+/// Bytes of recent updates in memory for each named document.
+const LOG_BYTES: usize = 256 << 10;
+
+/// Bytes of records in the store for each named document. A start replays them.
+const STORE_LOG_BYTES: usize = 64 << 10;
+
+/// Returns the configuration of a named document.
+fn named(config: &Config) -> Config {
+    let config = config.clone();
+    // At least one update must fit.
+    let log_bytes = config.log_bytes.min(LOG_BYTES.max(config.max_update_bytes));
+    Config {
+        // The document of the empty name keeps the member list. An engine without a name keeps none.
+        name: String::new(),
+        // The links belong to the host.
+        few_links: false,
+        // Conversations lose no frames, and their ends compare the documents too. Thousands of them are open at once.
+        exchange_every: config.exchange_every.saturating_mul(4).min(config.exchange_every_idle),
+        log_bytes,
+        store_log_bytes: config.store_log_bytes.min(STORE_LOG_BYTES),
+        ..config
+    }
+}
+
+/// A loaded document with its type, and the guard that keeps it loaded.
+pub(in crate::net) type Opened = (DocumentGuard, Arc<dyn AnyDocument>);

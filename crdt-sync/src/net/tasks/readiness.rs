@@ -1,0 +1,214 @@
+//! Finds the problems of a running node.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use tokio::time::Instant;
+
+use crate::net::document::reentrancy::Inside;
+use crate::net::env;
+use crate::net::hub::Hub;
+use crate::net::link::peer_table::{Failure, Phase};
+use crate::net::link::table::Links;
+use crate::net::status::readiness::{Readiness, Reason};
+use crate::net::status::store_health::Health;
+use crate::proto::{Machine, PeerState, Status};
+
+/// The time limit for reading the document during a readiness check.
+const BUSY: Duration = Duration::from_secs(1);
+
+/// The time for one write after which a store counts as blocked.
+const BLOCKED: Duration = Duration::from_secs(3);
+
+/// The remaining validity of a certificate that causes a warning.
+const ENDS_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The time for which a wrong clock is reported.
+const REMEMBERED: Duration = Duration::from_secs(3600);
+
+/// Returns all problems of the node.
+pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
+    if hub.is_stopped() {
+        return Readiness::new(vec![Reason::Stopped]);
+    }
+    if hub.is_orphaned() {
+        return Readiness::new(vec![Reason::NoRuntime]);
+    }
+    let mut reasons = connectivity(hub);
+    reasons.extend(hub.is_retired().then_some(Reason::Retired));
+    reasons.extend(certificate(hub));
+    reasons.extend(store(hub));
+    reasons.extend(clocks(hub));
+    if hub.has_root {
+        let inside = Inside::enter(&hub.root).ok();
+        match inside.and_then(|_inside| hub.root.try_read(BUSY, Machine::status)) {
+            Some(status) => reasons.extend(document_problems(hub, &status)),
+            None => reasons.push(Reason::Busy),
+        }
+    }
+    Readiness::new(reasons)
+}
+
+fn connectivity(hub: &Hub) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    if hub.socket_lost.load(Ordering::Relaxed) || is_endpoint_dead(hub) {
+        reasons.push(Reason::SocketDead);
+    }
+    let revoked = hub.trust.revoked();
+    let links = hub.links();
+    if let Some((last, error)) = links.isolated(&hub.name, |name| revoked.contains(name)) {
+        let since = last.unwrap_or(hub.started).elapsed();
+        reasons.push(Reason::Isolated { since, error: error.map(|failure| failure.error.clone()) });
+    }
+    reasons
+}
+
+/// Returns whether the transport has stopped. The check sends nothing, because no packet can go to port
+/// 0.
+fn is_endpoint_dead(hub: &Hub) -> bool {
+    let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
+    let dialled = hub.endpoint.connect_with(hub.trust.client(), nowhere, "nowhere");
+    matches!(dialled, Err(quinn::ConnectError::EndpointStopping))
+}
+
+fn certificate(hub: &Hub) -> Option<Reason> {
+    let validity = hub.validity()?;
+    let now = env::wall();
+    let until = |time: SystemTime| time.duration_since(now);
+    if let Ok(begins_in) = until(validity.from)
+        && !begins_in.is_zero()
+    {
+        return Some(Reason::CertificateNotYetValid { begins_in });
+    }
+    match until(validity.until) {
+        Ok(ends_in) if ends_in <= ENDS_SOON => Some(Reason::CertificateEnds { ends_in }),
+        Ok(_) => None,
+        Err(ended) => Some(Reason::CertificateEnded { since: ended.duration() }),
+    }
+}
+
+fn store(hub: &Hub) -> Option<Reason> {
+    if let Health::StoreFailing { since, error } = hub.store.health() {
+        return Some(Reason::StoreFailing { since, error });
+    }
+    let since = hub.store.writing().filter(|since| *since >= BLOCKED)?;
+    Some(Reason::StoreBlocked { since })
+}
+
+fn clocks(hub: &Hub) -> Vec<Reason> {
+    let noticed = hub.clock.noticed();
+    let step = noticed.step.map(|(by, at)| Reason::ClockStepped {
+        forward: by > 0,
+        by: Duration::from_millis(by.unsigned_abs()),
+        ago: at.elapsed(),
+    });
+    let ahead = noticed.ahead.map(|(ahead, at)| Reason::StampAhead { ahead, ago: at.elapsed() });
+    let is_recent = |reason: &Reason| match reason {
+        Reason::ClockStepped { ago, .. } | Reason::StampAhead { ago, .. } => *ago < REMEMBERED,
+        _ => true,
+    };
+    step.into_iter().chain(ahead).filter(is_recent).collect()
+}
+
+fn document_problems(hub: &Hub, status: &Status) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    if status.frozen {
+        reasons.push(Reason::Frozen { held: status.held });
+    }
+    if is_joining(hub, status) {
+        reasons.push(Reason::Joining);
+    } else if status.partial {
+        reasons.push(Reason::CatchingUp);
+    }
+    if status.store_cloned {
+        reasons.push(Reason::StoreCloned);
+    }
+    for line in status.limits.iter().filter(|line| line.used > 0 && line.share() >= 0.8) {
+        let (used, allowed) = (line.used as u64, line.allowed as u64);
+        reasons.push(Reason::LimitNear { limit: line.limit, used, allowed });
+    }
+    for peer in &status.peers {
+        if let Some(bytes) = peer.too_large {
+            reasons.push(Reason::TooLargeForPeer { peer: peer.name.clone(), bytes: bytes as u64 });
+        }
+    }
+    reasons
+}
+
+/// Returns whether the node started without data and still lacks data of its peers. After it has received
+/// everything once, the answer stays `false`. Later updates are no reason to keep requests away from it.
+fn is_joining(hub: &Hub, status: &Status) -> bool {
+    if hub.root.joined.load(Ordering::Relaxed) {
+        return false;
+    }
+    let is_linked = |state: PeerState| matches!(state, PeerState::Live | PeerState::Reconciling);
+    if !status.peers.iter().any(|peer| is_linked(peer.state)) {
+        return !hub.links().all_tried();
+    }
+    let has_all = status.peers.iter().any(|peer| peer.missing_updates == Some(0));
+    let lacks = !has_all || status.partial || status.receiving_walk.is_some();
+    hub.root.joined.store(!lacks, Ordering::Relaxed);
+    lacks
+}
+
+impl Links {
+    /// If the node has peers but no link, returns the time of the last packet from a peer and the last error.
+    fn isolated(
+        &self,
+        own: &str,
+        is_revoked: impl Fn(&str) -> bool,
+    ) -> Option<(Option<Instant>, Option<&Failure>)> {
+        let met = || self.peers.met().iter().filter(|(name, _)| !is_revoked(name)).map(|(_, met)| met);
+        let targets = || self.peers.targets().filter(|target| target.name.as_deref() != Some(own));
+        let has_peers = targets().next().is_some() || met().any(|met| met.made > 0);
+        if !self.live.is_empty() || !has_peers {
+            return None;
+        }
+        let failures = targets().filter_map(|target| target.failure.as_ref());
+        let failures = failures.chain(met().filter_map(|met| met.failure.as_ref()));
+        Some((met().filter_map(|met| met.heard).max(), failures.max_by_key(|failure| failure.at)))
+    }
+
+    /// Returns whether every configured peer was dialled without success, so that there is no peer to wait
+    /// for.
+    fn all_tried(&self) -> bool {
+        self.peers.targets().all(|target| target.failure.is_some() || target.phase == Phase::Own)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::OrSet;
+
+    use super::*;
+    use crate::proto::Now;
+    use crate::{Node, certs::Ca};
+
+    /// The test sets the flags itself, because it cannot close the socket or set the machine's clock.
+    #[tokio::test]
+    async fn a_lost_socket_and_a_wrong_clock_are_told_and_keep_nobody_away() {
+        let identity = Ca::generate("test").unwrap().issue("a").unwrap();
+        let node = Node::<OrSet<u32>>::builder().listen(SocketAddr::from(([127, 0, 0, 1], 0)));
+        let node = node.identity(identity).start().await.unwrap();
+        let names = || node.readiness().reasons.iter().map(Reason::name).collect::<Vec<_>>();
+        assert_eq!(names(), Vec::<&str>::new());
+        let hub = node.hub();
+        hub.socket_lost.store(true, Ordering::Relaxed);
+        assert_eq!(names(), ["socket_dead"]);
+        hub.socket_lost.store(false, Ordering::Relaxed);
+
+        let now = hub.now();
+        hub.clock.compare(Now { wall_ms: now.wall_ms + 3_600_000, ..now });
+        hub.clock.stamp_ahead(Duration::from_secs(120));
+        hub.now();
+        assert_eq!(names(), ["clock_stepped", "stamp_ahead"]);
+        let words = node.readiness().to_string();
+        assert!(node.readiness().is_ready());
+        assert!(
+            words.contains("was set back by 59 min") || words.contains("was set back by 60 min"),
+            "{words}"
+        );
+        assert!(words.contains("has a time 2 min ahead"), "{words}");
+    }
+}

@@ -1,0 +1,53 @@
+//! The two tasks of a loaded document: its timer, and the examination of its conflicts.
+
+use std::sync::{Arc, Weak};
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::net::document::loaded::Loaded;
+use crate::net::document::typed::AnyDocument;
+use crate::net::hub::{Hub, spawn};
+use crate::net::status::conflicts::ConflictWatch;
+
+/// Starts the tasks of a document that is in memory from now on.
+pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<dyn AnyDocument>) {
+    start_timer(hub, document);
+    spawn(hub, watch_conflicts(document.conflicts.clone(), typed));
+}
+
+/// Starts the timer of an engine.
+pub(in crate::net) fn start_timer(hub: &Arc<Hub>, document: &Arc<Loaded>) {
+    spawn(hub, keep_time(hub.clone(), Arc::downgrade(document), document.timer()));
+}
+
+/// Calls the engine of a document when its timer is due, until the document leaves memory.
+async fn keep_time(hub: Arc<Hub>, document: Weak<Loaded>, mut timer: watch::Receiver<Option<Instant>>) {
+    loop {
+        let due = *timer.borrow_and_update();
+        let wait = async {
+            match due {
+                Some(due) => sleep_until(due).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = wait => match document.upgrade() {
+                Some(document) => document.timeout(&hub),
+                None => return,
+            },
+            changed = timer.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Examines conflicts as they come, until the document leaves memory.
+async fn watch_conflicts(conflicts: Arc<ConflictWatch>, document: Weak<dyn AnyDocument>) {
+    loop {
+        conflicts.due().await;
+        let Some(document) = document.upgrade() else { return };
+        while document.examine_conflicts() {
+            tokio::task::yield_now().await;
+        }
+    }
+}

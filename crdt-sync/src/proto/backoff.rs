@@ -1,0 +1,28 @@
+//! Exponential back-off.
+
+use std::time::Duration;
+
+/// The pause before the next attempt. It doubles with each failure, up to a limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backoff {
+    shortest: Duration,
+    longest: Duration,
+    next: Duration,
+}
+
+impl Backoff {
+    pub(crate) const fn new(shortest: Duration, longest: Duration) -> Self {
+        Self { shortest, longest, next: shortest }
+    }
+
+    /// Returns the pause after a failure. The caller adds the jitter.
+    pub(crate) fn failed(&mut self) -> Duration {
+        let longer = self.next.saturating_mul(2).min(self.longest);
+        std::mem::replace(&mut self.next, longer)
+    }
+
+    /// Starts again with the shortest pause.
+    pub(crate) fn reset(&mut self) {
+        self.next = self.shortest;
+    }
+}
