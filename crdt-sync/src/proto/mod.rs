@@ -53,6 +53,7 @@
 
 // The layers. Each one uses only those above it.
 // - `backoff`: pauses between attempts
+// - `names`: checks of names and addresses
 // - `peer_id`: ids of connections
 // - `time`: time as an argument
 // - `token`: the result of a write
@@ -88,6 +89,7 @@ mod machine;
 mod membership;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod multidoc;
+mod names;
 mod peer;
 mod peer_id;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]

@@ -9,6 +9,7 @@ use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::NodeStatus;
+use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::dial::{configured::call, dial_too};
 use crate::net::tasks::readiness;
@@ -82,7 +83,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the address has no port.
     #[doc(alias("connect", "dial"))]
     pub fn add_peer(&self, address: impl ToString) -> Result<bool, NodeError> {
-        add_peer(self.hub(), address.to_string())
+        admin::add_peer(self.hub(), address.to_string())
     }
 
     /// Stops dialling this address, which must be written as it was added, and the peer that was found there.
@@ -91,20 +92,20 @@ impl<T: Replicated> Node<T> {
     /// An open link stays, and the peer may dial this node. To end the link and refuse the peer,
     /// [`revoke`](Node::revoke) its name. The node dials the peer again after [`add_peer`](Node::add_peer).
     pub fn remove_peer(&self, address: impl ToString) -> bool {
-        remove_peer(self.hub(), &address.to_string())
+        admin::remove_peer(self.hub(), &address.to_string())
     }
 
     /// Cuts the links to one peer, or to all peers, for a drill. No data passes and no link is made until
     /// [`heal`](Node::heal).
     #[doc(alias = "partition")]
     pub fn cut(&self, peer: Option<&str>) {
-        cut(self.hub(), peer);
+        admin::cut(self.hub(), peer);
     }
 
     /// Ends all cuts of this node. Dials all peers that were cut off or unreachable at once, without the
     /// pause that follows failed attempts.
     pub fn heal(&self) {
-        heal(self.hub());
+        admin::heal(self.hub());
     }
 
     /// Replaces the certificate and the trusted authorities without a restart.
@@ -143,7 +144,7 @@ impl<T: Replicated> Node<T> {
     /// If the certificate has another name or cluster, cannot be used, or would not be accepted by a peer
     /// that trusts the same authorities. Nothing was changed.
     pub fn reload(&self, identity: Identity) -> Result<(), ReloadError> {
-        reload(self.hub(), &identity)
+        admin::reload(self.hub(), &identity)
     }
 
     /// Refuses the node with this name from now on, even with a valid certificate, and closes the link to it.
@@ -167,103 +168,12 @@ impl<T: Replicated> Node<T> {
     /// # }
     /// ```
     pub fn revoke(&self, name: &str) -> bool {
-        revoke(self.hub(), name)
+        admin::revoke(self.hub(), name)
     }
 
     /// Accepts the node with this name again if its certificate is valid. Returns whether the name was
     /// refused.
     pub fn reinstate(&self, name: &str) -> bool {
-        reinstate(self.hub(), name)
+        admin::reinstate(self.hub(), name)
     }
-}
-
-pub(in crate::net) fn add_peer(hub: &Arc<Hub>, address: String) -> Result<bool, NodeError> {
-    let target = DialTarget::new(address, None);
-    hub.check_running()?;
-    if !target.is_address() {
-        return Err(NodeError::PeerAddress { address: target.host });
-    }
-    Ok(dial_too(hub, target))
-}
-
-pub(in crate::net) fn remove_peer(hub: &Hub, address: &str) -> bool {
-    let address = address.to_string();
-    let mut links = hub.links();
-    let linked = links.live.values().find(|link| link.address().to_string() == address);
-    let linked = linked.map(|link| link.name.clone());
-    let removed = links.peers.remove(&address, linked);
-    drop(links);
-    hub.links_changed();
-    removed
-}
-
-pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
-    let _in_span = hub.span().entered();
-    let mut links = hub.links();
-    match peer {
-        Some(peer) => {
-            links.cut.insert(peer.to_owned());
-        }
-        None => links.all_cut = true,
-    }
-    let is_cut = |name: &str| peer.is_none_or(|peer| peer == name);
-    let gone: Vec<_> = links.live.values().filter(|link| is_cut(&link.name)).cloned().collect();
-    let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
-    links.cut_off.extend(places);
-    drop(links);
-    gone.iter().for_each(|link| link.close(Close::Cut, "links cut for a test"));
-    tracing::info!(peer, "links cut for a test");
-    hub.links_changed();
-}
-
-pub(in crate::net) fn heal(hub: &Arc<Hub>) {
-    let _in_span = hub.span().entered();
-    let mut links = hub.links();
-    links.cut.clear();
-    links.all_cut = false;
-    let cut_off = std::mem::take(&mut links.cut_off);
-    drop(links);
-    tracing::info!("healed");
-    hub.retry_now();
-    for (name, address) in cut_off {
-        spawn(hub, call(hub.clone(), name, address));
-    }
-}
-
-pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), ReloadError> {
-    if hub.is_stopping() {
-        return Err(ReloadError::Stopped);
-    }
-    let names = [("cluster", hub.cluster.as_str(), identity.cluster()), ("name", &hub.name, identity.name())];
-    for (field, current, offered) in names {
-        if current != offered {
-            let (current, offered) = (current.to_owned(), offered.to_owned());
-            return Err(ReloadError::OtherNode { field, current, offered });
-        }
-    }
-    let _in_span = hub.span().entered();
-    let replaced = hub.trust.replace(identity, &hub.endpoint);
-    replaced.map_err(|error| ReloadError::Identity { reason: explain(&error) })?;
-    tracing::info!("identity replaced");
-    hub.shows(identity.validity());
-    hub.recheck_all();
-    hub.retry_now();
-    Ok(())
-}
-
-pub(in crate::net) fn revoke(hub: &Hub, name: &str) -> bool {
-    let _in_span = hub.span().entered();
-    let new = hub.trust.revoke(name);
-    tracing::info!(peer = name, "revoked");
-    hub.recheck_all();
-    hub.links_changed();
-    new
-}
-
-pub(in crate::net) fn reinstate(hub: &Hub, name: &str) -> bool {
-    let _in_span = hub.span().entered();
-    let was = hub.trust.reinstate(name);
-    tracing::info!(peer = name, "reinstated");
-    hub.retry_now();
-    was
 }

@@ -5,7 +5,6 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::admin;
 use super::node::Node;
 use crate::net::document::typed::make;
 use crate::net::error::{NodeError, OpenError, ReloadError};
@@ -13,6 +12,7 @@ use crate::net::hub::{Hub, Running};
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::NodeStatus;
+use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::documents;
 use crate::net::tasks::readiness;

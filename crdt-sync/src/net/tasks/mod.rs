@@ -8,6 +8,7 @@
 //! - `handshake`: from a handshake to the one connection that both sides keep
 //! - `accept`: incoming connections
 //! - `dial`: outgoing connections
+//! - `admin`: the actions of operators
 //! - `persist`: writes to the store
 //! - `evict`: ends idle substreams and evicts documents
 //! - `shutdown`: the orderly stop
@@ -18,6 +19,7 @@
 //! - `metrics`: exports the metrics
 
 pub(super) mod accept;
+pub(super) mod admin;
 pub(super) mod collect_status;
 #[cfg(feature = "metrics")]
 pub(super) mod described;

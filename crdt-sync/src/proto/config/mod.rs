@@ -9,8 +9,8 @@ use crdt_core::codec::Limits;
 pub(super) use self::peer_limits::PeerLimits;
 
 use super::error::ConfigError;
+use super::names::is_address;
 use super::rights::MAX_WANTS;
-use super::wire::is_address;
 
 /// Every limit and every interval of one engine.
 ///

@@ -19,9 +19,10 @@ use siphasher::sip::SipHasher24;
 use super::{MAX_ADDRESSES, MAX_VERSION, Members, Row};
 use crate::proto::config::Config;
 use crate::proto::error::FrameError;
+use crate::proto::names::{is_address, is_text};
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::rows::{self, Rows};
-use crate::proto::wire::{Reader, Writer, is_address, is_text};
+use crate::proto::wire::{Reader, Writer};
 
 impl Members {
     /// Returns whether there is something to send to the peer.

@@ -14,8 +14,8 @@ use std::time::Duration;
 use super::rings::Rings;
 use super::table_sync::Comparison;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
+use crate::proto::names::is_address;
 use crate::proto::peer_id::PeerId;
-use crate::proto::wire::is_address;
 
 /// The largest number of addresses for one member.
 const MAX_ADDRESSES: usize = 4;

@@ -19,10 +19,11 @@ use super::roster::clones::Clones;
 use super::table_sync::Comparison;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::error::{FrameError, PeerError};
+use crate::proto::names::is_text;
 use crate::proto::peer_id::ByPeer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::rows::{self, Rows};
-use crate::proto::wire::{Reader, Writer, is_text};
+use crate::proto::wire::{Reader, Writer};
 
 /// The largest number of replica ids in one set of a line. A store lists fewer starts.
 const MAX_IDS: usize = 256;

@@ -1,0 +1,14 @@
+//! Checks of names and addresses that peers or users give.
+
+/// Returns whether the text can be the name of a member or a host. It has up to 255 bytes, without spaces or
+/// control characters, so that logs can show it.
+pub(super) fn is_text(text: &str) -> bool {
+    (1..=255).contains(&text.len()) && !text.chars().any(|c| c.is_control() || c.is_whitespace())
+}
+
+/// Returns whether the text can be an address `host:port`. It does not check whether the address is
+/// reachable.
+pub(super) fn is_address(text: &str) -> bool {
+    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
+    is_text(text) && text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && is_port(port))
+}
