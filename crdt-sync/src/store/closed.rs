@@ -10,7 +10,7 @@ use super::faults::{guarded, opening};
 use super::file::Found;
 use super::overlay::Overlay;
 use super::source::Source;
-use super::{Backup, RedbOptions, StoreError, StoreFault, root};
+use super::{Backup, DocumentInfo, RedbOptions, StoreError, StoreFault, root};
 use crate::proto::Stored;
 
 /// The file of a stopped [`RedbStore`](super::RedbStore), or a backup, opened for reading only.
@@ -18,7 +18,9 @@ use crate::proto::Stored;
 /// No method changes a byte of the file or creates another one, also if its node has crashed. No node can open the file
 /// of a store while this value exists. All methods block.
 ///
-/// [`into_backup`](Self::into_backup) begins a backup.
+/// - [`check`](Self::check) verifies all documents.
+/// - [`compare`](Self::compare) names the documents in which two files differ.
+/// - [`into_backup`](Self::into_backup) begins a backup.
 ///
 /// ```
 /// use crdt_sync::store::{RedbStore, StoreFault, StoreFile};
@@ -47,7 +49,10 @@ impl fmt::Debug for StoreFile {
 #[derive(Default)]
 pub(crate) struct StoredDocument {
     pub(crate) name: String,
+    #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "only the check reads it"))]
+    pub(crate) info: DocumentInfo,
     pub(crate) stored: Stored,
+    pub(crate) members: Vec<u8>,
 }
 
 impl StoreFile {
@@ -98,14 +103,17 @@ impl StoreFile {
             for entry in entries.by_ref() {
                 match (entry, &mut current) {
                     (Err(fault), _) => return Some(Err(StoreError::new(place, fault))),
-                    (Ok(Entry::Document { name, .. }), current) => {
-                        if let Some(done) = current.replace(StoredDocument { name, ..Default::default() }) {
+                    (Ok(Entry::Document { name, info }), current) => {
+                        if let Some(done) =
+                            current.replace(StoredDocument { name, info, ..Default::default() })
+                        {
                             return Some(Ok(done));
                         }
                     }
                     (Ok(Entry::Piece(piece)), Some(document)) => document.stored.state.push(piece),
                     (Ok(Entry::Record(record)), Some(document)) => document.stored.records.push(record),
-                    (Ok(Entry::Members(_) | Entry::Start { .. }), _) | (Ok(_), None) => {}
+                    (Ok(Entry::Members(members)), Some(document)) => document.members = members,
+                    (Ok(Entry::Start { .. }), _) | (Ok(_), None) => {}
                 }
             }
             current.take().map(Ok)

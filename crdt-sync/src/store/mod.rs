@@ -34,6 +34,8 @@ mod options;
 mod overlay;
 #[cfg(feature = "redb")]
 mod redb;
+#[cfg(all(feature = "quic", feature = "redb"))]
+mod report;
 #[cfg(feature = "redb")]
 mod root;
 #[cfg(feature = "redb")]
@@ -51,6 +53,8 @@ use crdt_core::ReplicaId;
 pub use self::backup::Backup;
 #[cfg(feature = "redb")]
 pub use self::closed::StoreFile;
+#[cfg(all(feature = "quic", feature = "redb"))]
+pub(crate) use self::closed::StoredDocument;
 pub use self::error::{StoreError, StoreFault};
 #[cfg(feature = "sim")]
 pub use self::faulty::{DiskFault, FaultyStore};
@@ -61,6 +65,8 @@ pub use self::memory::MemoryStore;
 pub use self::options::RedbOptions;
 #[cfg(feature = "redb")]
 pub use self::redb::{Compacted, RedbStore};
+#[cfg(all(feature = "quic", feature = "redb"))]
+pub use self::report::{Difference, DifferenceKind, DocumentCheck};
 use crate::proto::{Batch, Stored};
 
 /// A summary of a named document, which a store returns without reading the document.

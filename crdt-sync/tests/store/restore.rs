@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crdt_core::{BoundedCounter, Dot, ReplicaId};
-use crdt_sync::Node;
+use crdt_core::{BoundedCounter, Dot, LwwMap, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Snapshot};
-use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
+use crdt_sync::store::{DifferenceKind, DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
+use crdt_sync::{Host, Node};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -119,6 +119,42 @@ fn the_file_of_a_crashed_node_is_read_without_a_change_and_new_files_are_private
     }
 }
 
+async fn host(path: &Path) -> Host {
+    let host = Host::builder().listen("127.0.0.1:0".parse().unwrap());
+    let host = host.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
+    host.store(RedbStore::open(path).unwrap()).start().await.unwrap()
+}
+
+async fn write(host: &Host, name: &str, size: usize) {
+    let document = host.open::<LwwMap<u8, String>>(name).await.unwrap();
+    let written = document.update(|map| map.insert(0, "x".repeat(size))).unwrap();
+    document.durable(&written.token, LIMIT).await.unwrap();
+}
+
+#[tokio::test]
+async fn closed_files_are_checked_and_compared_by_document() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, copy) = (dir.path().join("store"), dir.path().join("backup"));
+    let tokyo = host(&path).await;
+    write(&tokyo, "changed", 1).await;
+    write(&tokyo, "same", 1).await;
+    tokyo.back_up(&copy).await.unwrap();
+    write(&tokyo, "changed", 2).await;
+    write(&tokyo, "new", 1).await;
+    tokyo.shutdown().await;
+    let garbage = NamedBatch::new("torn", DocumentInfo::default(), batch(9, 9));
+    RedbStore::open(&path).unwrap().commit_documents(&[garbage]).unwrap();
+    let (mut here, mut there) = (StoreFile::open(&path).unwrap(), StoreFile::open(&copy).unwrap());
+    let checks = here.check().unwrap();
+    let checks: Vec<_> =
+        checks.iter().map(|it| (it.name.as_str(), it.updates, it.damage.is_some())).collect();
+    assert_eq!(checks, [("changed", 2, false), ("new", 1, false), ("same", 1, false), ("torn", 0, true)]);
+    let found: Vec<_> = there.compare(&mut here).unwrap().into_iter().map(|it| (it.name, it.kind)).collect();
+    let changed = ("changed".to_owned(), DifferenceKind::Differs { only_here: 0, only_there: 1 });
+    assert_eq!(found[..2], [changed, ("new".to_owned(), DifferenceKind::OnlyThere)]);
+    assert!(matches!(found[2..], [(_, DifferenceKind::DamagedThere(_))]), "{found:?}");
+}
+
 #[tokio::test]
 async fn a_backup_over_its_original_has_no_rights() {
     let dir = tempfile::tempdir().unwrap();
@@ -133,6 +169,7 @@ async fn a_backup_over_its_original_has_no_rights() {
     tokyo.back_up(&copy).await.unwrap();
     tokyo.try_update(|stock| stock.sub(60)).unwrap();
     tokyo.shutdown().await;
+    assert_eq!(StoreFile::open(&copy).unwrap().check().unwrap()[0].updates, 1);
     for (is_moved, rights) in [(false, 0), (true, 100)] {
         fs::write(&path, fs::read(&copy).unwrap()).unwrap();
         let tokyo = start(is_moved).await;

@@ -1,4 +1,7 @@
-//! Copies of the store while it is in use.
+//! Backups of a running store, and the check of backups and closed files.
+
+#[cfg(feature = "redb")]
+mod check;
 
 use std::path::Path;
 
@@ -8,13 +11,15 @@ use crate::net::document::store::panicked;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::store::StoreError;
+#[cfg(feature = "redb")]
+use crate::store::{Backup, StoreFault};
 
 impl<T: Replicated> Node<T> {
-    /// Copies the store to a new file, while the node continues. The copy has all updates that were
+    /// Writes a backup of the store to a new file, while the node continues. It has all updates that were
     /// [durable](Node::durable) at the time of the call, and perhaps later ones.
     ///
-    /// Writes to the store wait during the copy. Reads, updates and links do not. To restore a copy, start a node with
-    /// it. The copy takes no rights of a `BoundedCounter` from this node.
+    /// Commits to a `RedbStore` continue during the backup. To restore it, open a store from the file. That store takes
+    /// no rights of a `BoundedCounter` from this node. For other targets and for progress, see `Host::begin_backup`.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -58,10 +63,38 @@ impl Host {
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
         back_up(self.hub(), file.as_ref()).await
     }
+
+    /// Returns all documents as a [`Backup`], which the caller then writes to a file or a connection.
+    ///
+    /// The backup has all updates that were [durable](Node::durable) at the time of the call. The call returns at once,
+    /// and the host continues to commit while the backup is written. The methods of `Backup` block: call them in
+    /// `tokio::task::spawn_blocking`.
+    ///
+    /// # Errors
+    /// If the store has no file or cannot be read, or if the host was shut down.
+    #[cfg(feature = "redb")]
+    pub async fn begin_backup(&self) -> Result<Backup, StoreError> {
+        begin_backup(self.hub()).await?.ok_or_else(|| {
+            let (kind, reason) =
+                (std::io::ErrorKind::Unsupported, "this store cannot stream a backup".to_owned());
+            StoreError::new(&self.hub().store_handle.place, StoreFault::Disk { kind, reason })
+        })
+    }
+}
+
+#[cfg(feature = "redb")]
+async fn begin_backup(hub: &Hub) -> Result<Option<Backup>, StoreError> {
+    let begun = hub.store_handle.with(|store| store.begin_backup()).await;
+    begun.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
 }
 
 async fn back_up(hub: &Hub, file: &Path) -> Result<(), StoreError> {
     let file = file.to_owned();
+    #[cfg(feature = "redb")]
+    if let Some(backup) = begin_backup(hub).await? {
+        let saved = tokio::task::spawn_blocking(move || backup.save(file, |_| {}).map(drop)).await;
+        return saved.unwrap_or_else(|_| Err(panicked(&hub.store_handle.place)));
+    }
     let copied = hub.store_handle.with(move |store| store.copy_to(&file)).await;
     copied.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
 }

@@ -36,7 +36,7 @@ pub(in crate::proto) struct Head {
     pub(in crate::proto) parts: CausalContext,
 }
 
-/// A head whose version and cluster are right. Its vectors can be read after the document.
+/// A head whose version is right. Its vectors can be read after the document.
 pub(in crate::proto) struct Opened<'a> {
     version: u8,
     rest: Reader<'a>,
@@ -70,16 +70,22 @@ impl Head {
     }
 
     pub(in crate::proto) fn open<'a>(bytes: &'a [u8], config: &Config) -> Result<Opened<'a>, RecoverError> {
+        let (cluster, opened) = Self::begin(bytes)?;
+        if cluster != config.cluster {
+            return Err(RecoverError::OtherCluster { found: cluster.to_owned() });
+        }
+        Ok(opened)
+    }
+
+    /// Returns the name of the cluster, and the rest of the head.
+    pub(super) fn begin(bytes: &[u8]) -> Result<(&str, Opened<'_>), RecoverError> {
         let mut rest = Reader::new(bytes);
         let version = rest.u8().map_err(corrupt)?;
         if version != WITH_IDS && version != WITH_COUNTS {
             return Err(RecoverError::Version { found: version });
         }
         let cluster = rest.str().map_err(corrupt)?;
-        if cluster != config.cluster {
-            return Err(RecoverError::OtherCluster { found: cluster.to_owned() });
-        }
-        Ok(Opened { version, rest })
+        Ok((cluster, Opened { version, rest }))
     }
 }
 

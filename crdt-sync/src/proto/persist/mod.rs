@@ -1,6 +1,8 @@
 //! The interface between the engine and a store, and the state of that store.
 
 mod head;
+#[cfg(all(feature = "quic", feature = "redb"))]
+mod outline;
 pub(in crate::proto) mod snapshot;
 
 use std::sync::Arc;

@@ -18,7 +18,7 @@ use super::{StoreError, file};
 
 /// All documents of a store at one moment, ready to be written as a backup.
 ///
-/// [`Store::begin_backup`](super::Store::begin_backup) returns one for an open store, and
+/// [`Host::begin_backup`](crate::Host::begin_backup) returns one for a running host, and
 /// [`StoreFile::into_backup`](super::StoreFile::into_backup) for a closed file. All methods block, so an async
 /// program calls them in `spawn_blocking`.
 ///

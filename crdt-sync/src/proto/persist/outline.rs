@@ -1,0 +1,58 @@
+//! The facts of a stored document that need no type.
+
+use crdt_core::ReplicaId;
+use crdt_core::clock::CausalContext;
+
+use super::{Head, Stored};
+use crate::proto::error::{FrameError, RecoverError};
+use crate::proto::wire::Reader;
+
+impl Stored {
+    /// Returns the name of the cluster, or `None` if no state is stored.
+    pub(crate) fn cluster(&self) -> Result<Option<String>, RecoverError> {
+        self.state.first().map(|head| Head::begin(head).map(|(cluster, _)| cluster.to_owned())).transpose()
+    }
+
+    /// Returns all stored updates. Checks the head of the state, and that the records continue it without a gap.
+    pub(crate) fn updates(&self) -> Result<CausalContext, RecoverError> {
+        let Some((head, pieces)) = self.state.split_first() else {
+            let is_empty = self.records.is_empty();
+            return if is_empty {
+                Ok(CausalContext::default())
+            } else {
+                Err(corrupt("records without a state"))
+            };
+        };
+        let mut seen = CausalContext::default();
+        for piece in pieces {
+            add_replicas(piece, &mut seen).map_err(|error| corrupt(&error.to_string()))?;
+        }
+        let Head { end, mut updates, .. } = Head::begin(head)?.1.read(&seen)?;
+        let mut next = self.records.first().map_or(end, |record| record.index.min(end));
+        for record in &self.records {
+            if record.index != next {
+                return Err(corrupt("records are missing"));
+            }
+            next = next.saturating_add(1);
+            match record.group()? {
+                Some((numbers, _)) => _ = updates.union_with(&numbers),
+                None => _ = updates.insert(record.number),
+            }
+        }
+        if next < end { Err(corrupt("records are missing at the end")) } else { Ok(updates) }
+    }
+}
+
+/// Adds one dot for each replica of a delta. Each [format](crdt_core::codec) of a delta begins with their ids.
+fn add_replicas(delta: &[u8], seen: &mut CausalContext) -> Result<(), FrameError> {
+    let mut from = Reader::new(delta);
+    from.u8()?;
+    for _ in 0..from.number()? {
+        seen.insert_range(ReplicaId::from_bytes(from.array()?), 1, 1);
+    }
+    Ok(())
+}
+
+fn corrupt(reason: &str) -> RecoverError {
+    RecoverError::Corrupt { reason: reason.to_owned() }
+}
