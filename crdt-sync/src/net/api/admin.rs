@@ -1,21 +1,14 @@
 //! Methods for operators: status, peers, drills, certificates and revocation.
 
-use std::sync::Arc;
-
 use super::node::Node;
 use crate::net::error::{NodeError, ReloadError};
-use crate::net::hub::{Hub, spawn};
-use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::NodeStatus;
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
-use crate::net::tasks::dial::{configured::call, dial_too};
 use crate::net::tasks::readiness;
 use crate::net::tls::certs::Identity;
-use crate::net::transport::link_error::Close;
-use crate::net::transport::trust::explain;
 
 impl<T: Replicated> Node<T> {
     /// Returns the state of the node, its connections, and all known peers.
