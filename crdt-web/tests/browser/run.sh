@@ -36,7 +36,7 @@ finish() {
 trap finish EXIT
 
 if ! browser >/dev/null && command -v apt-get >/dev/null && ((EUID == 0)); then
-    { apt-get update && apt-get install -y chromium; } >"$scratch/apt" 2>&1 || true
+    { apt-get update && apt-get install -y --no-install-recommends chromium; } >"$scratch/apt" 2>&1 || true
 fi
 CHROMIUM="$(browser)" || skip 'there is no Chromium, and it cannot be installed here'
 export CHROMIUM

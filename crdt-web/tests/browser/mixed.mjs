@@ -1,0 +1,121 @@
+// Hosts and pages of an earlier release and of this commit edit one document. Then the earlier host is upgraded.
+//
+//   node mixed.mjs RELEASED_HOST RELEASED_PACKAGE CURRENT_HOST CURRENT_PACKAGE
+//
+// A host is the program `crdt-host`, and a package is a built `crdt-web/npm`. `bash .ci/releases hosts` builds all four.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
+import { isDeepStrictEqual } from "node:util";
+
+// Unlike `import`, `require` searches NODE_PATH.
+const WebSocket = createRequire(import.meta.url)("ws");
+
+/** The time in which all replicas must have the expected value, in milliseconds. */
+const LIMIT = 60_000;
+const DOCUMENT = "boards/42";
+
+const [releasedHost, releasedPackage, currentHost, currentPackage] = process.argv.slice(2).map((path) => resolve(path));
+const dir = mkdtempSync(join(tmpdir(), "crdt-mixed-"));
+const children = [];
+process.on("exit", () => {
+  children.forEach((child) => child.kill("SIGKILL"));
+  rmSync(dir, { recursive: true, force: true });
+});
+process.on("SIGTERM", () => process.exit(1));
+
+async function startHost(program, name, options = []) {
+  const files = ["--name", name, "--data", join(dir, name), "--certs", join(dir, "certs")];
+  const addresses = ["--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
+  const child = spawn(program, [...files, ...addresses, ...options], { stdio: ["ignore", "pipe", "inherit"] });
+  children.push(child);
+  const { value: line } = await createInterface(child.stdout)[Symbol.asyncIterator]().next();
+  assert.ok(line, `${program} did not start`);
+  const [, http, links] = /http:\/\/(\S+) and links on (\S+)/.exec(line);
+  const url = `http://${http}/documents/${DOCUMENT}`;
+  return {
+    name,
+    http,
+    links,
+    read: async () => (await fetch(url)).json(),
+    async write(method, body) {
+      const headers = { "content-type": "application/json" };
+      const answer = await fetch(url, { method, headers, body: JSON.stringify(body) });
+      assert.equal(answer.status, 200, await answer.text());
+    },
+    async stop() {
+      child.kill("SIGTERM");
+      assert.deepEqual(await once(child, "exit"), [0, null]);
+    },
+  };
+}
+
+async function openPage(folder, host) {
+  const { open } = await import(pathToFileURL(join(folder, "node.js")));
+  const document = await open(`ws://${host.http}/replicas/${DOCUMENT}`, { WebSocket });
+  return { name: `the page of ${folder} at ${host.name}`, document, read: () => document.value };
+}
+
+async function assertAllShow(replicas, expected) {
+  const deadline = Date.now() + LIMIT;
+  for (const { name, read } of replicas) {
+    let value;
+    while (!isDeepStrictEqual((value = await read()), expected)) {
+      assert.ok(Date.now() < deadline, `${name} shows ${JSON.stringify(value)}, not ${JSON.stringify(expected)}`);
+      await sleep(50);
+    }
+  }
+}
+
+execFileSync(releasedHost, ["certs", "--dir", join(dir, "certs"), "tokyo", "oslo"]);
+const tokyo = await startHost(releasedHost, "tokyo");
+await tokyo.write("PUT", { title: "Garden", cards: ["dig", "sow"], drafts: { 0: "a", 1: "b", 2: "c", 3: "d" } });
+await tokyo.write("POST", [
+  { op: "add", at: "/visits", amount: 1 },
+  { op: "text", at: "/note", insert: "abcd" },
+]);
+const oslo = await startHost(currentHost, "oslo", ["--peer", tokyo.links]);
+const expected = { title: "Garden", cards: ["dig", "sow"], drafts: { 0: "a", 1: "b", 2: "c", 3: "d" }, visits: 1, note: "abcd" };
+await assertAllShow([tokyo, oslo], expected);
+
+const pages = [];
+for (const folder of [releasedPackage, currentPackage]) {
+  pages.push(await openPage(folder, tokyo), await openPage(folder, oslo));
+}
+await assertAllShow(pages, expected);
+
+// No message arrives during this loop, so the edits are concurrent.
+for (const [index, { document }] of pages.entries()) {
+  document.add("/visits", 10 ** (index + 1));
+  document.splice("/note", index + 1, 0, ["ö", "🌱", "3", "4"][index]);
+  document.remove(`/drafts/${index}`);
+  document.set(`/page${index}`, { index });
+  expected[`page${index}`] = { index };
+}
+pages[0].document.move("/cards", 0, 1);
+pages[3].document.set("/cards/0", "dig deep");
+await oslo.write("PATCH", { title: null, open: true });
+delete expected.title;
+Object.assign(expected, { cards: ["sow", "dig deep"], drafts: {}, visits: 11_111, note: "aöb🌱c3d4", open: true });
+await assertAllShow([tokyo, oslo, ...pages], expected);
+
+// The upgraded host has no peer at first, so its value comes from its data directory.
+await Promise.all(pages.map(({ document }) => document.close()));
+await tokyo.stop();
+await oslo.stop();
+const upgraded = await startHost(currentHost, "tokyo");
+assert.deepEqual(await upgraded.read(), expected);
+const page = await openPage(releasedPackage, upgraded);
+page.document.add("/visits", -11_000);
+await assertAllShow([upgraded, page], { ...expected, visits: 111 });
+await page.document.close();
+await upgraded.stop();
+console.log("hosts and pages of both releases showed the expected values");
