@@ -91,9 +91,22 @@ pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     ))
 }
 
-/// Verifies the checksums of a store or a backup, and returns the result as a text. Changes no byte.
+/// Checks all documents of a store or a backup, and returns their number as a text. Changes no byte.
 pub(crate) fn describe(file: &Path) -> Result<String, String> {
-    StoreFile::open(file).map(|_| "correct checksums".to_owned()).map_err(text)
+    let documents = StoreFile::open(file).and_then(|mut file| file.check()).map_err(text)?;
+    let mut damaged =
+        documents.iter().filter_map(|document| Some((&document.name, document.damage.as_ref()?)));
+    if let Some((name, damage)) = damaged.next() {
+        return Err(format!(
+            "the document {name:?} and {} others in {} are damaged: {damage}",
+            damaged.count(),
+            file.display()
+        ));
+    }
+    Ok(format!(
+        "{} documents, all readable",
+        documents.iter().filter(|document| !document.name.is_empty()).count()
+    ))
 }
 
 fn existing_store(settings: &Settings) -> Result<PathBuf, String> {

@@ -1,93 +1,87 @@
 //! Copies of all documents, while the host runs.
 
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use crdt_sync::store::RedbStore;
-use futures_util::stream::unfold;
-use tokio::fs::File;
-use tokio::io::AsyncReadExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use futures_util::stream::poll_fn;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::{App, Caller, Problem};
 
-/// The size of the parts that are read from the copy.
-const PART: usize = 64 << 10;
+/// The parts of a backup that wait for the client.
+const PARTS: usize = 4;
+/// The wait for the end of another backup. Its client can have the last byte before its thread ends.
+const HANDOVER: Duration = Duration::from_secs(2);
 
-/// The place for the copy that is being sent. There is one at a time, so backups cannot fill the disk.
+/// Admits one backup at a time, because each keeps old pages of the store from being reused.
 #[derive(Debug)]
 pub struct Backups {
-    file: PathBuf,
     permit: Arc<Semaphore>,
 }
 
 impl Backups {
-    /// Copies go into this directory until they are sent.
+    /// Takes the data directory. Backups are streamed, so they write nothing to it.
     #[must_use]
-    pub fn new(dir: &Path) -> Self {
-        Self { file: dir.join("backup.redb"), permit: Arc::new(Semaphore::new(1)) }
+    pub fn new(_dir: &Path) -> Self {
+        Self { permit: Arc::new(Semaphore::new(1)) }
     }
 }
 
-/// A copy on the disk. It is removed when it was sent.
-struct Copy {
-    path: PathBuf,
-    _permit: OwnedSemaphorePermit,
-}
+/// Passes bytes to the body of the answer, and waits while the client is behind.
+struct Parts(mpsc::Sender<io::Result<Bytes>>);
 
-impl Drop for Copy {
-    fn drop(&mut self) {
-        // The next backup removes a file that stays.
-        let _ = fs::remove_file(&self.path);
+impl Write for Parts {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        sent.map(|()| bytes.len())
+            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client is gone"))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
-/// Sends a copy of the store file.
+/// Streams the live data of the store. After a failure, the body is shorter than its announced length.
 pub(super) async fn send(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
     if !caller.0.reads_all() {
         let text = "a backup has all documents, so it needs a token with the right `*=read`";
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
-    let permit = app.backups.permit.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| {
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later")
-    })?;
-    let copy = Copy { path: app.backups.file.clone(), _permit: permit };
-    // A host that was killed can have left one.
-    let _ = fs::remove_file(&copy.path);
-    app.documents.host().back_up(&copy.path).await.map_err(failed)?;
-    let path = copy.path.clone();
-    let checked = spawn_blocking(move || RedbStore::open(path).map(drop)).await;
-    checked.map_err(failed)?.map_err(failed)?;
-    let file = File::open(&copy.path).await.map_err(failed)?;
-    let size = file.metadata().await.map_err(failed)?.len();
+    let busy = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later");
+    let permit = timeout(HANDOVER, app.backups.permit.clone().acquire_owned()).await;
+    let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
+    let backup = app.documents.host().begin_backup().await.map_err(failed)?;
+    let measured = spawn_blocking(move || backup.size().map(|size| (backup, size, permit))).await;
+    let (backup, size, permit) = measured.map_err(failed)?.map_err(failed)?;
+    let (sender, mut parts) = mpsc::channel(PARTS);
+    spawn_blocking(move || {
+        let _permit = permit;
+        match backup.write_to(Parts(sender), |_| {}) {
+            Ok(bytes) => tracing::info!(user = &*caller.0.name, bytes, "backup sent"),
+            Err(error) => drop(failed(error)),
+        }
+    });
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, size.to_string()),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"documents.redb\"".to_owned()),
     ];
-    Ok((headers, parts(file, copy)).into_response())
+    Ok((headers, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
 }
 
-fn parts(file: File, copy: Copy) -> Body {
-    Body::from_stream(unfold((file, copy), async |(mut file, copy)| {
-        let mut part = Vec::with_capacity(PART);
-        let read: io::Result<usize> = file.read_buf(&mut part).await;
-        match read {
-            Ok(0) => None,
-            read => Some((read.map(|_| Bytes::from(part)), (file, copy))),
-        }
-    }))
-}
-
+/// Logs a failure, and returns its answer.
 fn failed(error: impl ToString) -> Problem {
-    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("there is no backup: {}", error.to_string()))
+    let error = error.to_string();
+    tracing::error!(error, "backup failed");
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("there is no backup: {error}"))
 }
