@@ -2,4 +2,5 @@
 
 mod cli;
 mod node;
+mod released;
 mod units;

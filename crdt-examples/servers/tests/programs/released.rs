@@ -1,0 +1,110 @@
+//! The data that release 0.1.1 stored opens whole. `released/make.mjs` describes the files.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crdt_core::Json;
+use crdt_host::documents::Documents;
+use crdt_sync::Host;
+use crdt_sync::certs::Ca;
+use crdt_sync::proto::{Config, Engine, Now};
+use crdt_sync::store::{RedbStore, StoreFile};
+use crdt_web::{Client, Entry};
+use flate2::read::GzDecoder;
+use serde_json::{Value, json};
+
+const CLUSTER: &str = "crdt-host";
+pub(crate) const STOPPED: &str = "data/documents.redb";
+pub(crate) const KILLED: &str = "killed.redb";
+
+fn board() -> Value {
+    json!({"title": "Garden", "cards": [{"name": "sow"}, {"name": "dig"}], "visits": 7, "note": "Hello wörld 🌱"})
+}
+
+/// Unpacks a store file into a folder.
+pub(crate) fn unpack(name: &str, dir: &Path) -> PathBuf {
+    let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/programs/released/{name}.gz"));
+    let path = dir.join(Path::new(name).file_name().expect("a file name"));
+    let mut content = GzDecoder::new(File::open(packed).expect("the fixture exists"));
+    io::copy(&mut content, &mut File::create(&path).expect("a new file")).expect("the fixture is whole");
+    path
+}
+
+fn value(document: &Json) -> Value {
+    serde_json::to_value(document.pointer("")).expect("a document is JSON")
+}
+
+/// Starts a host on the store as `crdt-host` does, and checks all its documents.
+async fn assert_host_shows(store: &Path, expected: &[(&str, Value)]) {
+    let identity = Ca::generate(CLUSTER).and_then(|ca| ca.issue("host")).expect("a certificate");
+    let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);
+    let host = host.store(RedbStore::open(store).expect("the store opens")).keep_all();
+    let documents = Documents::new(host.start().await.expect("the host starts"), 100);
+    assert_eq!(documents.host().document_count(), expected.len());
+    for (name, expected) in expected {
+        let node = documents.find(name).await.expect("the document opens").expect("the document exists");
+        assert_eq!(&node.read(|document| value(document)).expect("the node runs"), expected, "{name}");
+    }
+    documents.host().shutdown().await;
+}
+
+#[tokio::test]
+async fn the_data_directory_of_a_host_opens_whole() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let store = unpack(STOPPED, dir.path());
+    let expected = [
+        ("boards/42", board()),
+        ("deleted", Value::Null),
+        ("städte/zürich", json!([1, -2.5, null, "three"])),
+    ];
+    assert_host_shows(&store, &expected).await;
+    // The first start may have changed the file.
+    assert_host_shows(&store, &expected).await;
+}
+
+#[tokio::test]
+async fn the_named_documents_of_a_killed_host_open_whole() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let store = unpack(KILLED, dir.path());
+    let expected = [
+        ("boards/42", board()),
+        ("deleted", Value::Null),
+        ("late", json!({"written": "before the kill"})),
+        ("städte/zürich", json!([-2.5, null, "three"])),
+    ];
+    for (name, expected) in &expected {
+        let stored = StoreFile::open(&store).and_then(|mut file| file.load(name)).expect("the file is read");
+        let stored = stored.expect("the document exists");
+        let engine = Engine::<Json>::recover(Config::new(CLUSTER), [0; 32], Now::default(), &stored);
+        assert_eq!(&value(engine.expect("the document opens").doc()), expected, "{name}");
+    }
+    assert_host_shows(&store, &expected).await;
+}
+
+/// Returns the entries of each tab, without the name of the cluster. The npm package reads that entry itself.
+fn tabs() -> Vec<Vec<Entry>> {
+    let entries: Vec<([String; 3], String)> =
+        serde_json::from_str(include_str!("released/indexeddb.json")).expect("keys and values");
+    let mut tabs = BTreeMap::<String, Vec<Entry>>::new();
+    for ([_document, tab, key], hex) in entries {
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("two hexadecimal digits");
+        if key != "cluster" {
+            tabs.entry(tab).or_default().push((key, (0..hex.len()).step_by(2).map(byte).collect()));
+        }
+    }
+    tabs.into_values().collect()
+}
+
+#[test]
+fn the_indexeddb_entries_of_a_page_open_with_the_offline_edits_of_both_tabs() {
+    let [one, other] = tabs().try_into().expect("two tabs");
+    let expected =
+        json!({"cards": [{"name": "sow"}, {"name": "dig"}], "visits": 117, "note": "Bye wörld 🌱"});
+    for (own, closed) in [(one.clone(), other.clone()), (other, one)] {
+        let mut page = Client::<Json>::open(CLUSTER, [1; 32], Now::default(), own).expect("the entries open");
+        page.merge([2; 32], Now::default(), closed).expect("the entries of the other tab open");
+        assert_eq!(value(page.doc()), expected);
+    }
+}
