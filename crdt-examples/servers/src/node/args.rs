@@ -32,7 +32,8 @@ usage: gossip-node --name NAME --listen ADDRESS --ca FILE --cert FILE --key FILE
 
 certs makes DIR/ca.pem and DIR/ca.key, unless they are there, and DIR/NAME.pem and DIR/NAME.key for
 each name. diff compares the databases of two nodes that do not run, or copies of them, and names the
-updates, keys and dots that only one of them has. doctor is another name for diff.
+updates, keys and dots that only one of them has. For the files of other programs, it names the documents
+that differ. It changes no file. doctor is another name for diff.
 
 Type help when the node runs. Without --data it keeps its data in memory only, and gets it back from the
 other nodes when it starts again.

@@ -6,54 +6,83 @@ use std::path::Path;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, Holder};
 use crdt_examples::shop::{Shop, place};
-use crdt_sync::proto::{Config, Engine, Now};
-use crdt_sync::store::{RedbStore, Store};
+use crdt_sync::proto::{Config, Engine, Now, RecoverError};
+use crdt_sync::store::{Difference, StoreFile};
 
 use super::certificates::CLUSTER;
 
-/// Up to this many differences are listed. The others are only counted.
+/// Up to this many different keys are listed. The others are only counted.
 const LISTED: usize = 100;
 
-/// Compares the databases of two stopped nodes. Returns the differences as text.
+/// Compares the databases of two stopped nodes, and changes neither. Returns the differences as text.
 pub(crate) fn compare(one: &Path, other: &Path) -> Result<String, String> {
-    let ((here, a), (there, b)) = (open(one)?, open(other)?);
+    let (mut here, mut there) = (open(one)?, open(other)?);
+    let mut documents = here.compare(&mut there).map_err(|error| error.to_string())?;
     let mut said = String::new();
-    for (engine, name) in [(&here, &a), (&there, &b)] {
-        let (updates, entries) = (engine.vector().len(), engine.doc().live_len());
-        line(
-            &mut said,
-            &format!("{name}: {updates} updates, {entries} entries, {:032x}", engine.fingerprint()),
-        );
+    let mut is_same = true;
+    if let (Some(here), Some(there)) = (shop(&mut here, one)?, shop(&mut there, other)?) {
+        // The keys say more than the line for their document.
+        documents.retain(|document| !document.name.is_empty());
+        is_same = compare_shops(&mut said, (&here, &stem(one)), (&there, &stem(other)));
     }
-    updates(&mut said, &here.vector().difference(there.vector()), &a);
-    updates(&mut said, &there.vector().difference(here.vector()), &b);
-    let found = here.doc().disagreements(there.doc());
-    for it in found.iter().take(LISTED) {
-        let (holder, other) = if it.holder == Holder::Here { (&a, &b) } else { (&b, &a) };
-        let why = if it.seen_by_other { "has replaced or removed it" } else { "has not received it" };
-        line(&mut said, &format!("{} ({}) is in {holder}; {other} {why}", place(&it.entry), name(it.dot)));
+    for Difference { name, kind, .. } in &documents {
+        let document = if name.is_empty() { "without a name".to_owned() } else { format!("{name:?}") };
+        line(&mut said, &format!("document {document}: {kind}"));
     }
-    if found.len() > LISTED {
-        line(&mut said, &format!("and {} more", found.len() - LISTED));
-    }
-    if found.is_empty() {
+    if is_same && documents.is_empty() {
         line(&mut said, "Both show the same.");
     }
     Ok(said)
 }
 
-fn open(path: &Path) -> Result<(Engine<Shop>, String), String> {
-    let wrong = |error: &dyn ToString| format!("{}: {}", path.display(), error.to_string());
+fn open(path: &Path) -> Result<StoreFile, String> {
     if !path.exists() {
-        return Err(wrong(&"no such file"));
+        return Err(format!("{}: no such file", path.display()));
     }
     // Errors of a store name its file.
-    let mut store = RedbStore::open(path).map_err(|error| error.to_string())?;
-    let stored = store.load().map_err(|error| error.to_string())?;
+    StoreFile::open(path).map_err(|error| error.to_string())
+}
+
+/// Returns the document without a name, or `None` if another program has written the file.
+fn shop(file: &mut StoreFile, path: &Path) -> Result<Option<Engine<Shop>>, String> {
+    let stored = file.load("").map_err(|error| error.to_string())?.unwrap_or_default();
     // Nothing is written, so the engine draws no replica id.
-    let engine = Engine::recover(Config::new(CLUSTER), [0; 32], Now::default(), &stored);
-    let name = path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
-    Ok((engine.map_err(|error| wrong(&error))?, name))
+    match Engine::recover(Config::new(CLUSTER), [0; 32], Now::default(), &stored) {
+        Ok(engine) => Ok(Some(engine)),
+        Err(RecoverError::OtherCluster { .. }) => Ok(None),
+        Err(error) => Err(format!("{}: {error}", path.display())),
+    }
+}
+
+fn stem(path: &Path) -> String {
+    path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned()
+}
+
+/// Lists the updates and keys that only one node has. Returns whether both show the same.
+fn compare_shops(
+    said: &mut String,
+    (here, a): (&Engine<Shop>, &str),
+    (there, b): (&Engine<Shop>, &str),
+) -> bool {
+    if here.vector().is_empty() && there.vector().is_empty() {
+        return true;
+    }
+    for (engine, name) in [(here, a), (there, b)] {
+        let (updates, entries) = (engine.vector().len(), engine.doc().live_len());
+        line(said, &format!("{name}: {updates} updates, {entries} entries, {:032x}", engine.fingerprint()));
+    }
+    updates(said, &here.vector().difference(there.vector()), a);
+    updates(said, &there.vector().difference(here.vector()), b);
+    let found = here.doc().disagreements(there.doc());
+    for it in found.iter().take(LISTED) {
+        let (holder, other) = if it.holder == Holder::Here { (a, b) } else { (b, a) };
+        let why = if it.seen_by_other { "has replaced or removed it" } else { "has not received it" };
+        line(said, &format!("{} ({}) is in {holder}; {other} {why}", place(&it.entry), name(it.dot)));
+    }
+    if found.len() > LISTED {
+        line(said, &format!("and {} more", found.len() - LISTED));
+    }
+    found.is_empty()
 }
 
 /// Lists the ids of the updates that only one database has.

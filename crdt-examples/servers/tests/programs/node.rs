@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::released::{KILLED, STOPPED, unpack};
+
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn gossip_node() -> Command {
@@ -206,6 +208,26 @@ fn the_doctor_names_the_differences_between_two_databases() {
     let same = doctor("a.redb", "a.redb");
     assert!(String::from_utf8_lossy(&same.stdout).ends_with("Both show the same.\n"), "{same:?}");
     assert!(one_line(&doctor("a.redb", "c.redb")).contains("no such file"));
+}
+
+#[test]
+fn diff_names_the_documents_that_differ_and_changes_no_file() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let [stopped, killed] = [STOPPED, KILLED].map(|name| unpack(name, dir.path()));
+    let content = || [&stopped, &killed].map(|file| fs::read(file).expect("the file exists"));
+    let diff = |one: &Path, other: &Path| {
+        let output = gossip_node().arg("diff").args([one, other]).output().expect("it runs");
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+        String::from_utf8(output.stdout).expect("UTF-8")
+    };
+    let before = content();
+    assert_eq!(
+        diff(&stopped, &killed),
+        "document \"late\": only in the second file\n\
+         document \"städte/zürich\": updates only in the first file: 0, only in the second: 1\n"
+    );
+    assert_eq!(diff(&killed, &killed), "Both show the same.\n");
+    assert!(content() == before, "a file has changed");
 }
 
 #[test]
