@@ -1,1 +1,155 @@
 //! Places for state transfers.
+
+use std::time::Duration;
+
+use crdt_core::OrSet;
+use crdt_sync::proto::{Engine, Now, PeerId};
+
+use crate::proto::lab::{BUDGET, short_log};
+
+type Set = OrSet<u64>;
+
+const ELEMENTS: usize = 400;
+/// Seconds that outlast the first turn of a guest.
+const LONG: u64 = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Habit {
+    /// Reads all frames at once.
+    Reads,
+    /// Reads nothing, and asks again every two seconds.
+    Asks,
+    /// Reads one frame every five seconds, so its transfer never times out.
+    Trickles,
+}
+
+/// A donor whose log is too short for its peers.
+struct Donor {
+    engine: Engine<Set>,
+    peers: Vec<(Engine<Set>, Habit)>,
+    seconds: u64,
+}
+
+impl Donor {
+    fn new(places: usize) -> Self {
+        let mut config = short_log();
+        config.max_donor_walks = places;
+        let mut engine = Engine::<Set>::new(config, [0; 32], Now::default()).unwrap();
+        for element in 0..ELEMENTS as u64 {
+            engine.update(Now::default(), |set| set.insert(element)).unwrap();
+        }
+        Self { engine, peers: Vec::new(), seconds: 0 }
+    }
+
+    fn now(&self) -> Now {
+        Now::default().after(Duration::from_secs(self.seconds))
+    }
+
+    /// Connects a guest, or a member if the name is "member". Returns its number.
+    fn join(&mut self, name: &str, habit: Habit) -> usize {
+        let (number, now) = (self.peers.len(), self.now());
+        let link = PeerId(number as u64);
+        let mut peer = Engine::new(short_log(), [number as u8 + 1; 32], now).unwrap();
+        peer.connected(link, "donor", now);
+        match name {
+            "member" => self.engine.connected(link, name, now),
+            _ => self.engine.connected_guest(link, name, false, now),
+        }
+        self.engine.handle_message(link, &peer.poll_message(link, BUDGET, now).unwrap(), now).unwrap();
+        self.peers.push((peer, habit));
+        if habit == Habit::Trickles {
+            // The transfer starts at once, if there is a place.
+            self.exchange(number, 8);
+        }
+        number
+    }
+
+    /// Lets a peer read up to this many frames, and answer them.
+    fn exchange(&mut self, number: usize, frames: usize) {
+        let (link, now) = (PeerId(number as u64), self.now());
+        let peer = &mut self.peers[number].0;
+        for _ in 0..frames {
+            while let Some(bytes) = peer.poll_message(link, BUDGET, now) {
+                self.engine.handle_message(link, &bytes, now).unwrap();
+            }
+            let Some(bytes) = self.engine.poll_message(link, BUDGET, now) else { return };
+            peer.handle_message(link, &bytes, now).unwrap();
+        }
+    }
+
+    /// In each second, the peers act in the order of their arrival.
+    fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.seconds += 1;
+            let now = self.now();
+            self.engine.handle_timeout(now);
+            for number in 0..self.peers.len() {
+                self.peers[number].0.handle_timeout(now);
+                match self.peers[number].1 {
+                    Habit::Reads => self.exchange(number, usize::MAX),
+                    Habit::Trickles if self.seconds.is_multiple_of(5) => self.exchange(number, 1),
+                    Habit::Asks if self.seconds.is_multiple_of(2) => {
+                        // A request with a new id and an empty context.
+                        let request = [1, 7, u8::try_from(self.seconds / 2).unwrap(), 0];
+                        self.engine.handle_message(PeerId(number as u64), &request, now).unwrap();
+                    }
+                    Habit::Trickles | Habit::Asks => {}
+                }
+            }
+        }
+    }
+
+    fn elements(&self, number: usize) -> usize {
+        self.peers[number].0.doc().len()
+    }
+
+    fn transfers(&self) -> usize {
+        self.engine.status().donor_walks
+    }
+}
+
+#[test]
+fn guests_that_do_not_read_leave_the_places_of_members_free() {
+    let mut donor = Donor::new(4);
+    for name in ["a", "b", "c", "d", "e"] {
+        donor.join(name, Habit::Asks);
+    }
+    donor.run(2);
+    assert_eq!(donor.transfers(), 4);
+    let member = donor.join("member", Habit::Reads);
+    donor.run(1);
+    assert_eq!(donor.elements(member), ELEMENTS);
+}
+
+#[test]
+fn guests_of_one_name_leave_places_for_other_guests() {
+    for (places, share) in [(1, 1), (4, 2)] {
+        let mut donor = Donor::new(places);
+        for _ in 0..6 {
+            donor.join("greedy", Habit::Asks);
+        }
+        donor.run(2);
+        assert_eq!(donor.transfers(), share);
+        let other = donor.join("other", Habit::Reads);
+        donor.run(1);
+        assert_eq!(donor.elements(other), ELEMENTS, "{places} places");
+    }
+}
+
+#[test]
+fn a_waiting_guest_gets_its_turn() {
+    for habit in [Habit::Asks, Habit::Trickles] {
+        for names in [&["a", "b", "c", "d"][..], &["late", "late"]] {
+            let mut donor = Donor::new(4);
+            for name in names {
+                donor.join(name, habit);
+            }
+            donor.run(2);
+            let late = donor.join("late", Habit::Reads);
+            donor.run(5);
+            assert_eq!((donor.transfers(), donor.elements(late)), (names.len(), 0), "{habit:?} {names:?}");
+            donor.run(LONG);
+            assert_eq!(donor.elements(late), ELEMENTS, "{habit:?} {names:?}");
+        }
+    }
+}

@@ -16,6 +16,7 @@ use crate::proto::peer::anti_entropy::spread_around;
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
+use crate::proto::transfer::places::Admission;
 use crate::proto::transfer::receiver::Step;
 use crate::proto::transfer::sender::MaxChunk;
 
@@ -162,13 +163,14 @@ impl Machine {
         if self.state.stop_giving(id).is_some() {
             self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
         }
-        let full = self.state.outgoing_transfers().len() >= self.config.max_donor_walks;
+        let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
+        let may_start = !is_early && self.take_place(id, now);
         let undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.transfers.last_request = transfer;
         peer.transfers.catching_up = None;
         peer.waiting.abort = None;
-        if full || now.mono < peer.transfers.next_start {
+        if !may_start {
             peer.waiting.abort = Some((transfer, AbortReason::Busy));
             return;
         }
@@ -180,6 +182,22 @@ impl Machine {
         self.state.give(id, transfer, (context, most), now, &self.config);
         self.counters.walks_out += 1;
         self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });
+    }
+
+    /// Returns whether there is a place for a transfer to this peer. Members and guests have separate places.
+    fn take_place(&mut self, id: PeerId, now: Now) -> bool {
+        let is_member = |id: &PeerId| self.peers.get(id).is_some_and(|peer| peer.is_member());
+        let served = self.state.outgoing_transfers().iter().map(|(other, _)| *other);
+        let served: Vec<PeerId> = served.filter(|other| is_member(other) == is_member(&id)).collect();
+        if is_member(&id) {
+            return served.len() < self.config.max_donor_walks;
+        }
+        let name_of = |id| self.peers.get(&id).map_or("", |peer| peer.name.as_str());
+        let admission = self.receiver.guest_places.admit(id, &served, name_of, now.mono, &self.config);
+        if let Admission::Replace(other) = admission {
+            self.abort(other, AbortReason::Busy);
+        }
+        admission != Admission::Wait
     }
 
     /// Returns the next frame of the state transfer to this peer, if there is one. Returns `None` while the
@@ -237,6 +255,7 @@ impl Machine {
 
     /// Ends the state transfers of this connection in both directions.
     pub(super) fn cut_transfers(&mut self, id: PeerId, now: Now) {
+        self.receiver.guest_places.forget(id);
         if self.state.stop_giving(id).is_some() {
             self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
         }

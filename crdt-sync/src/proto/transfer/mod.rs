@@ -1,7 +1,9 @@
 //! State transfers, for peers that the log cannot serve.
 //!
+//! - `places`: which guests get a transfer
 //! - `receiver`: the incoming transfer
 //! - `sender`: one outgoing transfer
 
+pub(super) mod places;
 pub(super) mod receiver;
 pub(super) mod sender;

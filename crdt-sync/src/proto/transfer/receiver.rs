@@ -5,6 +5,7 @@ use std::time::Duration;
 use crdt_core::Past;
 use crdt_core::clock::CausalContext;
 
+use super::places::GuestPlaces;
 use crate::proto::config::Config;
 use crate::proto::error::PeerError;
 use crate::proto::peer_id::PeerId;
@@ -21,6 +22,8 @@ pub(in crate::proto) struct Receiver {
     not_before: Duration,
     /// Boxed, because most engines receive nothing at most times.
     transfer: Option<Box<Incoming>>,
+    /// The guests that want to receive from this node.
+    pub(in crate::proto) guest_places: GuestPlaces,
 }
 
 /// A state transfer that was requested or is running.
