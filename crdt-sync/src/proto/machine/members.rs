@@ -103,6 +103,11 @@ impl Machine {
         for peer in self.peers.values_mut() {
             peer.relay.in_mesh = in_mesh && peer.is_member();
         }
-        self.members.take_news().into_iter().for_each(|member| self.tell(Event::Member(member)));
+        for member in self.members.take_news() {
+            self.roster.note_addresses(&member.name, &member.addresses);
+            self.tell(Event::Member(member));
+        }
+        self.roster.prune_addresses(self.members.len().saturating_sub(1), |name| self.members.has(name));
+        self.roster.flush_addresses(self.now);
     }
 }

@@ -106,6 +106,9 @@ impl Machine {
         self.roster.recall(bytes, &self.config)?;
         let gone = self.roster.retired();
         gone.iter().for_each(|name| self.members.retire(name));
+        for (name, addresses) in self.roster.addresses() {
+            self.members.recall(name, addresses, &self.config);
+        }
         self.check_shape()
     }
 

@@ -19,7 +19,8 @@ impl Machine {
         let live = self.peers.values().any(Peer::is_live);
         let rights = self.rights.due().filter(|_| live);
         let report = self.report_at.filter(|_| live);
-        let (members, stability) = (self.members.due(), self.stability.due);
+        let members = self.members.due().into_iter().chain(self.roster.addresses_due()).min();
+        let stability = self.stability.due;
         let own =
             [live.then(|| self.exchange.due()), report, rights, self.transfer_due(), members, stability];
         let outgoing_transfers =

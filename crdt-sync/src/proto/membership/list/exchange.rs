@@ -40,7 +40,7 @@ impl Members {
             && let Some(name) = link.rows.pop_first()
         {
             // The member may have been forgotten in the meantime.
-            if let Some(known) = self.rows.get(&name) {
+            if let Some(known) = self.rows.get(&name).filter(|known| !known.is_recalled) {
                 rows.push(known.row.encode(&name));
             }
         }

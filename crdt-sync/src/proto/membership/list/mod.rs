@@ -7,6 +7,7 @@
 
 mod exchange;
 mod overlay;
+mod recalled;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -87,6 +88,8 @@ struct Known {
     is_silent: bool,
     /// The time when this node learned that the member is missed.
     unreachable: Option<Duration>,
+    /// Whether the line is [from the store](recalled).
+    is_recalled: bool,
 }
 
 /// One connection.
@@ -132,6 +135,8 @@ pub(in crate::proto) struct Members {
     claimed: u64,
     /// The earliest time at which this node may raise its turn again.
     next_version: Duration,
+    /// The time at which silent members from the store count as missed.
+    recall_deadline: Option<Duration>,
     /// The time of the next call of [`check`](Self::check).
     due: Option<Duration>,
     /// Members that are new, missed, reachable again or at another address. The engine has not reported them
@@ -160,6 +165,7 @@ impl Members {
             compared: PeerId(0),
             claimed: 0,
             next_version: Duration::ZERO,
+            recall_deadline: None,
             due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
             news: Vec::new(),
         }
@@ -173,6 +179,10 @@ impl Members {
     /// Returns the number of members, with this node.
     pub(in crate::proto) fn len(&self) -> usize {
         self.rows.len()
+    }
+
+    pub(in crate::proto) fn has(&self, name: &str) -> bool {
+        self.rows.contains_key(name)
     }
 
     /// Returns all members except this node.
@@ -244,7 +254,7 @@ impl Members {
         else {
             return;
         };
-        let old = self.rows.get(name).map(|known| &known.row);
+        let old = self.rows.get(name).filter(|known| !known.is_recalled).map(|known| &known.row);
         if old.is_some_and(|row| !row.unreachable && row.addresses.contains(address)) {
             return;
         }
@@ -316,6 +326,9 @@ impl Members {
     /// Hashes a changed line, and sends it to all peers that have a table, except the one that it came from.
     fn spread(&mut self, name: &str, from: Option<PeerId>) {
         if let Some(known) = self.rows.get_mut(name) {
+            if known.is_recalled {
+                return;
+            }
             let old = std::mem::replace(&mut known.hash, known.row.hash(name));
             self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
         }
@@ -350,7 +363,10 @@ impl Members {
             }
             return false;
         }
-        if let Some(known) = self.rows.get_mut(&name) {
+        if self.rows.get(&name).is_some_and(|known| known.is_recalled) {
+            self.remove(&name);
+            self.add(name.clone(), row, now, config);
+        } else if let Some(known) = self.rows.get_mut(&name) {
             if row <= known.row {
                 let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
                 if row == known.row {
@@ -429,6 +445,7 @@ impl Members {
         if config.few_links && self.is_kept() {
             self.watch_neighbours(now, config);
         }
+        self.miss_recalled(now, config);
         self.mark_unreachable(now, config);
         self.forget_unreachable(now);
     }
@@ -492,6 +509,7 @@ impl Known {
             is_reported: false,
             is_silent: false,
             unreachable: None,
+            is_recalled: false,
         }
     }
 

@@ -4,6 +4,7 @@
 //! member that returns can bring data that no other node has. Nodes exchange their rosters over their links. Two
 //! rosters merge into one with the content of both, in any order. The store keeps the roster.
 
+mod addresses;
 pub(in crate::proto) mod clones;
 mod sets;
 mod stored;
@@ -14,6 +15,7 @@ use std::hash::Hasher;
 use crdt_core::ReplicaId;
 use siphasher::sip::SipHasher24;
 
+use self::addresses::Addresses;
 use self::sets::{read_ids, read_names, write_ids, write_names};
 use super::roster::clones::Clones;
 use super::table_sync::Comparison;
@@ -90,6 +92,7 @@ pub(in crate::proto) struct Roster {
     /// Other names under which this node's store ran, until a peer has accepted them.
     former: BTreeSet<String>,
     pub(in crate::proto) clones: Clones,
+    addresses: Addresses,
     links: ByPeer<Link>,
     /// The sum of the hashes of all lines.
     sum: u64,
@@ -429,7 +432,7 @@ impl Roster {
         if greets {
             body.raw(&hash.to_le_bytes());
         }
-        write_names(&self.former, &mut body);
+        write_names(self.former.iter(), &mut body);
         rows.write(&mut body);
         Some(body.finish())
     }
@@ -453,7 +456,7 @@ impl Roster {
         let before = self.hash();
         self.learn(flags);
         rows::read(&mut from, |row| {
-            if let Some((name, row)) = Row::decode(row)? {
+            if let Some((name, row)) = Row::decode(&mut Reader::new(row))? {
                 self.join(&name, row, Some(peer), config);
             }
             Ok(())
@@ -534,15 +537,14 @@ impl Row {
     }
 
     /// Reads a line. Returns `None` if no member writes such a line.
-    fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
-        let mut from = Reader::new(bytes);
-        let (name, version, ids) = (from.str()?, from.number()?, read_ids(&mut from)?);
+    fn decode(from: &mut Reader<'_>) -> Result<Option<(String, Self)>, FrameError> {
+        let (name, version, ids) = (from.str()?, from.number()?, read_ids(from)?);
         let mark = from.u8()?;
         let retired_rights = match mark & 1 {
             0 => None,
             _ => Some(RetiredRights {
                 heir: from.str()?.to_owned(),
-                transfer_ids: read_ids(&mut from)?,
+                transfer_ids: read_ids(from)?,
                 is_settled: mark & 2 != 0,
             }),
         };

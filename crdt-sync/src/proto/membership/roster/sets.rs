@@ -16,9 +16,9 @@ pub(super) fn read_ids(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, Fra
     (0..from.number()?).map(|_| from.id()).collect()
 }
 
-pub(super) fn write_names(names: &BTreeSet<String>, to: &mut Writer) {
+pub(super) fn write_names<'a>(names: impl ExactSizeIterator<Item = &'a String>, to: &mut Writer) {
     to.count(names.len());
-    names.iter().for_each(|name| to.bytes(name.as_bytes()));
+    names.for_each(|name| to.bytes(name.as_bytes()));
 }
 
 pub(super) fn read_names(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {

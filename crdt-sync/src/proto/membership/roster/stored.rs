@@ -1,4 +1,7 @@
 //! The roster in the store.
+//!
+//! A stored line has the form of a line in a frame, followed by the addresses of the member if any are known.
+//! Version 0.1.1 ignores these bytes.
 
 use super::clones::Clones;
 use super::sets::{read_ids, read_names, write_ids, write_names};
@@ -27,14 +30,22 @@ impl Roster {
             return None;
         }
         (self.is_unsaved, self.is_shape_unsaved, self.is_saving) = (false, false, true);
+        self.addresses.is_changed = false;
         let mut to = Writer::default();
         to.u8(VERSION);
         to.bytes(&self.shape);
         to.bytes(self.own.as_bytes());
         to.u8(self.facts);
-        write_names(&self.former, &mut to);
+        write_names(self.former.iter(), &mut to);
         to.count(self.rows.len());
-        self.rows.iter().for_each(|(name, row)| to.bytes(&row.encode(name)));
+        for (name, row) in &self.rows {
+            let mut line = Writer::default();
+            line.raw(&row.encode(name));
+            if let Some(addresses) = self.addresses.by_name.get(name) {
+                write_names(addresses.iter(), &mut line);
+            }
+            to.bytes(&line.finish());
+        }
         if !self.clones.is_empty() {
             write_ids(&self.clones.running, &mut to);
             write_ids(&self.clones.ended, &mut to);
@@ -83,8 +94,11 @@ impl Roster {
         self.facts = from.u8()?;
         self.former = read_names(&mut from)?.into_iter().collect();
         for _ in 0..from.number()? {
-            if let Some((name, row)) = Row::decode(from.bytes()?)? {
-                self.join(&name, row, None, config);
+            let mut line = Reader::new(from.bytes()?);
+            let Some((name, row)) = Row::decode(&mut line)? else { continue };
+            self.join(&name, row, None, config);
+            if !line.is_empty() {
+                self.addresses.by_name.insert(name, read_names(&mut line)?);
             }
         }
         if !from.is_empty() {
