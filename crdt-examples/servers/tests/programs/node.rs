@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::released::{KILLED, STOPPED, unpack};
+use crate::released::{KILLED, STOPPED, copy};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -213,7 +213,7 @@ fn the_doctor_names_the_differences_between_two_databases() {
 #[test]
 fn diff_names_the_documents_that_differ_and_changes_no_file() {
     let dir = tempfile::tempdir().expect("a temporary folder");
-    let [stopped, killed] = [STOPPED, KILLED].map(|name| unpack(name, dir.path()));
+    let [stopped, killed] = [STOPPED, KILLED].map(|name| copy(name, dir.path()));
     let content = || [&stopped, &killed].map(|file| fs::read(file).expect("the file exists"));
     let diff = |one: &Path, other: &Path| {
         let output = gossip_node().arg("diff").args([one, other]).output().expect("it runs");

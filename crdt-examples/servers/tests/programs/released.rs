@@ -1,8 +1,7 @@
 //! The data that release 0.1.1 stored opens whole. `released/make.mjs` describes the files.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use crdt_core::Json;
@@ -12,7 +11,6 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, Engine, Now};
 use crdt_sync::store::{RedbStore, StoreFile};
 use crdt_web::{Client, Entry};
-use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
 const CLUSTER: &str = "crdt-host";
@@ -23,12 +21,11 @@ fn board() -> Value {
     json!({"title": "Garden", "cards": [{"name": "sow"}, {"name": "dig"}], "visits": 7, "note": "Hello wörld 🌱"})
 }
 
-/// Unpacks a store file into a folder.
-pub(crate) fn unpack(name: &str, dir: &Path) -> PathBuf {
-    let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/programs/released/{name}.gz"));
-    let path = dir.join(Path::new(name).file_name().expect("a file name"));
-    let mut content = GzDecoder::new(File::open(packed).expect("the fixture exists"));
-    io::copy(&mut content, &mut File::create(&path).expect("a new file")).expect("the fixture is whole");
+/// Copies a store file into a folder. A store changes the file that it opens.
+pub(crate) fn copy(name: &str, dir: &Path) -> PathBuf {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs/released").join(name);
+    let path = dir.join(released.file_name().expect("a file name"));
+    fs::copy(released, &path).expect("the file can be copied");
     path
 }
 
@@ -53,7 +50,7 @@ async fn assert_host_shows(store: &Path, expected: &[(&str, Value)]) {
 #[tokio::test]
 async fn the_data_directory_of_a_host_opens_whole() {
     let dir = tempfile::tempdir().expect("a folder");
-    let store = unpack(STOPPED, dir.path());
+    let store = copy(STOPPED, dir.path());
     let expected = [
         ("boards/42", board()),
         ("deleted", Value::Null),
@@ -67,7 +64,7 @@ async fn the_data_directory_of_a_host_opens_whole() {
 #[tokio::test]
 async fn the_named_documents_of_a_killed_host_open_whole() {
     let dir = tempfile::tempdir().expect("a folder");
-    let store = unpack(KILLED, dir.path());
+    let store = copy(KILLED, dir.path());
     let expected = [
         ("boards/42", board()),
         ("deleted", Value::Null),

@@ -5,24 +5,23 @@
 // It needs the package `playwright-core` in NODE_PATH. Never replace the files with those of a later commit.
 //
 //   data/               the data directory after an orderly stop, without `certs`: a host makes new certificates
-//   killed.redb.gz      the store of a host that was killed
+//   killed.redb         the store of a host that was killed
 //   indexeddb.json      the keys and hexadecimal values of a page with two closed tabs
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { gzipSync } from "node:zlib";
 
 const { chromium } = createRequire(import.meta.url)("playwright-core");
 const [program, pages, executablePath] = process.argv.slice(2);
 const data = mkdtempSync(join(tmpdir(), "crdt-released-"));
 const here = (name) => new URL(name, import.meta.url);
-const saveStore = (name) => writeFileSync(here(name), gzipSync(readFileSync(join(data, "documents.redb")), { level: 9 }));
+const saveStore = (name) => copyFileSync(join(data, "documents.redb"), here(name));
 
 let host, address;
 process.on("exit", () => {
@@ -60,7 +59,7 @@ await write("DELETE", "deleted");
 await stop("SIGTERM");
 assert.deepEqual(readdirSync(data).sort(), ["certs", "documents.redb"]);
 mkdirSync(here("data"), { recursive: true });
-saveStore("data/documents.redb.gz");
+saveStore("data/documents.redb");
 
 // Both tabs get the document, and edit it after the host is gone.
 await start();
@@ -77,7 +76,7 @@ for (const tab of tabs) {
 await write("PUT", "late", { written: "before the kill" });
 await write("POST", "städte/zürich", [{ op: "remove", at: "/0" }]);
 await stop("SIGKILL");
-saveStore("killed.redb.gz");
+saveStore("killed.redb");
 
 await tabs[0].evaluate(async () => {
   globalThis.board.add("/visits", 10);
