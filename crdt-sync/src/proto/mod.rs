@@ -103,7 +103,7 @@ mod token;
 mod transfer;
 mod wire;
 
-#[cfg(feature = "quic")]
+#[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use backoff::Backoff;
 pub use config::Config;
 #[cfg(feature = "quic")]
@@ -119,6 +119,8 @@ pub use error::{
 pub use event::{Event, WalkOutcome, WalkRole};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::{Machine, ParkedWriter};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use membership::dial_plan::{Calls, Plan, spare_link_ends};
 pub use membership::list::{Member, MemberState};
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::digest::Key;

@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use super::Machine;
+#[cfg(any(feature = "quic", feature = "sim"))]
+use crate::proto::backoff::Backoff;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{FEW_LINKS, Frame, KEEPS_MEMBERS};
+#[cfg(any(feature = "quic", feature = "sim"))]
+use crate::proto::membership::dial_plan::Calls;
 use crate::proto::membership::list::Member;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -24,6 +28,12 @@ impl Machine {
     /// probably be reached.
     pub(crate) fn wanted_members(&self, least: usize) -> Vec<Member> {
         self.members.wanted(least, &self.config)
+    }
+
+    /// Returns the schedule of calls to members. The first call of this function sets the back-off.
+    #[cfg(any(feature = "quic", feature = "sim"))]
+    pub(crate) fn calls(&mut self, backoff: Backoff) -> &mut Calls {
+        self.members.calls.get_or_insert_with(|| Box::new(Calls::new(&self.config, backoff)))
     }
 
     /// Returns the links that neither side needs. No state transfer uses them.

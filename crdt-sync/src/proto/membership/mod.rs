@@ -2,11 +2,16 @@
 //!
 //! - `table_sync`: when a peer needs a whole table
 //! - `rings`: the neighbours of a node with few links
+//! - `member`: a member as the application sees it
+//! - `dial_plan`: when to dial members, and when to end spare links
 //! - `list`: members with their addresses; it may forget
 //! - `roster`: members with their replica ids; it forgets nobody
 //! - `stability`: the agreement of all members
 
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(super) mod dial_plan;
 pub(super) mod list;
+mod member;
 pub(super) mod rings;
 pub(super) mod roster;
 pub(super) mod stability;

@@ -1,20 +1,23 @@
 //! Nodes that choose their links themselves, from their member lists.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crdt_core::codec::Wire;
 use rand::RngExt;
 
 use super::{Cluster, Happening};
-use crate::proto::PeerId;
+use crate::proto::{Backoff, Calls, PeerId, Plan, spare_link_ends};
 use crate::sim::chance::Chance;
 use crate::sim::links::Links;
 use crate::sim::network::between;
 
 /// The interval at which a node reads its member list.
 const LOOK: Duration = Duration::from_secs(1);
-/// The same, and the time after which spare links end, if the node has many links.
-const CROWDED: Duration = Duration::from_millis(250);
+/// The same if the node has many links, or if a call is due earlier.
+const SOON: Duration = Duration::from_millis(250);
+/// The pauses between calls to one member. They stay short, so nodes meet soon after the end of a partition.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), LOOK);
 
 impl<T: Wire> Cluster<T> {
     /// Schedules the first look of a node that has just started.
@@ -29,11 +32,11 @@ impl<T: Wire> Cluster<T> {
     /// Makes the links that a node wants, and ends those that no side needs.
     pub(super) fn look(&mut self, node: usize, start: usize) {
         let Links::Members { seeds } = self.config.links else { return };
-        let it = &mut self.nodes[node];
-        let Some(engine) = it.engine.as_mut().filter(|_| it.starts == start) else { return };
-        let machine = engine.machine();
-        let (wanted, spare) = (machine.wanted_members(0), machine.spare_links(0));
-        let mut wanted: Vec<usize> = wanted.iter().filter_map(|member| number(&member.name)).collect();
+        if self.nodes[node].starts != start {
+            return;
+        }
+        let Some((plan, spare)) = self.plan_calls(node) else { return };
+        let mut wanted: Vec<usize> = plan.now.iter().filter_map(|member| number(&member.name)).collect();
         if self.graph.neighbours(node).is_empty() && seeds > 0 {
             wanted.push(self.draws(Chance::Seed, (node, node)).random_range(0..seeds));
         }
@@ -46,21 +49,42 @@ impl<T: Wire> Cluster<T> {
             }
         }
         let is_crowded = self.graph.neighbours(node).len() > self.config.engine.max_peers / 2;
-        self.end_spare(node, &spare, is_crowded);
+        self.end_spare(node, &spare);
         let pause = if self.graph.neighbours(node).is_empty() {
             // Nodes that a full seed has turned away do not all return at once.
-            between((CROWDED, LOOK), &mut self.draws(Chance::Reconnect, (node, node)))
-        } else if is_crowded {
-            CROWDED
+            between((SOON, LOOK), &mut self.draws(Chance::Reconnect, (node, node)))
+        } else if is_crowded || plan.then.is_some_and(|then| then < self.now + LOOK) {
+            SOON
         } else {
             LOOK
         };
         self.plan(self.now + pause, Happening::Look { node, start });
     }
 
-    /// Ends links that have been spare for a while, if this node dialled them or has many links.
-    fn end_spare(&mut self, node: usize, spare: &[PeerId], is_crowded: bool) {
-        let linger = if is_crowded { CROWDED } else { self.config.engine.missed_after };
+    /// Returns the calls and the spare links of a running node.
+    fn plan_calls(&mut self, node: usize) -> Option<(Plan, Vec<PeerId>)> {
+        let links: BTreeSet<String> =
+            self.graph.neighbours(node).iter().map(|other| format!("node-{other}")).collect();
+        let mut rng = self.draws(Chance::Reconnect, (node, node));
+        let jitter = &mut |pause: Duration| between((pause / 2, pause), &mut rng);
+        let machine = self.nodes[node].engine.as_mut()?.machine();
+        let (mut wanted, spare) = (machine.wanted_members(0), machine.spare_links(0));
+        for member in &mut wanted {
+            // The name of a simulated node is its address.
+            member.addresses = vec![member.name.clone()];
+        }
+        let calls: &mut Calls = machine.calls(BACKOFF);
+        for (name, was_linked) in calls.under_way() {
+            if !links.contains(&name) {
+                calls.ended(&name, was_linked, self.now, jitter);
+            }
+        }
+        Some((calls.plan(wanted, &links, &BTreeSet::new(), self.now, jitter), spare))
+    }
+
+    /// Ends the spare links whose time is over.
+    fn end_spare(&mut self, node: usize, spare: &[PeerId]) {
+        let links = self.graph.neighbours(node).len();
         let mut ended = Vec::new();
         for other in self.graph.neighbours(node) {
             let (pair, side) = ((node.min(*other), node.max(*other)), usize::from(node > *other));
@@ -68,9 +92,11 @@ impl<T: Wire> Cluster<T> {
             let since = &mut link.spare_since[side];
             if !link.sides[side].is_some_and(|peer| spare.contains(&peer)) {
                 *since = None;
-            } else if self.now >= *since.get_or_insert(self.now) + linger
-                && (link.dialler == side || is_crowded)
-            {
+                continue;
+            }
+            let since = *since.get_or_insert(self.now);
+            let end = spare_link_ends(since, link.dialler == side, links, &self.config.engine);
+            if end.is_some_and(|end| end <= self.now) {
                 ended.push(pair);
             }
         }

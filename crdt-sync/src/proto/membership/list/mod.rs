@@ -12,6 +12,9 @@ mod recalled;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+#[cfg(any(feature = "quic", feature = "sim"))]
+use super::dial_plan::Calls;
+pub use super::member::{Member, MemberState};
 use super::rings::Rings;
 use super::table_sync::Comparison;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
@@ -31,30 +34,6 @@ const KEPT_UNREACHABLE: usize = 64;
 const NEW_PATIENCE: u32 = 6;
 /// A node that had at least this many links assumes a fault of its own if it loses most of them at once.
 const MANY_LINKS: usize = 4;
-
-/// A member of the cluster, from [`Engine::members`](crate::proto::Engine::members).
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Member {
-    /// Its name.
-    pub name: String,
-    /// Its addresses as `host:port`. There are at most four, and none if no node knows any.
-    pub addresses: Vec<String>,
-    /// Whether other members can reach it.
-    pub state: MemberState,
-}
-
-/// Whether a member is reachable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum MemberState {
-    /// No member misses it.
-    Here,
-    /// A member lost its last link to it, and it has not answered since. It may be back at any time.
-    Missed,
-    /// An operator has retired it, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
-    Retired,
-}
 
 /// The entry of one name. The greater line wins. Its fields are compared in their order here.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -142,6 +121,9 @@ pub(in crate::proto) struct Members {
     /// Members that are new, missed, reachable again or at another address. The engine has not reported them
     /// yet.
     news: Vec<Member>,
+    /// The schedule of calls, if a driver dials members.
+    #[cfg(any(feature = "quic", feature = "sim"))]
+    pub(in crate::proto) calls: Option<Box<Calls>>,
 }
 
 impl Members {
@@ -168,6 +150,8 @@ impl Members {
             recall_deadline: None,
             due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
             news: Vec::new(),
+            #[cfg(any(feature = "quic", feature = "sim"))]
+            calls: None,
         }
     }
 

@@ -1,0 +1,300 @@
+//! Decides when a node dials members, and when it ends spare links. The driver and the simulator carry this out.
+//!
+//! Of two nodes that were never linked, the one with the lower name dials first. After a lost link, the side that had
+//! dialled dials again. The other side waits for half of [`Config::missed_after`] before it dials too. A node with few
+//! links does this with its neighbours only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::member::Member;
+use crate::proto::backoff::Backoff;
+use crate::proto::config::Config;
+
+/// The head start of the node with the lower name.
+const HEAD_START: Duration = Duration::from_secs(1);
+/// The number of members that a node may dial at once without ever having had a link to them.
+const STRANGERS: u32 = 128;
+/// After these, it dials one such member in this time. Peers name the addresses, and could name those of anybody.
+const NEXT_STRANGER: Duration = Duration::from_secs(1);
+/// How long a spare link stays if the node has many links. New members have the member list by then.
+const CROWDED: Duration = Duration::from_millis(250);
+
+/// Returns a random time from half of a pause to the whole pause.
+type Jitter<'a> = &'a mut dyn FnMut(Duration) -> Duration;
+
+/// The times at which to dial the members.
+#[derive(Debug)]
+pub(crate) struct Calls {
+    own: String,
+    /// The back-off of a member before its first failure.
+    backoff: Backoff,
+    /// How long the other side of a lost link may take to dial again.
+    patience: Duration,
+    /// The number of links from which on the node dials no more.
+    most_dialled: usize,
+    /// A node with few links wants only members that it needs. It dials one at a time up to this number of links.
+    reserve: usize,
+    members: BTreeMap<String, Call>,
+    strangers: Allowance,
+}
+
+/// Limits the rate of calls to members that were never linked.
+#[derive(Debug, Default)]
+struct Allowance {
+    /// The time at which all earlier calls are paid for.
+    paid: Duration,
+}
+
+impl Allowance {
+    /// Counts a call, if it is allowed.
+    fn take(&mut self, now: Duration) -> bool {
+        let paid = self.paid.max(now) + NEXT_STRANGER;
+        let is_allowed = paid - now <= STRANGERS * NEXT_STRANGER;
+        if is_allowed {
+            self.paid = paid;
+        }
+        is_allowed
+    }
+
+    /// A call that found its member costs nothing.
+    fn give_back(&mut self) {
+        self.paid = self.paid.saturating_sub(NEXT_STRANGER);
+    }
+}
+
+#[derive(Debug)]
+struct Call {
+    addresses: Vec<String>,
+    is_linked: bool,
+    was_ever_linked: bool,
+    /// An attempt is in progress, or its link still exists.
+    is_under_way: bool,
+    backoff: Backoff,
+    due: Duration,
+}
+
+impl Call {
+    /// Resets the back-off, and brings the next attempt forward.
+    fn retry_now(&mut self, now: Duration, jitter: Jitter<'_>) {
+        self.backoff.reset();
+        self.due = self.due.min(now + jitter(shortest(self.backoff)));
+    }
+}
+
+fn shortest(mut backoff: Backoff) -> Duration {
+    backoff.reset();
+    backoff.failed()
+}
+
+/// Which members to dial now, and when to look again.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) now: Vec<Member>,
+    pub(crate) then: Option<Duration>,
+}
+
+impl Calls {
+    pub(crate) fn new(config: &Config, backoff: Backoff) -> Self {
+        Self {
+            own: config.name.clone(),
+            backoff,
+            patience: config.missed_after / 2,
+            most_dialled: config.most_dialled(),
+            reserve: if config.few_links { config.max_peers } else { 0 },
+            members: BTreeMap::new(),
+            strangers: Allowance::default(),
+        }
+    }
+
+    /// Chooses among the wanted members. The caller reports the end of each attempt with [`ended`](Self::ended).
+    pub(crate) fn plan(
+        &mut self,
+        wanted: Vec<Member>,
+        links: &BTreeSet<String>,
+        barred: &BTreeSet<String>,
+        now: Duration,
+        jitter: Jitter<'_>,
+    ) -> Plan {
+        let mut plan = self.choose(wanted, links, barred, now, jitter);
+        let has_reserve = links.len() < self.reserve;
+        let room = self.most_dialled.saturating_sub(links.len()).max(has_reserve.into());
+        self.limit(&mut plan.now, room, now);
+        plan
+    }
+
+    /// Keeps the members that may be dialled. The others stay due.
+    fn limit(&mut self, due: &mut Vec<Member>, mut room: usize, now: Duration) {
+        due.retain(|member| {
+            let Some(call) = self.members.get_mut(&member.name) else { return false };
+            call.is_under_way = room > 0 && (call.was_ever_linked || self.strangers.take(now));
+            room -= usize::from(call.is_under_way);
+            call.is_under_way
+        });
+    }
+
+    /// Returns the members that are due. The one with the longest wait comes first.
+    fn choose(
+        &mut self,
+        members: Vec<Member>,
+        links: &BTreeSet<String>,
+        barred: &BTreeSet<String>,
+        now: Duration,
+        jitter: Jitter<'_>,
+    ) -> Plan {
+        let mut known = std::mem::take(&mut self.members);
+        let (mut due, mut then) = (Vec::new(), None);
+        for member in members {
+            let is_linked = links.contains(&member.name);
+            let old = known.remove(&member.name);
+            let mut call = old.unwrap_or_else(|| self.first(&member, now, jitter));
+            if call.addresses != member.addresses {
+                call.addresses.clone_from(&member.addresses);
+                call.retry_now(now, jitter);
+            }
+            if call.is_linked && !is_linked && !call.is_under_way {
+                // The side that had dialled dials again.
+                call.due = now + jitter(self.patience);
+                call.backoff.reset();
+            }
+            if is_linked && !std::mem::replace(&mut call.was_ever_linked, true) {
+                self.strangers.give_back();
+            }
+            call.is_linked = is_linked;
+            if !is_linked
+                && !call.is_under_way
+                && !member.addresses.is_empty()
+                && !barred.contains(&member.name)
+            {
+                if call.due <= now {
+                    call.is_under_way = true;
+                    due.push((call.due, member.clone()));
+                } else {
+                    then = Some(then.map_or(call.due, |then: Duration| then.min(call.due)));
+                }
+            }
+            self.members.insert(member.name, call);
+        }
+        // Keep the attempts for members that the table no longer has, until they end.
+        let ending = known.into_iter().filter(|(_, call)| call.is_under_way);
+        self.members.extend(ending);
+        due.sort_by(|a, b| (a.0, &a.1.name).cmp(&(b.0, &b.1.name)));
+        Plan { now: due.into_iter().map(|(_, member)| member).collect(), then }
+    }
+
+    /// Returns the schedule of a new member.
+    fn first(&self, member: &Member, now: Duration, jitter: Jitter<'_>) -> Call {
+        let head_start = if self.own < member.name { Duration::ZERO } else { HEAD_START };
+        Call {
+            addresses: member.addresses.clone(),
+            is_linked: false,
+            was_ever_linked: false,
+            is_under_way: false,
+            backoff: self.backoff,
+            due: now + head_start + jitter(shortest(self.backoff)),
+        }
+    }
+
+    /// Returns the members whose attempt has not ended, and whether each had a link at the last plan.
+    #[cfg(feature = "sim")]
+    pub(crate) fn under_way(&self) -> Vec<(String, bool)> {
+        let under_way = self.members.iter().filter(|(_, call)| call.is_under_way);
+        under_way.map(|(name, call)| (name.clone(), call.is_linked)).collect()
+    }
+
+    /// Records a failed attempt or the end of its link.
+    pub(crate) fn ended(&mut self, name: &str, was_linked: bool, now: Duration, jitter: Jitter<'_>) {
+        let Some(call) = self.members.get_mut(name) else { return };
+        (call.is_under_way, call.is_linked) = (false, false);
+        if was_linked {
+            call.backoff.reset();
+        }
+        call.due = now + jitter(call.backoff.failed());
+    }
+
+    /// Makes all members due soon, because the network may work again.
+    #[cfg(feature = "quic")]
+    pub(crate) fn retry_now(&mut self, now: Duration, jitter: Jitter<'_>) {
+        for call in self.members.values_mut() {
+            call.retry_now(now, jitter);
+        }
+    }
+}
+
+/// Returns when a node with this many links ends one that is spare since the given time.
+///
+/// The side that dialled ends a link. It waits, so that a member that was missed for a moment keeps its links. If a node
+/// has many links, it ends those of others too. So it always has room for new members that know only this node.
+pub(crate) fn spare_link_ends(
+    since: Duration,
+    has_dialled: bool,
+    links: usize,
+    config: &Config,
+) -> Option<Duration> {
+    if links > config.max_peers / 2 {
+        return Some(since.saturating_add(config.missed_after.min(CROWDED)));
+    }
+    has_dialled.then(|| since.saturating_add(config.missed_after))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::MemberState;
+
+    const MIN: Duration = Duration::from_millis(100);
+    const MAX: Duration = Duration::from_millis(800);
+    const PATIENCE: Duration = Duration::from_secs(5);
+
+    fn calls(own: &str) -> Calls {
+        let mut config = Config::new("c");
+        (config.name, config.missed_after) = (own.to_owned(), 2 * PATIENCE);
+        Calls::new(&config, Backoff::new(MIN, MAX))
+    }
+
+    /// Plans without jitter.
+    fn chosen(calls: &mut Calls, members: &[(&str, &str)], linked: &[&str], now: Duration) -> Vec<String> {
+        let member = |(name, address): &(&str, &str)| Member {
+            name: (*name).to_owned(),
+            addresses: address.split_terminator(',').map(str::to_owned).collect(),
+            state: MemberState::Here,
+        };
+        let links = linked.iter().map(|name| (*name).to_owned()).collect();
+        let barred = BTreeSet::from(["barred".to_owned()]);
+        let plan = calls.plan(members.iter().map(member).collect(), &links, &barred, now, &mut |pause| pause);
+        plan.now.into_iter().map(|member| member.name).collect()
+    }
+
+    #[test]
+    fn the_lower_name_dials_first_and_the_side_that_dialled_dials_again() {
+        let mut calls = calls("m");
+        let members = [("a", "a:1"), ("z", "z:1"), ("barred", "b:1"), ("nowhere", "")];
+        assert!(chosen(&mut calls, &members, &[], Duration::ZERO).is_empty(), "each waits for a moment");
+        assert_eq!(chosen(&mut calls, &members, &[], MIN), ["z"]);
+        assert_eq!(chosen(&mut calls, &members, &[], HEAD_START + MIN), ["a"], "z is under way");
+        let lost = 2 * HEAD_START;
+        assert!(chosen(&mut calls, &members, &["a", "z"], lost).is_empty());
+        // The links to `a` and `z` are lost. This node had dialled `z` only.
+        calls.ended("a", false, lost, &mut |pause| pause);
+        assert!(chosen(&mut calls, &members, &["a"], lost).is_empty());
+        calls.ended("z", true, lost, &mut |pause| pause);
+        assert!(chosen(&mut calls, &members, &[], lost).is_empty());
+        assert_eq!(chosen(&mut calls, &members, &[], lost + MIN), ["z"]);
+        assert_eq!(chosen(&mut calls, &members, &[], lost + PATIENCE), ["a"]);
+    }
+
+    #[test]
+    fn attempts_become_rare_until_the_member_is_elsewhere() {
+        let (mut calls, mut now) = (calls("a"), MIN);
+        chosen(&mut calls, &[("b", "b:1")], &[], Duration::ZERO);
+        for pause in [MIN, 2 * MIN, 4 * MIN, MAX, MAX] {
+            assert_eq!(chosen(&mut calls, &[("b", "b:1")], &[], now), ["b"]);
+            calls.ended("b", false, now, &mut |pause| pause);
+            assert_eq!(calls.members["b"].due, now + pause);
+            now += pause;
+        }
+        now -= MAX;
+        assert!(chosen(&mut calls, &[("b", "b:2")], &[], now).is_empty());
+        assert_eq!(chosen(&mut calls, &[("b", "b:2")], &[], now + MIN), ["b"]);
+    }
+}

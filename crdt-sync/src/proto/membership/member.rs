@@ -1,0 +1,25 @@
+//! A member as the application sees it.
+
+/// A member of the cluster, from [`Engine::members`](crate::proto::Engine::members).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its name.
+    pub name: String,
+    /// Its addresses as `host:port`. There are at most four, and none if no node knows any.
+    pub addresses: Vec<String>,
+    /// Whether other members can reach it.
+    pub state: MemberState,
+}
+
+/// Whether a member is reachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum MemberState {
+    /// No member misses it.
+    Here,
+    /// A member lost its last link to it, and it has not answered since. It may be back at any time.
+    Missed,
+    /// An operator has retired it, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
+    Retired,
+}
