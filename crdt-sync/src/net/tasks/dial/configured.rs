@@ -12,6 +12,7 @@ use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::table::GOOD_LINK;
 use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, greet, in_time, serve};
 use crate::net::transport::link_error::{Close, LinkError};
+use crate::proto::Backoff;
 
 /// The server name that clients send. Nodes are identified by the name in their certificate instead.
 const SERVER_NAME: &str = "node.crdt";
@@ -21,7 +22,7 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// Keeps a link to this target until it is removed. Either side may have dialled the link.
 pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
     let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
-    let mut backoff = hub.net.dial_backoff_min;
+    let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
     if hub.few_links && hub.links().peers.is_further(target) {
         // Usually the first address of a host name is enough.
         sleep(spread_below(HEAD_START)).await;
@@ -32,7 +33,7 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
         let Some((known, address)) = locate(&hub, target) else { return };
         if !wants(&hub, target, &known) {
             // The peer was reachable, so the next attempt after a lost link is fast.
-            backoff = hub.net.dial_backoff_min;
+            backoff.reset();
             set_phase(&hub, target, Phase::Idle);
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
@@ -42,12 +43,11 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
         }
         let begun = env::instant();
         let own = attempt(&hub, target, address, known.expected).await == Some(Close::Own);
-        if own {
-            // The address can belong to another node later, so the node tries again, but rarely.
-            backoff = hub.net.dial_backoff_max;
-        } else if begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max) {
-            backoff = hub.net.dial_backoff_min;
+        if begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max) {
+            backoff.reset();
         }
+        // The own address can belong to another node later, so the node tries again, but rarely.
+        let pause = if own { hub.net.dial_backoff_max } else { backoff.failed() };
         if own && known.phase != Phase::Own {
             tracing::info!(peer = %known.host, %address, "peer address leads to this node");
         }
@@ -59,9 +59,9 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
                 () = known.moved.notified() => {}
             }
         };
-        let is_retry = timeout(spread_below(backoff), retry_now).await.is_ok();
-        let longer = (backoff * 2).min(hub.net.dial_backoff_max);
-        backoff = if is_retry { hub.net.dial_backoff_min } else { longer };
+        if timeout(spread_below(pause), retry_now).await.is_ok() {
+            backoff.reset();
+        }
     }
 }
 

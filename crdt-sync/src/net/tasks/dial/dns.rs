@@ -14,13 +14,14 @@ use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::Phase;
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
+use crate::proto::Backoff;
 
 /// Looks up the host of a target again and again, and dials each address.
 ///
 /// If a lookup fails, the node continues to dial the known addresses.
 pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
     let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
-    let mut pause = hub.net.dial_backoff_min;
+    let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
     while hub.links().peers.target(target).is_some() && !hub.is_stopping() {
         changes.mark_unchanged();
         retries.mark_unchanged();
@@ -33,11 +34,8 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
             begun.into_iter().for_each(|target| spawn(&hub, dial(hub.clone(), target)));
         }
         let was_complete = hub.links().reach_all(target);
-        if was_complete {
-            pause = hub.net.dial_backoff_max;
-        }
+        let pause = if was_complete { hub.net.dial_backoff_max } else { backoff.failed() };
         let due = env::instant() + spread_below(pause);
-        pause = (2 * pause).min(hub.net.dial_backoff_max);
         loop {
             let is_over = tokio::select! {
                 () = sleep_until(due) => true,
@@ -52,7 +50,7 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
             }
         }
         if was_complete && !hub.links().reach_all(target) {
-            pause = hub.net.dial_backoff_min;
+            backoff.reset();
         }
     }
 }
