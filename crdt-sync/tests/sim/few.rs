@@ -144,13 +144,15 @@ fn a_node_finds_rights_at_a_member_without_a_link() {
     }
 }
 
-/// The seed has room for a third of them at a time.
+/// The seed has room for a third of them at a time. The small size has fewer nodes.
 #[test]
 fn a_hundred_nodes_that_start_at_once_need_few_frames() {
-    let cluster = cluster_with::<OrSet<u64>>(100, 6, |config| config.engine.max_peers = 32);
+    const NODES: u64 = crate::size(36, 100);
+    let cluster =
+        cluster_with::<OrSet<u64>>(NODES as usize, 6, |config| config.engine.max_peers = crate::size(12, 32));
     check_tables(&cluster);
     let traffic = cluster.traffic();
-    assert!(traffic.frames < 100 * 300 && traffic.frame_bytes < 100 * 20_000, "{traffic:?}");
+    assert!(traffic.frames < NODES * 300 && traffic.frame_bytes < NODES * 20_000, "{traffic:?}");
 }
 
 #[test]
