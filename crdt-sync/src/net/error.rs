@@ -11,24 +11,28 @@ use crate::proto::{ConfigError, RecoverError, RetireError, TryUpdateError, Updat
 use crate::store::StoreError;
 
 /// Why a node did not start. Nothing is left running.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// A required setting is missing.
+    #[error("a node needs {what}")]
     Missing {
         /// The method of the builder.
         what: &'static str,
     },
     /// A setting cannot work.
-    Config(ConfigError),
+    #[error("{0}")]
+    Config(#[from] ConfigError),
     /// The certificate or key cannot be used, no peer that trusts the same authorities would ever accept it,
     /// or a peer is expected to have a name that no certificate can have. An expired certificate does not
     /// cause this error: [`Node::readiness`](crate::Node::readiness) reports it.
+    #[error("the certificate or key cannot be used: {reason}")]
     Identity {
         /// The problem.
         reason: String,
     },
     /// The configuration contradicts the certificate. Peers only see the certificate.
+    #[error("the {field} is {configured:?} in the configuration, but {certified:?} in the certificate")]
     NotCertified {
         /// The field of [`Config`](crate::proto::Config).
         field: &'static str,
@@ -38,85 +42,44 @@ pub enum StartError {
         certified: String,
     },
     /// The address of a peer is invalid, or has no port.
+    #[error("{PEER_ADDRESS}, not {address:?}")]
     PeerAddress {
         /// The invalid address.
         address: String,
     },
     /// A text for [`Builder::allow_from`](crate::Builder::allow_from) is not a network.
+    #[error("invalid network {text:?}; write it as 10.0.0.0/8, 2001:db8::/32 or 192.0.2.7")]
     Network {
         /// The invalid text.
         text: String,
     },
     /// The store cannot be read. It was not changed.
-    Store(StoreError),
+    #[error("the store cannot be read: {0}")]
+    Store(#[source] StoreError),
     /// The node cannot start from the data in the store. The store was not changed.
+    #[error("cannot start from the store {place}: {error}; the store is unchanged, choose another one")]
     Recover {
         /// The store: the path of its file.
         place: String,
         /// The cause.
+        #[source]
         error: RecoverError,
     },
     /// The node cannot listen on the address.
+    #[error("cannot listen on {address}: {error}")]
     Listen {
         /// The address.
         address: SocketAddr,
         /// The error of the operating system.
+        #[source]
         error: io::Error,
     },
     /// There is no tokio runtime to run on.
+    #[error("no tokio runtime here; start the node on one")]
     NoRuntime,
 }
 
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing { what } => write!(f, "a node needs {what}"),
-            Self::Config(error) => error.fmt(f),
-            Self::Identity { reason } => write!(f, "the certificate or key cannot be used: {reason}"),
-            Self::NotCertified { field, configured, certified } => {
-                write!(
-                    f,
-                    "the {field} is {configured:?} in the configuration, but {certified:?} in the certificate"
-                )
-            }
-            Self::PeerAddress { address } => no_peer_address(f, address),
-            Self::Network { text } => {
-                write!(f, "invalid network {text:?}; write it as 10.0.0.0/8, 2001:db8::/32 or 192.0.2.7")
-            }
-            Self::Store(error) => write!(f, "the store cannot be read: {error}"),
-            Self::Recover { place, error } => {
-                write!(
-                    f,
-                    "cannot start from the store {place}: {error}; the store is unchanged, choose another one"
-                )
-            }
-            Self::Listen { address, error } => write!(f, "cannot listen on {address}: {error}"),
-            Self::NoRuntime => f.write_str("no tokio runtime here; start the node on one"),
-        }
-    }
-}
-
-fn no_peer_address(f: &mut fmt::Formatter<'_>, address: &str) -> fmt::Result {
-    write!(f, "a peer is dialled as host:port, such as london.example:4433, not {address:?}")
-}
-
-impl std::error::Error for StartError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Config(error) => Some(error),
-            Self::Listen { error, .. } => Some(error),
-            Self::Store(error) => Some(error),
-            Self::Recover { error, .. } => Some(error),
-            _ => None,
-        }
-    }
-}
-
-impl From<ConfigError> for StartError {
-    fn from(error: ConfigError) -> Self {
-        Self::Config(error)
-    }
-}
+const PEER_ADDRESS: &str = "a peer is dialled as host:port, such as london.example:4433";
 
 impl From<CertError> for StartError {
     fn from(error: CertError) -> Self {
@@ -125,10 +88,11 @@ impl From<CertError> for StartError {
 }
 
 /// The reason why a node does not accept another certificate. It continues with its current one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
     /// The certificate is another node's: cluster and name stay as long as a node runs.
+    #[error("the {field} of the node is {current:?}, but {offered:?} in the new certificate")]
     OtherNode {
         /// `cluster` or `name`.
         field: &'static str,
@@ -139,168 +103,109 @@ pub enum ReloadError {
     },
     /// The certificate or key cannot be used, or no peer that trusts the same authorities would
     /// accept it.
+    #[error("the new certificate or key cannot be used: {reason}")]
     Identity {
         /// The problem.
         reason: String,
     },
     /// The node was shut down.
+    #[error("the node was shut down")]
     Stopped,
 }
 
-impl fmt::Display for ReloadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherNode { field, current, offered } => {
-                write!(f, "the {field} of the node is {current:?}, but {offered:?} in the new certificate")
-            }
-            Self::Identity { reason } => write!(f, "the new certificate or key cannot be used: {reason}"),
-            Self::Stopped => f.write_str("the node was shut down"),
-        }
-    }
-}
-
-impl std::error::Error for ReloadError {}
-
 /// The reason why a node did not perform a call. Nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// The node was called from within its own `update` or `read`, and would wait for itself.
+    #[error("the node was called from within its own update or read; use the argument of the closure")]
     Reentrant,
     /// The node was shut down.
+    #[error("the node was shut down")]
     Stopped,
     /// The tokio runtime on which the node was started is gone. Nothing would be stored or sent. Reads go on.
     /// Start the node again on another runtime.
+    #[error("the tokio runtime of the node is gone; start the node again")]
     NoRuntime,
     /// The engine refused the update of the closure.
-    Update(UpdateError),
+    #[error("{0}")]
+    Update(#[source] UpdateError),
     /// The address of a peer is invalid, or has no port.
+    #[error("{PEER_ADDRESS}, not {address:?}")]
     PeerAddress {
         /// The invalid address.
         address: String,
     },
     /// The member was not retired.
-    Retire(RetireError),
+    #[error("{0}")]
+    Retire(#[source] RetireError),
     /// An operator has retired this node, and a peer has told it so. No write would reach the cluster.
+    #[error("this node was retired; give it a new name and an empty store")]
     Retired,
 }
 
-impl fmt::Display for NodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Reentrant => f.write_str(
-                "the node was called from within its own update or read; use the argument of the closure",
-            ),
-            Self::Stopped => f.write_str("the node was shut down"),
-            Self::NoRuntime => f.write_str("the tokio runtime of the node is gone; start the node again"),
-            Self::Update(error) => error.fmt(f),
-            Self::PeerAddress { address } => no_peer_address(f, address),
-            Self::Retire(error) => error.fmt(f),
-            Self::Retired => f.write_str("this node was retired; give it a new name and an empty store"),
-        }
-    }
-}
-
-impl std::error::Error for NodeError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Update(error) => Some(error),
-            Self::Retire(error) => Some(error),
-            _ => None,
-        }
-    }
-}
-
 /// The reason why a host did not open or forget a document. Nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The name is empty or longer than 255 bytes.
+    #[error("a document name has 1 to 255 bytes, not {len}")]
     Name {
         /// The length of the name in bytes.
         len: usize,
     },
     /// The document is open with another type.
+    #[error("the document {name:?} is open with another type")]
     OtherType {
         /// The name of the document.
         name: String,
     },
     /// The store has no room for named documents. Use [`RedbStore`](crate::store::RedbStore), for example.
+    #[error("{place}: this store holds one document, without a name; use `RedbStore` for more")]
     OneDocument {
         /// The store: the path of its file.
         place: String,
     },
     /// The store cannot be read or written.
-    Store(StoreError),
+    #[error("the store cannot be used: {0}")]
+    Store(#[source] StoreError),
     /// The content of the store is damaged, or belongs to another type, cluster or version. It was not changed.
+    #[error("cannot load the document {name:?}: {error}; the store is unchanged")]
     Recover {
         /// The name of the document.
         name: String,
         /// The cause.
+        #[source]
         error: RecoverError,
     },
     /// The document cannot be forgotten, because it has handles. Drop them first.
+    #[error("the document {name:?} is in use; drop its handles first")]
     InUse {
         /// The name of the document.
         name: String,
     },
     /// The document cannot be forgotten, because this host has rights of a
     /// [`BoundedCounter`](crdt_core::BoundedCounter) in it, and no linked peer took them. Open it here and on a peer first.
+    #[error("the document {name:?} has rights that no peer took; open it here and on a linked peer first")]
     HoldsRights {
         /// The name of the document.
         name: String,
     },
     /// The host was shut down, or its runtime is gone.
-    Host(NodeError),
-}
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Name { len } => write!(f, "a document name has 1 to 255 bytes, not {len}"),
-            Self::OtherType { name } => write!(f, "the document {name:?} is open with another type"),
-            Self::OneDocument { place } => {
-                write!(f, "{place}: this store holds one document, without a name; use `RedbStore` for more")
-            }
-            Self::Store(error) => write!(f, "the store cannot be used: {error}"),
-            Self::Recover { name, error } => {
-                write!(f, "cannot load the document {name:?}: {error}; the store is unchanged")
-            }
-            Self::HoldsRights { name } => write!(
-                f,
-                "the document {name:?} has rights that no peer took; open it here and on a linked peer first"
-            ),
-            Self::InUse { name } => write!(f, "the document {name:?} is in use; drop its handles first"),
-            Self::Host(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for OpenError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Host(error) => Some(error),
-            Self::Store(error) => Some(error),
-            Self::Recover { error, .. } => Some(error),
-            _ => None,
-        }
-    }
-}
-
-impl From<NodeError> for OpenError {
-    fn from(error: NodeError) -> Self {
-        Self::Host(error)
-    }
+    #[error("{0}")]
+    Host(#[from] NodeError),
 }
 
 /// The reason why a fallible update failed. Nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TryError<E> {
     /// The error that the closure returned.
-    Closure(E),
+    #[error("{0}")]
+    Closure(#[source] E),
     /// The error of the node.
-    Node(NodeError),
+    #[error("{0}")]
+    Node(#[from] NodeError),
 }
 
 impl<E> From<TryUpdateError<E>> for TryError<E> {
@@ -308,30 +213,6 @@ impl<E> From<TryUpdateError<E>> for TryError<E> {
         match error {
             TryUpdateError::Closure(error) => Self::Closure(error),
             TryUpdateError::Update(error) => Self::Node(NodeError::Update(error)),
-        }
-    }
-}
-
-impl<E> From<NodeError> for TryError<E> {
-    fn from(error: NodeError) -> Self {
-        Self::Node(error)
-    }
-}
-
-impl<E: fmt::Display> fmt::Display for TryError<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closure(error) => error.fmt(f),
-            Self::Node(error) => error.fmt(f),
-        }
-    }
-}
-
-impl<E: std::error::Error + 'static> std::error::Error for TryError<E> {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Closure(error) => Some(error),
-            Self::Node(error) => Some(error),
         }
     }
 }

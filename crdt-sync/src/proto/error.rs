@@ -1,7 +1,5 @@
 //! The errors of the engine. Each says whose fault it is and if data has changed.
 
-use core::error::Error;
-use core::fmt;
 use core::time::Duration;
 
 use crdt_core::Dot;
@@ -10,8 +8,9 @@ use crdt_core::codec::DecodeError;
 use super::peer_id::PeerId;
 
 /// An invalid field of [`Config`](super::Config). Nothing was started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[error("configuration: {field} {rule}")]
 pub struct ConfigError {
     /// The name of the field.
     pub field: &'static str,
@@ -25,74 +24,37 @@ impl ConfigError {
     }
 }
 
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "configuration: {} {}", self.field, self.rule)
-    }
-}
-
-impl Error for ConfigError {}
-
 /// The reason why an engine cannot start from a store. The store was not changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
     /// The configuration is invalid.
-    Config(ConfigError),
+    #[error("{0}")]
+    Config(#[from] ConfigError),
     /// The store belongs to another cluster.
+    #[error("the data belongs to another cluster, {found:?}")]
     OtherCluster {
         /// The name of that cluster.
         found: String,
     },
     /// This program cannot read the store's format version.
+    #[error("unsupported store format version {found}")]
     Version {
         /// The format version of the store.
         found: u8,
     },
     /// The program that last wrote the document had another type for it, or a struct whose fields had other numbers.
+    #[error("{reason}; if this program has the right type, start it once without `Config::check_type`")]
     OtherType {
         /// The difference, and the remedy.
         reason: String,
     },
     /// The content of the store is damaged, or it is a document of another type.
+    #[error("the data is damaged, or the document has another type: {reason}")]
     Corrupt {
         /// The details.
         reason: String,
     },
-}
-
-impl fmt::Display for RecoverError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Config(error) => error.fmt(f),
-            Self::OtherCluster { found } => write!(f, "the data belongs to another cluster, {found:?}"),
-            Self::Version { found } => write!(f, "unsupported store format version {found}"),
-            Self::OtherType { reason } => {
-                write!(
-                    f,
-                    "{reason}; if this program has the right type, start it once without `Config::check_type`"
-                )
-            }
-            Self::Corrupt { reason } => {
-                write!(f, "the data is damaged, or the document has another type: {reason}")
-            }
-        }
-    }
-}
-
-impl Error for RecoverError {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        match self {
-            Self::Config(error) => Some(error),
-            _ => None,
-        }
-    }
-}
-
-impl From<ConfigError> for RecoverError {
-    fn from(error: ConfigError) -> Self {
-        Self::Config(error)
-    }
 }
 
 /// The cause of an error: it says where to make a change.
@@ -114,15 +76,17 @@ pub enum Fault {
 /// The document keeps every update that was applied before the error. In a refused frame, these can be all
 /// updates before the one in the error. The version vector does not include refused updates, so a later
 /// connection to any peer brings them again.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
     /// The bytes are not a valid frame or datagram of this protocol.
+    #[error("invalid frame from the peer: {reason}")]
     Malformed {
         /// The error in the bytes.
         reason: FrameError,
     },
     /// The frame is valid, but the update in it is not.
+    #[error("the peer sent {}, which cannot be decoded: {reason}{TYPES}", undecoded(.update.as_ref()))]
     Undecodable {
         /// The update id.
         update: Option<Dot>,
@@ -130,6 +94,7 @@ pub enum PeerError {
         reason: String,
     },
     /// A frame, or a part of it, exceeds a limit of this node's configuration.
+    #[error("the peer exceeded {limit}: {found}, but only {allowed} are allowed")]
     LimitExceeded {
         /// The field of `Config`.
         limit: &'static str,
@@ -140,11 +105,16 @@ pub enum PeerError {
     },
     /// The frame is not allowed at this time. It came before the hello, it is a second hello, or the hellos
     /// did not agree on its kind.
+    #[error("unexpected {frame} frame from the peer")]
     Unexpected {
         /// The kind of the frame.
         frame: &'static str,
     },
     /// The nodes have no common protocol version.
+    #[error(
+        "no common protocol version: {} to {} here, {} to {} at the peer; upgrade the older node",
+        .ours.0, .ours.1, .theirs.0, .theirs.1
+    )]
     Version {
         /// The oldest and newest version that this node supports.
         ours: (u8, u8),
@@ -152,11 +122,13 @@ pub enum PeerError {
         theirs: (u8, u8),
     },
     /// The peer belongs to another cluster.
+    #[error("the peer belongs to another cluster, {theirs:?}")]
     Cluster {
         /// The name of the peer's cluster.
         theirs: String,
     },
     /// The peer's hello has another name than the one that the link authenticated.
+    #[error("the peer has a certificate for {authenticated:?}, but announced the name {announced:?}")]
     Name {
         /// The name that the link authenticated.
         authenticated: String,
@@ -165,6 +137,7 @@ pub enum PeerError {
     },
     /// The peer has another limit. It is a node of the first release, which accepts only its own value. The
     /// next connection succeeds if this node's limit is at least as high.
+    #[error("the peer requires its own value of {limit}: {ours} here, {theirs} at the peer")]
     LimitMismatch {
         /// The field of `Config`.
         limit: &'static str,
@@ -174,16 +147,20 @@ pub enum PeerError {
         theirs: u64,
     },
     /// The connection leads back to this engine.
+    #[error("the connection leads back to this node")]
     OwnReflection,
     /// The peer did not send its hello in time.
+    #[error("timed out waiting for the peer's hello")]
     HelloTimeout,
     /// All allowed connections are in use.
+    #[error("all {allowed} allowed connections are in use; raise `max_peers`")]
     TooManyPeers {
         /// `Config::max_peers`.
         allowed: usize,
     },
     /// The peer continued to send too many frames without new data, although the node read from it more
     /// slowly.
+    #[error("the peer sent {allowed} frames per second without new data, for {patience:?}")]
     Flood {
         /// `Config::max_chatter`.
         allowed: u32,
@@ -191,18 +168,22 @@ pub enum PeerError {
         patience: Duration,
     },
     /// The driver used an unknown or refused connection.
+    #[error("connection {} is unknown", .peer.0)]
     UnknownPeer {
         /// The connection.
         peer: PeerId,
     },
     /// The peer may only read, and sent an update that this node does not have. The update was not applied.
+    #[error("the peer may only read, but sent an update; nothing was applied")]
     ReadOnly,
     /// An operator has retired the member with this name, see [`Engine::retire`](super::Engine::retire).
+    #[error("the member {name:?} was retired for good; start it with a new name and an empty store")]
     Retired {
         /// The name.
         name: String,
     },
     /// The store of the peer belonged to a member that was retired.
+    #[error("the store of the peer belonged to the retired member {name:?}; start with an empty store")]
     RetiredStore {
         /// The name of the retired member.
         name: String,
@@ -232,100 +213,37 @@ impl PeerError {
 /// document types.
 const TYPES: &str = " (do both nodes hold documents of one type?)";
 
-impl fmt::Display for PeerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed { reason } => write!(f, "invalid frame from the peer: {reason}"),
-            Self::Undecodable { update: Some(update), reason } => {
-                write!(f, "the peer sent update {update:?}, which cannot be decoded: {reason}{TYPES}")
-            }
-            Self::Undecodable { update: None, reason } => {
-                write!(f, "the peer sent part of its state, which cannot be decoded: {reason}{TYPES}")
-            }
-            Self::LimitExceeded { limit, found, allowed } => {
-                write!(f, "the peer exceeded {limit}: {found}, but only {allowed} are allowed")
-            }
-            Self::Unexpected { frame } => write!(f, "unexpected {frame} frame from the peer"),
-            Self::Version { ours, theirs } => {
-                let ((a, b), (c, d)) = (ours, theirs);
-                write!(
-                    f,
-                    "no common protocol version: {a} to {b} here, {c} to {d} at the peer; upgrade the older node"
-                )
-            }
-            Self::Cluster { theirs } => write!(f, "the peer belongs to another cluster, {theirs:?}"),
-            Self::Name { authenticated, announced } => {
-                write!(
-                    f,
-                    "the peer has a certificate for {authenticated:?}, but announced the name {announced:?}"
-                )
-            }
-            Self::LimitMismatch { limit, ours, theirs } => {
-                write!(f, "the peer requires its own value of {limit}: {ours} here, {theirs} at the peer")
-            }
-            Self::OwnReflection => f.write_str("the connection leads back to this node"),
-            Self::HelloTimeout => f.write_str("timed out waiting for the peer's hello"),
-            Self::TooManyPeers { allowed } => {
-                write!(f, "all {allowed} allowed connections are in use; raise `max_peers`")
-            }
-            Self::Flood { allowed, patience } => {
-                write!(f, "the peer sent {allowed} frames per second without new data, for {patience:?}")
-            }
-            Self::ReadOnly => f.write_str("the peer may only read, but sent an update; nothing was applied"),
-            Self::Retired { name } => {
-                write!(
-                    f,
-                    "the member {name:?} was retired for good; start it with a new name and an empty store"
-                )
-            }
-            Self::RetiredStore { name } => {
-                write!(
-                    f,
-                    "the store of the peer belonged to the retired member {name:?}; start with an empty store"
-                )
-            }
-            Self::UnknownPeer { peer } => write!(f, "connection {} is unknown", peer.0),
-        }
-    }
+/// Names the data that cannot be decoded.
+fn undecoded(update: Option<&Dot>) -> String {
+    update.map_or_else(|| "part of its state".to_owned(), |update| format!("update {update:?}"))
 }
 
-impl Error for PeerError {}
-
 /// An error in the bytes of a frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
     /// The bytes end inside a field.
+    #[error("unexpected end inside a field")]
     Truncated,
     /// Bytes follow after the last field.
+    #[error("bytes after the last field")]
     Trailing,
     /// This node does not support the version in the first byte.
+    #[error("unsupported protocol version {0}")]
     Version(u8),
     /// The kind of the frame is unknown.
+    #[error("unknown kind {0}")]
     Kind(u8),
     /// A number is not in its shortest form, or it is too large.
+    #[error("number not in its shortest form")]
     Number,
     /// A version vector is not in canonical order, or has an empty or overflowing run.
+    #[error("vector not in canonical order")]
     Order,
     /// A name is not UTF-8, or a flag is neither zero nor one.
+    #[error("invalid name or flag")]
     Value,
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated => f.write_str("unexpected end inside a field"),
-            Self::Trailing => f.write_str("bytes after the last field"),
-            Self::Version(version) => write!(f, "unsupported protocol version {version}"),
-            Self::Kind(kind) => write!(f, "unknown kind {kind}"),
-            Self::Number => f.write_str("number not in its shortest form"),
-            Self::Order => f.write_str("vector not in canonical order"),
-            Self::Value => f.write_str("invalid name or flag"),
-        }
-    }
-}
-
-impl Error for FrameError {}
 
 impl From<FrameError> for PeerError {
     fn from(reason: FrameError) -> Self {
@@ -334,54 +252,45 @@ impl From<FrameError> for PeerError {
 }
 
 /// The reason why a member was not retired. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RetireError {
     /// No member has ever had this name.
+    #[error("unknown member {name:?}; nobody was retired")]
     Unknown {
         /// The name.
         name: String,
     },
     /// The member is linked to this node, so it has not stopped. Stop it first.
+    #[error("{name:?} is running; stop it before you retire it")]
     Linked {
         /// The name.
         name: String,
     },
     /// A node cannot retire itself.
+    #[error("{name:?} is this node; call another node to retire it")]
     Own {
         /// The name.
         name: String,
     },
     /// This node has no name in its configuration, and knows no members.
+    #[error("this node knows no members, because its configuration has no name")]
     Nameless,
 }
 
-impl fmt::Display for RetireError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown { name } => write!(f, "unknown member {name:?}; nobody was retired"),
-            Self::Linked { name } => write!(f, "{name:?} is running; stop it before you retire it"),
-            Self::Own { name } => write!(f, "{name:?} is this node; call another node to retire it"),
-            Self::Nameless => {
-                f.write_str("this node knows no members, because its configuration has no name")
-            }
-        }
-    }
-}
-
-impl Error for RetireError {}
-
 /// The reason why a write failed. The document has not changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
     /// A key or value cannot be serialised, or cannot be read back from its own bytes. No other node could
     /// read it.
+    #[error("the update cannot be encoded or cannot be read back; nothing was written: {reason}")]
     Unencodable {
         /// The error of the codec.
         reason: String,
     },
     /// The encoded update is larger than `Config::max_update_bytes`. Write less at once.
+    #[error("the update has {size} bytes, but only {allowed} are allowed; nothing was written")]
     TooLarge {
         /// Bytes of the encoded update.
         size: usize,
@@ -389,61 +298,21 @@ pub enum UpdateError {
         allowed: usize,
     },
     /// The node is frozen, see [`Engine::freeze`](super::Engine::freeze). Write again after the thaw.
+    #[error("the node is frozen, call `thaw` first; nothing was written")]
     Frozen,
     /// The peers that have the document let this node read it only. They would not accept the update.
+    #[error("this node may only read the document; nothing was written")]
     ReadOnly,
 }
 
-impl fmt::Display for UpdateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unencodable { reason } => {
-                write!(
-                    f,
-                    "the update cannot be encoded or cannot be read back; nothing was written: {reason}"
-                )
-            }
-            Self::TooLarge { size, allowed } => {
-                write!(f, "the update has {size} bytes, but only {allowed} are allowed; nothing was written")
-            }
-            Self::Frozen => f.write_str("the node is frozen, call `thaw` first; nothing was written"),
-            Self::ReadOnly => f.write_str("this node may only read the document; nothing was written"),
-        }
-    }
-}
-
-impl Error for UpdateError {}
-
 /// The reason why a fallible write failed. The document has not changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TryUpdateError<E> {
     /// The error of the closure.
-    Closure(E),
+    #[error("{0}")]
+    Closure(#[source] E),
     /// The engine refused the changes of the closure.
-    Update(UpdateError),
-}
-
-impl<E> From<UpdateError> for TryUpdateError<E> {
-    fn from(error: UpdateError) -> Self {
-        Self::Update(error)
-    }
-}
-
-impl<E: fmt::Display> fmt::Display for TryUpdateError<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closure(error) => write!(f, "{error}"),
-            Self::Update(error) => write!(f, "{error}"),
-        }
-    }
-}
-
-impl<E: Error + 'static> Error for TryUpdateError<E> {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        match self {
-            Self::Closure(error) => Some(error),
-            Self::Update(error) => Some(error),
-        }
-    }
+    #[error("{0}")]
+    Update(#[from] UpdateError),
 }

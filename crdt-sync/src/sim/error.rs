@@ -1,6 +1,5 @@
 //! The errors of a simulation.
 
-use core::error::Error;
 use core::fmt;
 use std::time::Duration;
 
@@ -8,34 +7,25 @@ use super::plan::Act;
 use crate::proto::{ConfigError, PeerError, RecoverError, UpdateError};
 
 /// The reason why a simulated node did not write, or why a simulation did not start.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SimError {
     /// The node is down.
+    #[error("node {node} is down")]
     Down {
         /// The number of the node.
         node: usize,
     },
     /// The engine refused the write.
+    #[error("{0}")]
     Update(UpdateError),
     /// The configuration of the engine is invalid.
+    #[error("{0}")]
     Config(ConfigError),
     /// The engine cannot recover from the data on the node's disk.
+    #[error("the disk: {0}")]
     Recover(RecoverError),
 }
-
-impl fmt::Display for SimError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Down { node } => write!(f, "node {node} is down"),
-            Self::Update(error) => write!(f, "{error}"),
-            Self::Config(error) => write!(f, "{error}"),
-            Self::Recover(error) => write!(f, "the disk: {error}"),
-        }
-    }
-}
-
-impl Error for SimError {}
 
 impl From<UpdateError> for SimError {
     fn from(error: UpdateError) -> Self {
@@ -56,8 +46,11 @@ impl From<ConfigError> for SimError {
 }
 
 /// The nodes did not reach the same state in time.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[error(
+    "no convergence after {after:?}: {fingerprints} different states, updates applied by node: {updates:?}"
+)]
 pub struct NotConverged {
     /// The time that the nodes had.
     pub after: Duration,
@@ -67,21 +60,11 @@ pub struct NotConverged {
     pub fingerprints: usize,
 }
 
-impl fmt::Display for NotConverged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { after, updates, fingerprints } = self;
-        write!(f, "no convergence after {after:?}: {fingerprints} different states, ")?;
-        write!(f, "updates applied by node: {updates:?}")
-    }
-}
-
-impl Error for NotConverged {}
-
 /// A failed run, reduced to the steps that the failure needs.
 ///
 /// The `Display` output contains the seed, the reason and the trace. The trace has a line for each remaining
 /// step, and for each arrival of a write at another node. The same seed gives the same failure again.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub struct Failure {
     /// The seed of the run.
@@ -116,8 +99,6 @@ impl fmt::Display for Failure {
         self.lines.iter().try_for_each(|line| write!(f, "\n  {line}"))
     }
 }
-
-impl Error for Failure {}
 
 /// An engine refused a message of another engine. All nodes are honest, so this is a bug in the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -55,28 +55,33 @@ pub struct Identity {
 }
 
 /// The reason why there is no certificate or identity.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertError {
     /// A cluster or node name is empty, longer than 128 bytes, or has characters other than letters, digits,
     /// `-`, `_` and `.`.
+    #[error("invalid name {name:?}: use 1 to 128 letters, digits, '-', '_' and '.'")]
     Name {
         /// The invalid name.
         name: String,
     },
     /// The text is not PEM of the expected kind.
+    #[error("the text is not {expected} in PEM format")]
     Pem {
         /// The expected kind.
         expected: &'static str,
     },
     /// The certificate has no URI `crdt://CLUSTER/NAME` as subject alternative name.
+    #[error("the certificate has no URI crdt://CLUSTER/NAME; issue one that names the node")]
     NoName,
     /// Generating or signing failed.
+    #[error("cannot create the certificate: {reason}")]
     Signing {
         /// The message of the library.
         reason: String,
     },
     /// A file cannot be read or written, or belongs to another node.
+    #[error("{reason}")]
     File {
         /// The path of the file.
         path: PathBuf,
@@ -84,24 +89,6 @@ pub enum CertError {
         reason: String,
     },
 }
-
-impl fmt::Display for CertError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Name { name } => {
-                write!(f, "invalid name {name:?}: use 1 to 128 letters, digits, '-', '_' and '.'")
-            }
-            Self::Pem { expected } => write!(f, "the text is not {expected} in PEM format"),
-            Self::NoName => {
-                f.write_str("the certificate has no URI crdt://CLUSTER/NAME; issue one that names the node")
-            }
-            Self::File { reason, .. } => f.write_str(reason),
-            Self::Signing { reason } => write!(f, "cannot create the certificate: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for CertError {}
 
 impl Ca {
     /// Creates an authority with its own key, valid for ten years.

@@ -1,7 +1,5 @@
 //! The reasons why there is no connection to a peer.
 
-use std::fmt;
-
 use quinn::VarInt;
 
 use crate::proto::{Fault, PeerError};
@@ -11,22 +9,26 @@ const WORDS: usize = 200;
 
 /// The reason why a connection to a peer failed or ended. Other connections are not affected, and no applied
 /// data is lost.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LinkError {
     /// The host name of the peer has no address. The node continues to dial.
+    #[error("the host name of the peer has no address; check the name and DNS")]
     Unresolved,
     /// The handshake failed: nobody answers at the address, or one side does not accept the other's
     /// certificate, cluster or protocol. The node continues to dial.
+    #[error("handshake failed: {reason}")]
     Handshake {
         /// The error of the transport.
         reason: String,
     },
     /// The handshake took longer than [`NetConfig::handshake_timeout`](crate::NetConfig). The node continues
     /// to dial.
+    #[error("timed out during the handshake; check that the peer runs at this address")]
     Timeout,
     /// Another node than the expected one answers at this address, according to its certificate. Nothing was
     /// sent to it. The node continues to dial.
+    #[error("expected {expected:?} at this address, but {found:?} answered")]
     WrongName {
         /// The name that was given to [`Builder::peer`](crate::Builder::peer).
         expected: String,
@@ -35,17 +37,20 @@ pub enum LinkError {
     },
     /// Two live processes have this name. Both refuse the connection of the second one until one of them
     /// stops. Give each its own name.
+    #[error("two running nodes have the name {name:?}; the first one keeps its link")]
     DuplicateName {
         /// The name that both have: the peer's, or this node's own if the peer knows another.
         name: String,
     },
     /// The peer was accepted earlier, and is not acceptable any more. Its name was revoked, its certificate
     /// expired, or its authority is no longer trusted since [`Node::reload`](crate::Node::reload).
+    #[error("the certificate of the peer is no longer accepted: {reason}")]
     Untrusted {
         /// The problem with the certificate.
         reason: String,
     },
     /// The peer announced a frame that is longer than allowed. The frame was not read.
+    #[error("the peer announced a frame of {len} bytes, but only {allowed} are allowed")]
     FrameTooLong {
         /// The announced length in bytes, as far as it was read.
         len: u64,
@@ -53,25 +58,32 @@ pub enum LinkError {
         allowed: u64,
     },
     /// The peer ended its stream, perhaps inside a frame. A healthy peer never does this.
+    #[error("the peer ended its stream")]
     StreamEnded,
     /// The peer broke a rule of the protocol, or has a different value for a setting that must be equal on
     /// all nodes.
-    Protocol(PeerError),
+    #[error("{0}")]
+    Protocol(#[source] PeerError),
     /// The peer refuses this node.
+    #[error("the peer refuses this node: {reason}")]
     RefusedByPeer {
         /// The message of the peer.
         reason: String,
     },
     /// The link is cut for a test, by this node or by the peer.
+    #[error("links to this peer are blocked by `Node::cut`")]
     Cut,
     /// The peer was stopped, and announced it.
+    #[error("the peer was stopped")]
     Stopped,
     /// The connection was lost.
+    #[error("the connection was lost: {reason}")]
     Lost {
         /// The error of the transport.
         reason: String,
     },
     /// The peer refuses this node, because an operator has retired its name or its store.
+    #[error("the peer refuses this node: {reason}")]
     Retired {
         /// The message of the peer.
         reason: String,
@@ -134,46 +146,6 @@ impl LinkError {
 /// Returns a message of a peer, escaped so that it cannot forge a log line.
 pub(in crate::net) fn readable(words: &[u8]) -> String {
     String::from_utf8_lossy(words).escape_debug().take(WORDS).collect()
-}
-
-impl fmt::Display for LinkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unresolved => {
-                f.write_str("the host name of the peer has no address; check the name and DNS")
-            }
-            Self::Handshake { reason } => write!(f, "handshake failed: {reason}"),
-            Self::Timeout => {
-                f.write_str("timed out during the handshake; check that the peer runs at this address")
-            }
-            Self::WrongName { expected, found } => {
-                write!(f, "expected {expected:?} at this address, but {found:?} answered")
-            }
-            Self::DuplicateName { name } => {
-                write!(f, "two running nodes have the name {name:?}; the first one keeps its link")
-            }
-            Self::Untrusted { reason } => {
-                write!(f, "the certificate of the peer is no longer accepted: {reason}")
-            }
-            Self::FrameTooLong { len, allowed } => {
-                write!(f, "the peer announced a frame of {len} bytes, but only {allowed} are allowed")
-            }
-            Self::StreamEnded => f.write_str("the peer ended its stream"),
-            Self::Protocol(error) => error.fmt(f),
-            Self::RefusedByPeer { reason } | Self::Retired { reason } => {
-                write!(f, "the peer refuses this node: {reason}")
-            }
-            Self::Cut => f.write_str("links to this peer are blocked by `Node::cut`"),
-            Self::Stopped => f.write_str("the peer was stopped"),
-            Self::Lost { reason } => write!(f, "the connection was lost: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for LinkError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        if let Self::Protocol(error) = self { Some(error) } else { None }
-    }
 }
 
 /// The reason for closing a connection, sent as its error code.
