@@ -1,4 +1,11 @@
 //! Decides which updates of other writers go to a peer at once, and which wait for its report.
+//!
+//! The method is close to Plumtree (Leitão, Pereira and Rodrigues 2007, "Epidemic Broadcast Trees"). A duplicate prunes
+//! a link, and a missing update restores it. The differences:
+//!
+//! - Each writer has its own tree. Plumtree shares one tree between all senders.
+//! - There are no `IHAVE` and `GRAFT` messages. The receiver reports its updates, and the sender runs the timer.
+//! - In a full mesh, links start pruned. In Plumtree, all links start eager.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +26,7 @@ use crate::proto::log::{Position, Update};
 /// - Updates of an unknown writer are forwarded at once, too, unless the link is part of a full mesh. The table
 ///   of members shows this, or the reports of the peer.
 ///
-/// The links that still forward a writer's updates at once form a tree. (Leitão et al. 2007, "Epidemic
-/// Broadcast Trees".)
+/// The links that still forward a writer's updates at once form a tree.
 #[derive(Debug)]
 pub(in crate::proto) struct Relay {
     /// Whether this node is linked to all members. The peer then probably is, too.

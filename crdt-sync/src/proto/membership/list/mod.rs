@@ -4,6 +4,14 @@
 //! lines of one name stays. Nodes that have received the same lines therefore have equal tables. The order of
 //! the lines does not matter, and no clock or replica id is involved. A node uses the table to dial other
 //! members. The table never refuses a link and deletes no data.
+//!
+//! The version of a line works like the incarnation number of SWIM (Das, Gupta and Motivala 2002). Any node may mark a
+//! member as missed, and only that member refutes the mark, with a higher version. The differences:
+//!
+//! - There are no probes. A member is missed if a link to it stays lost.
+//! - No verdict is final. A missed member can return at any time, unless an operator retires it.
+//! - Lines travel on reliable links, and peers compare a hash of their tables. SWIM adds them to its probes.
+//! - A restarted member learns its last version from its peers.
 
 mod exchange;
 mod overlay;
