@@ -222,7 +222,7 @@ fn a_start_alone_writes_nothing() {
     let mut config = config();
     config.store_log_bytes = 500;
     let (mut lab, disk) = pair(&config);
-    for element in 0..100 {
+    for element in 0..200 {
         lab.insert("kept", element);
         persist(&mut lab, "kept", &disk);
     }
@@ -231,8 +231,57 @@ fn a_start_alone_writes_nothing() {
         // This snapshot was due before the restart.
         lab.start_from("kept", &config, &disk);
     }
-    assert_eq!(disk.content().records.len(), 100);
+    let stored = disk.content();
+    // The log counts 64 bytes more for each record. 8 KiB stay from before a small state, and 500 bytes may follow it.
+    let records: usize = stored.records.iter().map(|record| record.bytes.len() + 64).sum();
+    assert!((8_000..=8_192 + 500).contains(&records), "{records} bytes");
     assert_eq!(persist(&mut lab, "kept", &disk), 0);
+}
+
+/// The store keeps only the latest records from before its state.
+#[test]
+fn after_a_restart_only_a_peer_that_is_far_behind_needs_a_state_transfer() {
+    for (behind, transfers) in [(3, 0), (150, 1)] {
+        let mut config = config();
+        config.store_log_bytes = 500;
+        let (mut lab, disk) = pair(&config);
+        lab.insert_all("kept", 0..200 - behind);
+        lab.settle();
+        lab.insert_all("kept", 200 - behind..200);
+        persist(&mut lab, "kept", &disk);
+        lab.start_from("kept", &config, &disk);
+        assert_eq!(lab.shown("peer"), all(0..200 - behind));
+        lab.link("kept", "peer");
+        lab.settle();
+        assert_eq!(lab.shown("peer"), all(0..200));
+        assert_eq!(lab.engine("peer").status().counters.walks_in, transfers, "{behind} updates behind");
+    }
+}
+
+/// The last batch of a state reaches the store, but its commit fails. The process may end after any later batch.
+#[test]
+fn a_state_with_an_unknown_result_leaves_no_gap_in_the_records() {
+    let mut config = config();
+    (config.store_log_bytes, config.store_batch_bytes, config.batch_bytes) = (100, 200, 50);
+    let (mut lab, mut disk) = (SetLab::new(&[], &config), FaultyStore::default());
+    lab.start_from("kept", &config, &disk);
+    persist(&mut lab, "kept", &disk);
+    lab.insert_all("kept", 0..300);
+    let (now, mut has_failed) = (lab.now, false);
+    while let Some(batch) = lab.engine("kept").poll_persist() {
+        disk.commit(&batch).expect("a good disk");
+        if !has_failed && batch.snapshot.is_some_and(|snapshot| snapshot.keep_from.is_some()) {
+            has_failed = true;
+            lab.engine("kept").persist_failed(now);
+        } else {
+            lab.engine("kept").persisted(now);
+        }
+        if has_failed {
+            lab.start_from("restarted", &config, &disk.as_of(0));
+            assert_eq!(lab.shown("restarted"), all(0..300));
+        }
+    }
+    assert!(has_failed);
 }
 
 /// The node was down only for a short time, so neither it nor its peers need a state transfer.

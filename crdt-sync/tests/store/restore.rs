@@ -156,6 +156,30 @@ async fn closed_files_are_checked_and_compared_by_document() {
 }
 
 #[tokio::test]
+async fn ten_small_documents_stay_small_in_the_file_after_thousands_of_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let tokyo = host(&path).await;
+    for round in 0..100 {
+        let name = format!("busy/{}", round % 10);
+        let document = tokyo.open::<LwwMap<u8, String>>(&name).await.unwrap();
+        for _ in 0..19 {
+            document.update(|map| map.insert(0, "y".repeat(2_000))).unwrap();
+        }
+        write(&tokyo, &name, 2_000).await;
+    }
+    tokyo.shutdown().await;
+    let checks = StoreFile::open(&path).unwrap().check().unwrap();
+    assert_eq!(checks.len(), 10);
+    for check in checks {
+        assert_eq!((check.updates, &check.damage), (200, &None));
+        assert!(check.bytes < 130_000, "{} bytes of 400,000 written", check.bytes);
+    }
+    let size = path.metadata().unwrap().len();
+    assert!(size <= 2_000_000, "{size} bytes");
+}
+
+#[tokio::test]
 async fn a_backup_over_its_original_has_no_rights() {
     let dir = tempfile::tempdir().unwrap();
     let (path, copy) = (dir.path().join("store"), dir.path().join("backup"));

@@ -215,11 +215,12 @@ impl Machine {
                 snapshot.pieces.push(piece);
                 return true;
             }
-            Saved::Whole(whole) => disk.finish(&whole, self.state.log()),
+            Saved::Whole(whole) => disk.finish(&whole, self.state.log(), &self.config),
             Saved::Missed => None,
         };
         if let Some((records, keep_from)) = finished {
             batch.records.extend(records);
+            batch.records.retain(|record| record.index >= keep_from);
             snapshot.keep_from = Some(keep_from);
         } else {
             disk.missed_snapshot(self.state.log());

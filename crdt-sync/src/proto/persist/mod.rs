@@ -144,6 +144,12 @@ const LAST: Position = 8;
 /// After this many updates, the engine retries to write a state that could not be written.
 const PATIENCE: Position = 4_096;
 
+/// Beside a small state, records from before it may take [`Config::store_log_bytes`] divided by this.
+const OLD_RECORDS_SHARE: usize = 8;
+
+/// They may always take this many bytes. A store allocates whole pages, so a lower limit would save little.
+const MIN_OLD_RECORDS_BYTES: usize = 8 << 10;
+
 /// The state of the store, which is one more reader of the log.
 ///
 /// A slow or failing store only costs a position in the log. A snapshot contains updates that the log dropped
@@ -162,7 +168,7 @@ pub(super) struct Disk {
     /// The position of the first update that moved rights and is not durable, and the end of the last such
     /// update.
     awaiting_durable: (Position, Position),
-    /// The value of the state's `claims` at the last snapshot. `None` if the store has no snapshot.
+    /// The value of the state's `claims` at the last snapshot. `None` if the store needs a snapshot before any record.
     claims: Option<u64>,
     /// The size of the records since the last snapshot, and the size of that snapshot, in bytes.
     logged: usize,
@@ -194,6 +200,8 @@ struct Flight {
     bytes: usize,
     /// The `claims` and the size of the state that this batch completes.
     whole: Option<(u64, usize)>,
+    /// Whether that state replaces records that are not durable yet.
+    skips_records: bool,
 }
 
 impl Disk {
@@ -348,7 +356,7 @@ impl Disk {
             false => Default::default(),
         };
         let cursor = self.cursor + records.len() as u64;
-        self.flight = Some(Flight { updates, cursor, bytes, whole: None });
+        self.flight = Some(Flight { updates, cursor, bytes, whole: None, skips_records: false });
         records
     }
 
@@ -360,7 +368,7 @@ impl Disk {
     /// Adds the rest of the log to the batch with the last piece of a state. Returns these records, and the
     /// index of the first record that stays in the store. Returns `None` if there is a gap between the state
     /// and the log.
-    pub(super) fn finish(&mut self, state: &Whole, log: &Log) -> Option<(Vec<Record>, u64)> {
+    pub(super) fn finish(&mut self, state: &Whole, log: &Log, config: &Config) -> Option<(Vec<Record>, u64)> {
         let flight = self.flight.as_mut()?;
         if log.start_as_came() > flight.cursor.max(state.head.end) {
             return None;
@@ -369,9 +377,9 @@ impl Disk {
         flight.updates.union_with(&state.head.updates);
         (flight.cursor, flight.bytes) = (log.end(), flight.bytes + bytes);
         flight.whole = Some((state.claims, state.bytes));
-        // Merged updates can reach back further than the records that the store needs. The store has or had
-        // their original updates.
-        Some((records, log.start_as_came().min(state.head.end)))
+        let keep_from = keep_from(log, state, config);
+        flight.skips_records = keep_from > self.cursor;
+        Some((records, keep_from))
     }
 
     /// Handles a successful write. Returns whether there was a batch.
@@ -393,8 +401,27 @@ impl Disk {
 
     /// Handles a failed write. The result of the batch is unknown, so its content is written again.
     pub(super) fn failed(&mut self) {
-        self.flight = None;
+        if self.flight.take().is_some_and(|flight| flight.skips_records) {
+            // The store may have the new state. Records from the cursor on would leave a gap before its records.
+            self.claims = None;
+        }
     }
+}
+
+/// Returns the index of the first record that stays beside a new state.
+///
+/// Records from before the state only serve peers after a restart. If they are larger than the state, a state transfer
+/// is cheaper. So the store keeps the latest of them, up to the size of the state or a small share of its log.
+fn keep_from(log: &Log, state: &Whole, config: &Config) -> Position {
+    let mut room = state.bytes.max(config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
+    let mut first = state.head.end;
+    // Merged updates can reach back further. The store has or had their original updates.
+    while first > log.start_as_came()
+        && let Some(left) = log.get(first - 1).and_then(|(update, _)| room.checked_sub(update.cost()))
+    {
+        (room, first) = (left, first - 1);
+    }
+    first
 }
 
 /// Returns the log from a position on as records, and their size in bytes. The result has at least one update
