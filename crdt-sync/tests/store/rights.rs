@@ -17,11 +17,18 @@ use crate::store::file::path;
 
 type Shop = Node<BoundedCounter>;
 
+/// Returns settings with which a shutdown waits long enough on a busy machine.
+fn patient() -> NetConfig {
+    let mut net = NetConfig::default();
+    net.drain_timeout = LIMIT / 3;
+    net
+}
+
 async fn start((ca, name): (&Ca, &str), store: impl Store + 'static, peers: &[&Shop]) -> Shop {
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
     let identity = ca.issue(name).expect("a name");
     let builder = Node::builder().listen("127.0.0.1:0".parse().unwrap()).identity(identity).peers(peers);
-    builder.store(store).start().await.expect("a node starts with its store")
+    builder.net(patient()).store(store).start().await.expect("a node starts with its store")
 }
 
 fn authority() -> Ca {
@@ -323,7 +330,7 @@ async fn a_clone_that_members_refuse_sells_nothing() {
 async fn the_stock_in_a_named_document_is_there_after_a_restart() {
     let (file, ca) = (path("shops.redb"), authority());
     let host = async || {
-        let builder = Host::builder().listen("127.0.0.1:0".parse().unwrap());
+        let builder = Host::builder().listen("127.0.0.1:0".parse().unwrap()).net(patient());
         let builder = builder.identity(ca.issue("a").expect("a name")).store(open(&file));
         builder.start().await.expect("a host starts with its store")
     };

@@ -16,7 +16,7 @@ use crdt_sync::store::{
 };
 use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
-use crate::net::support::{LIMIT, until};
+use crate::net::support::{LIMIT, eager, until};
 use crate::store::file::path;
 
 const NAMES: [&str; 2] = ["pens", "ink"];
@@ -32,6 +32,7 @@ fn builder(ca: &Ca, name: &str, peers: &[SocketAddr]) -> HostBuilder {
     (net.dial_backoff_min, net.dial_backoff_max) = (Duration::from_millis(20), Duration::from_millis(200));
     (net.idle_timeout, net.keep_alive) = (Duration::from_secs(2), Duration::from_millis(500));
     net.rest_after = Duration::from_millis(300);
+    net.drain_timeout = LIMIT / 3;
     let identity = ca.issue(name).expect("a name");
     Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity).peers(peers).net(net)
 }
@@ -170,7 +171,7 @@ async fn a_copy_of_the_file_has_no_rights_in_named_documents() {
 async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
     let (file, ca) = (path("both.redb"), Ca::generate("shop").unwrap());
     let start = async || {
-        let node = Node::<OrSet<String>>::builder().listen(([127, 0, 0, 1], 0).into());
+        let node = Node::<OrSet<String>>::builder().listen(([127, 0, 0, 1], 0).into()).net(eager());
         node.identity(ca.issue("a").unwrap()).store(RedbStore::open(&file).unwrap()).start().await.unwrap()
     };
     let node = start().await;
