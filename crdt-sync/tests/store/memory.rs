@@ -12,6 +12,7 @@ use crdt_sync::proto::{Config, Engine, Now, Stored};
 use crdt_sync::store::{RedbStore, Store};
 
 use crate::store::file::path;
+use crate::store::size;
 
 type Map = Engine<LwwMap<u64, String>>;
 
@@ -19,12 +20,12 @@ type Map = Engine<LwwMap<u64, String>>;
 const CHILD: &str = "CRDT_SYNC_MEMORY_CHILD";
 const TEST: &str = "store::memory::a_start_from_a_store_takes_little_more_memory_than_the_data";
 
-const KEYS: u64 = 24_000;
+const KEYS: u64 = size(6_000, 24_000);
 
 fn config() -> Config {
     let mut config = Config::new("memory");
     // The same proportions as the defaults have for 200 MB of data.
-    (config.log_bytes, config.store_log_bytes) = (8 << 20, 2 << 20);
+    (config.log_bytes, config.store_log_bytes) = size((2 << 20, 512 << 10), (8 << 20, 2 << 20));
     config
 }
 
@@ -49,9 +50,10 @@ fn persist(engine: &mut Map, store: &mut RedbStore) {
     }
 }
 
+/// Returns the resident memory in kB, without the code of the program.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("it is Linux");
-    let line = status.lines().find(|line| line.starts_with("VmRSS")).expect("the memory of this process");
+    let line = status.lines().find(|line| line.starts_with("RssAnon")).expect("the memory of this process");
     line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number")
 }
 
@@ -61,7 +63,8 @@ async fn child(from: &str) {
     let builder = Node::<LwwMap<u64, String>>::builder().listen("127.0.0.1:0".parse().unwrap());
     let mut builder = builder.identity(identity).config(config());
     if !from.is_empty() {
-        builder = builder.store(RedbStore::options().cache_bytes(1 << 20).open(from).expect("a store"));
+        builder = builder
+            .store(RedbStore::options().cache_bytes(size(256 << 10, 1 << 20)).open(from).expect("a store"));
     }
     let node = builder.start().await.expect("a node starts");
     if from.is_empty() {

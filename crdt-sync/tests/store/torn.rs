@@ -7,6 +7,7 @@ use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
 use rand::{RngExt, SeedableRng};
 
 use crate::store::disk::{Disk, Fault};
+use crate::store::size;
 
 type Set = Engine<OrSet<u64>>;
 
@@ -65,7 +66,8 @@ fn persist(engine: &mut Set, store: &mut RedbStore) -> bool {
 #[test]
 fn no_power_failure_loses_acknowledged_data() {
     let (mut failed_in_commit, mut failed_in_opening, mut failed_in_compacting) = (0, 0, 0);
-    for seed in 0..100u64 {
+    let seeds: u64 = size(20, 100);
+    for seed in 0..seeds {
         let mut rng = SimRng::seed_from_u64(seed);
         let (mut disk, mut acknowledged, mut next) = (Disk::default(), Vec::new(), 0u64);
         for life in 0..4 {
@@ -91,9 +93,9 @@ fn no_power_failure_loses_acknowledged_data() {
             disk = disk.after_power_failure(&mut rng);
         }
     }
-    assert_eq!(failed_in_commit, 400);
-    assert!(failed_in_opening > 200, "{failed_in_opening}");
-    assert!((10..90).contains(&failed_in_compacting), "{failed_in_compacting}");
+    assert_eq!(failed_in_commit, 4 * seeds);
+    assert!(failed_in_opening > 2 * seeds, "{failed_in_opening}");
+    assert!((seeds / 10..seeds * 9 / 10).contains(&failed_in_compacting), "{failed_in_compacting}");
 }
 
 /// Uses one handle. It reports errors while the disk fails, and works again when the disk does.
@@ -162,7 +164,7 @@ fn a_flipped_bit_brings_back_nothing_wrong() {
     let good = store.load().expect("whole");
     drop(store);
     let (bytes, mut rng, mut refused) = (disk.bytes(), SimRng::seed_from_u64(1), 0);
-    for _ in 0..150 {
+    for _ in 0..size(40, 150) {
         let mut bytes = bytes.clone();
         let at = rng.random_range(0..bytes.len().min(60_000));
         bytes[at] ^= 1 << rng.random_range(0..8u32);
