@@ -53,6 +53,7 @@
 
 // The layers. Each one uses only those above it.
 // - `backoff`: pauses between attempts
+// - `token_bucket`: rate limits
 // - `names`: checks of names and addresses
 // - `peer_id`: ids of connections
 // - `time`: time as an argument
@@ -100,6 +101,7 @@ mod state;
 mod status;
 mod time;
 mod token;
+mod token_bucket;
 mod transfer;
 mod wire;
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::member::Member;
 use crate::proto::backoff::Backoff;
 use crate::proto::config::Config;
+use crate::proto::token_bucket::TokenBucket;
 
 /// The head start of the node with the lower name.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -41,25 +42,21 @@ pub(crate) struct Calls {
 
 /// Limits the rate of calls to members that were never linked.
 #[derive(Debug, Default)]
-struct Allowance {
-    /// The time at which all earlier calls are paid for.
-    paid: Duration,
-}
+struct Allowance(TokenBucket);
 
 impl Allowance {
     /// Counts a call, if it is allowed.
     fn take(&mut self, now: Duration) -> bool {
-        let paid = self.paid.max(now) + NEXT_STRANGER;
-        let is_allowed = paid - now <= STRANGERS * NEXT_STRANGER;
+        let is_allowed = self.0.debt(now) + NEXT_STRANGER <= STRANGERS * NEXT_STRANGER;
         if is_allowed {
-            self.paid = paid;
+            self.0.charge(NEXT_STRANGER, now);
         }
         is_allowed
     }
 
     /// A call that found its member costs nothing.
     fn give_back(&mut self) {
-        self.paid = self.paid.saturating_sub(NEXT_STRANGER);
+        self.0.refund(NEXT_STRANGER);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::proto::config::Config;
+use crate::proto::token_bucket::TokenBucket;
 
 /// The redundant traffic of one connection, as a bucket that empties with time.
 ///
@@ -11,8 +12,7 @@ use crate::proto::config::Config;
 /// stays full, this node refuses the peer.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Meter {
-    /// The time when the bucket will be empty without further frames.
-    empty_at: Duration,
+    bucket: TokenBucket,
     /// The time since when the bucket has been full. A half empty bucket clears it.
     full_since: Option<Duration>,
 }
@@ -26,12 +26,12 @@ const UNIT: usize = 4096;
 impl Meter {
     /// Counts a frame. Returns whether the bucket has been full for too long.
     pub(in crate::proto) fn count(&mut self, bytes: usize, now: Duration, config: &Config) -> bool {
-        if self.empty_at <= now.saturating_add(DEPTH / 2) {
+        if self.bucket.debt(now) <= DEPTH / 2 {
             self.full_since = None;
         }
         let frames = u32::try_from(1 + bytes / UNIT).unwrap_or(u32::MAX);
         let cost = Duration::from_secs(1) / config.max_chatter * frames;
-        self.empty_at = self.empty_at.max(now).saturating_add(cost);
+        self.bucket.charge(cost, now);
         if self.pause(now).is_none() {
             return false;
         }
@@ -41,7 +41,7 @@ impl Meter {
 
     /// Returns how long to wait until there is room for more, or `None` if there is room.
     pub(in crate::proto) fn pause(&self, now: Duration) -> Option<Duration> {
-        self.empty_at.checked_sub(now.saturating_add(DEPTH)).filter(|pause| !pause.is_zero())
+        self.bucket.debt(now).checked_sub(DEPTH).filter(|pause| !pause.is_zero())
     }
 }
 
