@@ -34,9 +34,9 @@ impl Donor {
     fn new(places: usize) -> Self {
         let mut config = short_log();
         config.max_donor_walks = places;
-        let mut engine = Engine::<Set>::new(config, [0; 32], Now::default()).unwrap();
+        let mut engine = Engine::<Set>::new(config, [0; 32], Now::default()).expect("a valid configuration");
         for element in 0..ELEMENTS as u64 {
-            engine.update(Now::default(), |set| set.insert(element)).unwrap();
+            engine.update(Now::default(), |set| set.insert(element)).expect("a small write");
         }
         Self { engine, peers: Vec::new(), seconds: 0 }
     }
@@ -49,13 +49,15 @@ impl Donor {
     fn join(&mut self, name: &str, habit: Habit) -> usize {
         let (number, now) = (self.peers.len(), self.now());
         let link = PeerId(number as u64);
-        let mut peer = Engine::new(short_log(), [number as u8 + 1; 32], now).unwrap();
+        let mut peer = Engine::new(short_log(), [number as u8 + 1; 32], now).expect("a valid configuration");
         peer.connected(link, "donor", now);
         match name {
             "member" => self.engine.connected(link, name, now),
             _ => self.engine.connected_guest(link, name, false, now),
         }
-        self.engine.handle_message(link, &peer.poll_message(link, BUDGET, now).unwrap(), now).unwrap();
+        self.engine
+            .handle_message(link, &peer.poll_message(link, BUDGET, now).expect("a hello"), now)
+            .expect("a valid frame");
         self.peers.push((peer, habit));
         if habit == Habit::Trickles {
             // The transfer starts at once, if there is a place.
@@ -70,10 +72,10 @@ impl Donor {
         let peer = &mut self.peers[number].0;
         for _ in 0..frames {
             while let Some(bytes) = peer.poll_message(link, BUDGET, now) {
-                self.engine.handle_message(link, &bytes, now).unwrap();
+                self.engine.handle_message(link, &bytes, now).expect("a valid frame");
             }
             let Some(bytes) = self.engine.poll_message(link, BUDGET, now) else { return };
-            peer.handle_message(link, &bytes, now).unwrap();
+            peer.handle_message(link, &bytes, now).expect("a valid frame");
         }
     }
 
@@ -90,8 +92,10 @@ impl Donor {
                     Habit::Trickles if self.seconds.is_multiple_of(5) => self.exchange(number, 1),
                     Habit::Asks if self.seconds.is_multiple_of(2) => {
                         // A request with a new id and an empty context.
-                        let request = [1, 7, u8::try_from(self.seconds / 2).unwrap(), 0];
-                        self.engine.handle_message(PeerId(number as u64), &request, now).unwrap();
+                        let request = [1, 7, u8::try_from(self.seconds / 2).expect("a short run"), 0];
+                        self.engine
+                            .handle_message(PeerId(number as u64), &request, now)
+                            .expect("a valid frame");
                     }
                     Habit::Trickles | Habit::Asks => {}
                 }
