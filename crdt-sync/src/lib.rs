@@ -70,7 +70,6 @@
 //! | info | `socket replaced` | the node can be reached again |
 //! | warn | `80 % of a limit in use` | the limit is a field of `Config`; logged again only after the use fell below 70 % |
 //! | warn | `data above the limit of a peer` | this peer receives neither this data nor newer updates until its limits are raised; other peers do |
-//! | warn | `version vector near a limit` | many starts of nodes have written data: see `Config::max_replicas` and `Config::max_runs` |
 //! | warn | `replica id not stored, rights of earlier starts not taken over` | the store could not be written at the start of a node with bounded counters |
 //! | warn | `store does not respond, not closed` | the disk hangs while the node stops |
 //! | warn | `value not readable by this build` | a newer release wrote it at `path`; the node keeps and forwards it |
@@ -79,11 +78,11 @@
 //! | info | `peer up`, `peer down` | a link was opened or closed |
 //! | info | `peer address leads to this node` | a configured address leads to this node |
 //! | info | `state transfer started`, `state transfer finished` | a state transfer; `role` is the side of this node, `outcome` the result |
-//! | info | `the store works again` | the waiting data has been written, or is being written |
+//! | info | `the store works again` | all data that waited during the failure has been written |
 //! | info | `frozen`, `thawed`, `identity replaced`, `revoked`, `reinstated`, `member retired`, `unlisted members retired`, `links cut for a test`, `healed` | an operator called the method |
 //!
 //! With the feature `metrics`, a node passes the following metrics to the program's recorder every second,
-//! with its name as the label `node`. If a node starts again in the same process, its counters continue from
+//! with its name as the label `node`. They cover all its documents. If a node starts again in the same process, its counters continue from
 //! the last values of that name.
 //!
 //! | counters, since the start | meaning |
@@ -106,6 +105,7 @@
 //! | gauges | meaning |
 //! |---|---|
 //! | `crdt_sync_updates`, `crdt_sync_updates_not_durable`, `crdt_sync_replicas` | applied updates, applied updates that the store lacks, replica ids |
+//! | `crdt_sync_documents`, `crdt_sync_documents_loaded`, `crdt_sync_documents_missing` | named documents: all, those in memory, and those of a newly linked peer that have not arrived |
 //! | `crdt_sync_log_updates`, `crdt_sync_log_bytes` | the log |
 //! | `crdt_sync_held_updates`, `crdt_sync_held_bytes` | deferred updates of a frozen node; compare with [`Config::held_bytes`](proto::Config::held_bytes) |
 //! | `crdt_sync_ready`, `crdt_sync_partial`, `crdt_sync_frozen`, `crdt_sync_store_healthy` | 1 means yes, 0 means no |
@@ -117,7 +117,7 @@
 //! | `crdt_sync_members`, `crdt_sync_members_missed` | the members of the cluster, including this node; members that other nodes have lost |
 //! | `crdt_sync_guests` | attached replicas outside the cluster, such as browsers |
 //! | `crdt_sync_connections`, `crdt_sync_peers_reconciling`, `crdt_sync_walks_being_given` | linked peers, peers that need a state transfer, state transfers being sent |
-//! | `crdt_sync_peer_lag_updates_max`, `crdt_sync_peer_lag_bytes_max`, `crdt_sync_peer_lag_seconds_max` | the lag of the slowest peer; formerly linked peers count too, unless their names are revoked |
+//! | `crdt_sync_peer_lag_documents_max`, `crdt_sync_peer_lag_updates_max`, `crdt_sync_peer_lag_bytes_max`, `crdt_sync_peer_lag_seconds_max` | the lag of the slowest peer; formerly linked peers count too, unless their names are revoked |
 //! | `crdt_sync_inbound_missing_updates` | updates that a linked peer has and this node does not have yet |
 //!
 //! # Features
@@ -140,10 +140,10 @@ mod net;
 
 #[cfg(feature = "quic")]
 pub use net::{
-    Access, Builder, ConflictCounts, ConflictKind, ConflictRecord, Connections, Health, Host, HostBuilder,
-    Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, NetConfig, Node, NodeError,
-    NodeStatus, Notice, OpenError, Pipe, PipeError, Readiness, Reason, ReloadError, Replicated, StartError,
-    Subscription, Traffic, TryError, WaitError, certs,
+    Access, Builder, ConflictCounts, ConflictKind, ConflictRecord, Connections, DocumentCounts, DrainReport,
+    Health, Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus,
+    NetConfig, Node, NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError, Readiness, Reason,
+    ReloadError, Replicated, StartError, Subscription, Traffic, TryError, WaitError, certs,
 };
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]

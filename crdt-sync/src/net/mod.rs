@@ -64,7 +64,9 @@ pub use status::conflicts::{ConflictCounts, ConflictKind, ConflictRecord};
 pub use status::inbound::InboundStatus;
 pub use status::notice::Notice;
 pub use status::readiness::{Readiness, Reason};
-pub use status::report::{Connections, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic};
+pub use status::report::{
+    Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic,
+};
 pub use status::store_health::Health;
 pub use tls::certs;
 pub use tls::certs::Identity;

@@ -125,13 +125,15 @@ pub(crate) use machine::{Machine, ParkedWriter};
 pub(crate) use membership::dial_plan::{Calls, Plan, spare_link_ends};
 pub use membership::list::{Member, MemberState};
 #[cfg(feature = "quic")]
-pub(crate) use multidoc::digest::Key;
+pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::digest::{Digest, Range, compare, key_of, plan};
+pub(crate) use multidoc::digest::{Digest, Key, key_of};
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::mux::{CloseReason, Mux, MuxEvent, Next, Terms, in_frame};
+pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Terms, in_frame};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use multidoc::{backlog::Backlog, policy, residence};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};

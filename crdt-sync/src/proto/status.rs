@@ -256,3 +256,20 @@ pub struct Counters {
     /// Events that were dropped because the application did not poll them.
     pub events_lost: u64,
 }
+
+#[cfg(feature = "quic")]
+impl Counters {
+    /// Adds the totals of another engine.
+    pub(crate) fn add(&mut self, other: &Self) {
+        // The list must name all fields, or the value does not compile.
+        macro_rules! sum {
+            ($($field:ident)*) => { Self { $($field: self.$field + other.$field),* } };
+        }
+        *self = sum!(
+            frames_in frames_out datagrams_in datagrams_out chatter_in writes applied held
+            not_held in_groups duplicates unresolved sent trimmed compacted differences
+            walks_in walks_in_complete walk_questions_in walks_out walk_overflows diverged drifts clock_steps
+            conflicts unreadable rights_asked rights_given events_lost
+        );
+    }
+}

@@ -1,6 +1,7 @@
 //! Hosts with many documents in virtual time.
 
 mod host;
+mod link;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,11 +13,11 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use self::host::Host;
+use self::link::LinkPort;
 use super::error::SimError;
+use crate::proto::residence::SWEEP;
 use crate::proto::{Config, Now, Written};
 
-/// The interval between two searches for silent documents.
-const SWEEP: Duration = Duration::from_millis(200);
 /// The time of a frame from one host to another, at least and at most.
 const LATENCY: (u64, u64) = (5, 50);
 
@@ -141,6 +142,33 @@ impl<T: Wire> Hosts<T> {
         self.hosts.iter_mut().for_each(|other| other.retired.push(format!("host-{host}")));
     }
 
+    /// Lets a host decline the documents of its peers while it has more than this many in memory.
+    pub fn limit_memory(&mut self, host: usize, documents: usize) {
+        self.hosts[host].memory = documents;
+    }
+
+    /// Lets a peer read the documents of a host, but not write them. Call it before the two are linked.
+    pub fn admit_reader(&mut self, host: usize, peer: usize) {
+        self.hosts[host].readers.push(peer);
+    }
+
+    /// Ends the exchange of a document with a peer, as after a broken rule. Returns whether there was an exchange.
+    pub fn refuse(&mut self, host: usize, peer: usize, name: &str) -> bool {
+        let now = self.time();
+        let was_open = self.is_linked(host, peer)
+            && LinkPort { host: &mut self.hosts[host], to: peer, now }.refuse(name);
+        self.send_all();
+        was_open
+    }
+
+    /// Returns how many documents a host still lacks of those that a peer had when they were linked, and how many the peer
+    /// has not confirmed. Returns `None` until the host has compared all documents.
+    #[must_use]
+    pub fn backlog(&self, host: usize, peer: usize) -> Option<(usize, usize)> {
+        let backlog = &self.hosts[host].links.get(&peer)?.backlog;
+        backlog.is_compared().then(|| (backlog.missing(), backlog.total(self.now).documents))
+    }
+
     /// Opens a document on a host, as a program does.
     ///
     /// # Errors
@@ -237,7 +265,7 @@ impl<T: Wire> Hosts<T> {
         let Some((_, Flying { from, to, link, frame })) = self.flying.pop_first() else { return };
         if self.links.get(&(from.min(to), from.max(to))) == Some(&link) {
             let now = self.time();
-            self.hosts[to].handle(from, &frame, now);
+            LinkPort { host: &mut self.hosts[to], to: from, now }.handle(&frame);
         }
     }
 

@@ -1,14 +1,17 @@
 //! Methods for operators: status, peers, drills, certificates and revocation.
 
+use std::time::Duration;
+
 use super::node::Node;
 use crate::net::error::{NodeError, ReloadError};
 use crate::net::replicated::Replicated;
-use crate::net::status::readiness::Readiness;
+use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::report::NodeStatus;
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::readiness;
 use crate::net::tls::certs::Identity;
+use crate::proto::Machine;
 
 impl<T: Replicated> Node<T> {
     /// Returns the state of the node, its connections, and all known peers.
@@ -48,7 +51,14 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("ready", "healthy", "health check", "probe"))]
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        readiness::readiness(self.hub())
+        let mut reasons = readiness::readiness(self.hub()).reasons;
+        if !self.loaded().is_root() {
+            let status = self.loaded().try_read(Duration::ZERO, Machine::status);
+            reasons.extend(
+                status.filter(|status| status.frozen).map(|status| Reason::Frozen { held: status.held }),
+            );
+        }
+        Readiness::new(reasons)
     }
 
     /// Dials this peer too, as if it had been among [`Builder::peers`](crate::Builder::peers). Use it for

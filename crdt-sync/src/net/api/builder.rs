@@ -21,6 +21,7 @@ use crate::net::error::StartError;
 use crate::net::hub::{Hub, Running, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
+use crate::net::status::join::Join;
 use crate::net::tasks::dial::dial_too;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
@@ -262,6 +263,7 @@ impl Settings {
             store_handle,
             (has_root, self.keeps_all, self.access),
         ));
+        *hub.join.lock() = Join::new(documents.is_empty() && hub.read(|engine| engine.vector().is_empty()));
         hub.documents.found(&hub.cluster, documents);
         hub.shows(identity.validity());
         if self.frozen {

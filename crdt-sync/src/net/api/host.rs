@@ -11,7 +11,7 @@ use crate::net::error::{NodeError, OpenError, ReloadError};
 use crate::net::hub::{Hub, Running};
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
-use crate::net::status::report::NodeStatus;
+use crate::net::status::report::{DrainReport, NodeStatus};
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::documents;
@@ -205,8 +205,12 @@ impl Host {
         admin::heal(self.hub());
     }
 
-    /// Returns the state of the host and its connections. Its field `engine` is about the document without a name.
-    /// [`Node::status`] returns the state of each open document.
+    /// Returns the state of the host and its connections, with sums over all documents. [`Node::status`] returns the state
+    /// of one document.
+    ///
+    /// The call loads no document. So `updates` and `unreadable` include a resting document only if it was in memory
+    /// since the start. `replicas` and `limits` are those of the largest document. The lag of named documents is up to
+    /// 200 ms old.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         collect_status::status(self.hub())
@@ -220,7 +224,16 @@ impl Host {
 
     /// Stops the host and all its documents: see [`Node::shutdown`].
     pub async fn shutdown(&self) -> bool {
-        shutdown::shutdown(self.hub()).await
+        shutdown::drain(self.hub()).await.is_complete
+    }
+
+    /// Stops the host like [`shutdown`](Host::shutdown), and returns which documents depend on it.
+    ///
+    /// The host refuses writes, and then hands all documents to its linked peers, also the resting ones.
+    /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout) limits the time.
+    #[doc(alias("hand over", "decommission"))]
+    pub async fn drain(&self) -> DrainReport {
+        shutdown::drain(self.hub()).await
     }
 }
 

@@ -509,7 +509,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
         match self.loaded().is_root() {
-            true => shutdown::shutdown(self.hub()).await,
+            true => shutdown::drain(self.hub()).await.is_complete,
             false => self.loaded().shutdown_document(self.hub()).await,
         }
     }

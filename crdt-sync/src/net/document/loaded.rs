@@ -15,6 +15,8 @@ use crate::net::error::NodeError;
 use crate::net::replicated::SharedMachine;
 use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
+use crate::net::status::totals::Totals;
+use crate::proto::Status;
 use crate::proto::{Machine, ParkedWriter, PeerError, PeerId, UpdateError};
 
 /// The other end of one peer of an engine, such as a QUIC link.
@@ -48,6 +50,12 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_quiet: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
+    /// The number of updates that the backlogs of the peers include.
+    pub(in crate::net) tracked: Mutex<u64>,
+    /// The figures at the last time when the engine could be read, and since when it cannot.
+    totals: Mutex<(Totals, Option<Instant>)>,
+    /// Counts the peers that have sent their hello.
+    pub(in crate::net) greeted: AtomicU64,
     /// The last known activity, and its time.
     active: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
@@ -95,6 +103,9 @@ impl Loaded {
             compared: AtomicU64::new(0),
             is_quiet: AtomicBool::new(true),
             is_dirty: AtomicBool::new(false),
+            tracked: Mutex::default(),
+            totals: Mutex::default(),
+            greeted: AtomicU64::new(0),
             active: Mutex::new(((0, 0, 0), env::instant())),
             attached: AtomicU64::new(0),
             size: Mutex::default(),
@@ -202,7 +213,8 @@ impl Loaded {
     pub(in crate::net) fn evict(&self) -> Option<(u64, Option<ParkedWriter>)> {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
-        engine.can_evict().then(|| (engine.state_hash(), engine.park_writer()))
+        let is_tracked = self.tracked.try_lock().is_some_and(|tracked| *tracked == engine.vector().len());
+        (is_tracked && engine.can_evict()).then(|| (engine.state_hash(), engine.park_writer()))
     }
 
     /// Refuses writes from now on.
@@ -244,6 +256,23 @@ impl Loaded {
     /// Reads the engine, or returns `None` if its lock is not free within the limit.
     pub(in crate::net) fn try_read<R>(&self, limit: Duration, read: impl FnOnce(&Machine) -> R) -> Option<R> {
         self.engine.try_read_for(limit).map(|engine| read(&*engine))
+    }
+
+    /// Returns the figures of the document, and its status if the engine is free within the limit. Otherwise the figures
+    /// are those of the last call. So one blocked document does not block the status of a host.
+    pub(in crate::net) fn survey(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
+        let status = self.try_read(limit, |engine| engine.status_at(now));
+        let mut last = self.totals.lock();
+        match &status {
+            Some(status) => *last = (Totals::of(status, self.conflicts.counts()), None),
+            None => _ = last.1.get_or_insert_with(env::instant),
+        }
+        (last.0.clone(), status)
+    }
+
+    /// Returns for how long each [`survey`](Self::survey) has found the engine locked.
+    pub(in crate::net) fn blocked_for(&self) -> Duration {
+        self.totals.lock().1.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Counts an access of the user to the engine, for a write or a read.
@@ -289,6 +318,6 @@ impl Loaded {
 
 impl Drop for Loaded {
     fn drop(&mut self) {
-        self.conflicts.end();
+        self.conflicts.wake();
     }
 }

@@ -1,17 +1,23 @@
 //! The named documents of a host: in memory, or at rest in its store.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Deref, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
 use super::loaded::Loaded;
 use super::typed::{AnyDocument, Entry, Make, make_untyped};
 use crate::net::env;
+use crate::net::status::totals::Totals;
 use crate::proto::{Digest, Key, Machine, ParkedWriter, Terms, key_of};
 use crate::store::{DocumentInfo, Store};
+
+/// The memory for the conflict records of all evicted documents. Further records end with their engines.
+const CONFLICT_BYTES: usize = 16 << 20;
 
 /// The named documents of a host.
 #[derive(Default)]
@@ -28,6 +34,10 @@ pub(in crate::net) struct Documents {
 struct Table {
     loaded: BTreeMap<Key, Entry>,
     evicted: BTreeMap<Key, Evicted>,
+    /// The figures of all engines that have left memory.
+    past: Totals,
+    /// About the size of the conflict records of evicted documents.
+    conflict_bytes: usize,
 }
 
 /// A document in the store.
@@ -38,6 +48,50 @@ struct Evicted {
     parked: Option<Box<ParkedWriter>>,
     /// `None` until the program has opened the document with its type.
     make: Option<Make>,
+    /// `None` if the document was not loaded since the start.
+    share: Option<Box<Share>>,
+}
+
+/// The part of [`Table::past`] that an engine counts again when the document is loaded.
+struct Share {
+    updates: u64,
+    unreadable: usize,
+    open_conflicts: usize,
+    /// The records of the conflicts, and their size.
+    conflicts: Option<(Box<dyn Any + Send>, usize)>,
+}
+
+impl Table {
+    /// Adds the figures of a document that leaves memory.
+    fn add_past(&mut self, entry: &Entry) -> Share {
+        let (mut totals, _) = entry.loaded.survey(Duration::ZERO, Duration::ZERO);
+        let conflicts =
+            entry.typed.park_conflicts().filter(|(_, bytes)| self.conflict_bytes + bytes <= CONFLICT_BYTES);
+        match &conflicts {
+            Some((_, bytes)) => self.conflict_bytes += bytes,
+            None => totals.conflicts.open = 0,
+        }
+        self.past.add(&totals);
+        Share {
+            updates: totals.updates,
+            unreadable: totals.unreadable,
+            open_conflicts: totals.conflicts.open,
+            conflicts,
+        }
+    }
+
+    /// Subtracts the share of a document that is loaded again or forgotten. Returns the records of its conflicts.
+    fn subtract(&mut self, share: Share) -> Option<Box<dyn Any + Send>> {
+        self.past.updates -= share.updates;
+        self.past.unreadable -= share.unreadable;
+        self.past.conflicts.open -= share.open_conflicts;
+        if self.past.conflicts.open == 0 {
+            self.past.conflicts.most_siblings = 0;
+        }
+        let (records, bytes) = share.conflicts?;
+        self.conflict_bytes -= bytes;
+        Some(records)
+    }
 }
 
 /// A document that stays in memory as long as this value exists.
@@ -87,7 +141,7 @@ impl Documents {
                 // Not known, so it must differ from that of every peer.
                 info.state = u64::from_le_bytes(env::random());
             }
-            let evicted = Evicted { name: name.as_str().into(), info, parked: None, make: None };
+            let evicted = Evicted { name: name.as_str().into(), info, parked: None, make: None, share: None };
             (key_of(cluster, &name), evicted)
         });
         self.table().evicted = evicted.collect();
@@ -106,7 +160,10 @@ impl Documents {
     pub(in crate::net) fn insert(&self, key: Key, entry: Entry) {
         self.bytes.fetch_add(entry.loaded.measure(), Ordering::Relaxed);
         let mut table = self.table();
-        table.evicted.remove(&key);
+        let share = table.evicted.remove(&key).and_then(|evicted| evicted.share);
+        if let Some(records) = share.and_then(|share| table.subtract(*share)) {
+            entry.typed.resume_conflicts(records);
+        }
         table.loaded.insert(key, entry);
     }
 
@@ -187,6 +244,15 @@ impl Documents {
         self.table().loaded.values().map(|entry| DocumentGuard::new(entry.loaded.clone())).collect()
     }
 
+    /// Returns the loaded documents, and the figures of all others at the same moment.
+    pub(in crate::net) fn survey(&self) -> (Vec<DocumentGuard>, Totals) {
+        let table = self.table();
+        (
+            table.loaded.values().map(|entry| DocumentGuard::new(entry.loaded.clone())).collect(),
+            table.past.clone(),
+        )
+    }
+
     /// Returns the document in memory with the first key from this bound on.
     pub(in crate::net) fn next_loaded(&self, from: Bound<Key>) -> Option<(Key, DocumentGuard)> {
         let table = self.table();
@@ -215,8 +281,13 @@ impl Documents {
             return None;
         }
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
+        let was_held = loaded.is_some() || evicted.is_some();
+        let share = loaded.as_ref().map(|entry| table.add_past(entry));
+        if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {
+            table.subtract(share);
+        }
         drop(table);
-        Some(loaded.is_some() || evicted.is_some())
+        Some(was_held)
     }
 
     /// Moves a document out of memory if it is unused and the store has all of it.
@@ -226,8 +297,9 @@ impl Documents {
         let Some((state, parked)) = entry.loaded.evict() else { return false };
         let info = DocumentInfo::new(state, entry.loaded.is_struct);
         let (name, make) = (entry.loaded.name.as_str().into(), Some(entry.make));
-        table.evicted.insert(*key, Evicted { name, info, parked: parked.map(Box::new), make });
         let entry = table.loaded.remove(key);
+        let share = entry.as_ref().map(|entry| Box::new(table.add_past(entry)));
+        table.evicted.insert(*key, Evicted { name, info, parked: parked.map(Box::new), make, share });
         drop(table);
         // This frees the document without the lock.
         drop(entry);

@@ -23,6 +23,12 @@ pub(in crate::net) struct Document<T: Replicated> {
 pub(in crate::net) trait AnyDocument: Any + Send + Sync {
     /// Examines some conflicts. Returns whether there are more.
     fn examine_conflicts(&self) -> bool;
+
+    /// See [`Journal::park`].
+    fn park_conflicts(&self) -> Option<(Box<dyn Any + Send>, usize)>;
+
+    /// See [`Journal::resume`].
+    fn resume_conflicts(&self, parked: Box<dyn Any + Send>);
 }
 
 /// A named document in the table of loaded ones.
@@ -46,6 +52,15 @@ impl<T: Replicated> Document<T> {
 impl<T: Replicated> AnyDocument for Document<T> {
     fn examine_conflicts(&self) -> bool {
         look_at_some(&self.loaded.conflicts, &self.engine, &self.journal)
+    }
+
+    fn park_conflicts(&self) -> Option<(Box<dyn Any + Send>, usize)> {
+        self.journal.park()
+    }
+
+    fn resume_conflicts(&self, parked: Box<dyn Any + Send>) {
+        self.journal.resume(parked);
+        self.loaded.conflicts.wake();
     }
 }
 

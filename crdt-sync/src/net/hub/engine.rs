@@ -9,6 +9,7 @@ use parking_lot::RwLockWriteGuard;
 use super::Hub;
 use crate::net::document::loaded::{Loaded, PeerSink, Unlock};
 use crate::net::status::notice::Notice;
+use crate::proto::residence::Reach;
 use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId};
 
 /// Returns an engine without the type of its document.
@@ -123,12 +124,11 @@ impl Loaded {
         if lacks_members && !seeks_members && hub.few_links {
             hub.input(|engine, now| engine.seek_members(&effects.missing, now));
         }
-        if effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst) || seeks_members {
-            hub.changed(&self.name);
-        }
-        if effects.lacks_peers {
-            // Silent hosts give rights in a new conversation.
-            hub.offer(&self.name);
+        let is_news = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);
+        match Reach::of(is_news, seeks_members, effects.lacks_peers) {
+            Reach::Nobody => {}
+            Reach::Holders => hub.changed(&self.name),
+            Reach::Everybody => hub.offer(&self.name),
         }
         if !effects.ready.is_empty() {
             let sinks = self.sinks();
@@ -174,6 +174,9 @@ impl Loaded {
         let mut is_changed = false;
         while let Some(event) = engine.poll_event() {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
+            if matches!(event, Event::PeerUp { .. }) {
+                self.greeted.fetch_add(1, Ordering::Relaxed);
+            }
             self.note(hub, &event);
             self.notify(Notice::Event(event));
         }

@@ -1,13 +1,16 @@
 //! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
 //!
 //! - `catalog`: finds documents by name
+//! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `substreams`: opens and ends substreams
 
+mod backlogs;
 mod catalog;
 mod engine;
 mod substreams;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,6 +36,7 @@ use super::link::table::{GOOD_LINK, Links};
 use super::replicated::SharedMachine;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
+use super::status::join::Join;
 use super::status::notice::Notice;
 use super::status::store_health::StoreHealth;
 use super::tls::validity::Validity;
@@ -40,6 +44,7 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{Admission, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
+use crate::proto::Backlog;
 use crate::proto::PeerError;
 use crate::proto::{Batch, Machine, Now, PeerId};
 
@@ -90,7 +95,10 @@ pub(super) struct Hub {
     retired: Mutex<Vec<String>>,
     /// Whether a peer has refused this node as retired.
     pub(super) is_called_retired: AtomicBool,
+    pub(super) join: Mutex<Join>,
     links: Mutex<Links>,
+    /// The backlogs of former peers, by name.
+    pub(super) absent: Mutex<BTreeMap<String, Backlog>>,
     pub(super) started: Instant,
     next_peer: AtomicU64,
     stopping: AtomicBool,
@@ -145,7 +153,9 @@ impl Hub {
             access,
             retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
+            join: Mutex::default(),
             links: Mutex::default(),
+            absent: Mutex::default(),
             started: env::instant(),
             next_peer: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
@@ -194,6 +204,11 @@ impl Hub {
     pub(super) fn are_linked(&self, names: &[String]) -> bool {
         let links = self.links();
         names.iter().all(|name| links.live.contains_key(name))
+    }
+
+    /// Returns whether the loaded documents take all memory that they may.
+    pub(super) fn is_full(&self) -> bool {
+        self.documents.bytes() > self.net.awake_bytes
     }
 
     /// Returns the next batch for the store.

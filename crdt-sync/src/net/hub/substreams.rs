@@ -1,20 +1,29 @@
 //! Opens and ends substreams on behalf of the whole host.
 
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
 use super::Hub;
 use crate::net::link::connection::Link;
-use crate::proto::{CloseReason, Machine};
+use crate::net::link::substreams::Substream;
+use crate::proto::policy::{self, Port};
+use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Terms};
+
+/// One link of a host, for the [`policy`].
+pub(in crate::net) struct LinkPort<'a> {
+    hub: &'a Hub,
+    link: &'a Link,
+}
 
 impl Hub {
-    /// Opens conversations about this document with all peers that may see it.
-    pub(in crate::net) fn offer(&self, name: &str) {
-        self.each_link(|link| self.open_substream(link, name));
+    pub(in crate::net) fn port<'a>(&'a self, link: &'a Link) -> LinkPort<'a> {
+        LinkPort { hub: self, link }
     }
 
-    /// Opens a conversation, if this host has the document and the peer may see it.
-    pub(in crate::net) fn open_substream(&self, link: &Link, name: &str) {
-        if let Some(terms) = self.terms(&link.name, name) {
-            link.substreams.open(name, terms);
-        }
+    /// Opens conversations about this document with all peers that may see it.
+    pub(in crate::net) fn offer(&self, name: &str) {
+        self.each_link(|link| policy::open(&mut self.port(link), name));
     }
 
     /// Applies the access rule to all conversations again.
@@ -24,7 +33,7 @@ impl Hub {
             for (name, substream) in substreams {
                 if self.access(&link.name, &name) != substream.access {
                     self.release(link, &name, CloseReason::Absent);
-                    self.open_substream(link, &name);
+                    policy::open(&mut self.port(link), &name);
                 }
             }
         });
@@ -32,23 +41,7 @@ impl Hub {
 
     /// Opens conversations about a changed document with the peers that have it.
     pub(in crate::net) fn changed(&self, name: &str) {
-        self.each_link(|link| self.tell_change(link, name));
-    }
-
-    pub(in crate::net) fn tell_change(&self, link: &Link, name: &str) {
-        if let Some(terms) = self.terms(&link.name, name) {
-            link.substreams.changed(name, terms);
-        }
-    }
-
-    /// Opens another conversation with the next change of the document after this state.
-    pub(in crate::net) fn watch_quiet(&self, link: &Link, name: &str, state: u64) {
-        let Some(document) = self.find(name) else { return };
-        document.quiet();
-        // An update that came before this line opens no conversation by itself.
-        if document.read(Machine::state_hash) != state {
-            self.tell_change(link, name);
-        }
+        self.each_link(|link| policy::changed(&mut self.port(link), name));
     }
 
     /// Ends a conversation, and ignores further data of the peer in it.
@@ -62,7 +55,68 @@ impl Hub {
 
     /// Disconnects all engines, because the link is gone.
     pub(in crate::net) fn end_substreams(&self, link: &Link) {
+        self.keep_backlog(link);
         let substreams = link.substreams.mux().unlinked();
         substreams.iter().for_each(|substream| substream.document.detach(self, substream.peer));
+    }
+}
+
+impl Port for LinkPort<'_> {
+    type Peer = Arc<Substream>;
+
+    fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R {
+        let mut mux = self.link.substreams.mux();
+        let result = change(&mut mux);
+        if mux.has_frames() {
+            self.link.substreams.wake.notify_one();
+        }
+        result
+    }
+
+    fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R {
+        change(&mut self.link.substreams.backlog.lock())
+    }
+
+    fn now(&self) -> Duration {
+        self.hub.started.elapsed()
+    }
+
+    fn key_of(&self, name: &str) -> Key {
+        self.hub.key_of(name)
+    }
+
+    fn name_of(&self, key: &Key) -> Option<String> {
+        self.hub.documents.name_of(key)
+    }
+
+    fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest> {
+        self.hub.digests(&self.link.name, keys)
+    }
+
+    fn terms(&self, name: &str) -> Option<Terms> {
+        self.hub.terms(&self.link.name, name)
+    }
+
+    fn state_of(&self, name: &str) -> Option<u64> {
+        self.hub.state_of(name)
+    }
+
+    fn loaded(&self) -> Vec<String> {
+        self.hub.documents.loaded().iter().map(|document| document.name.clone()).collect()
+    }
+
+    fn watch(&mut self, name: &str) {
+        if let Some(document) = self.hub.find(name) {
+            document.quiet();
+        }
+    }
+
+    fn detach(&mut self, substream: Self::Peer) -> bool {
+        substream.document.detach(self.hub, substream.peer);
+        substream.is_restricted
+    }
+
+    fn confirm(&mut self, name: &str, state: u64) {
+        self.hub.confirm(self.link, name, state);
     }
 }

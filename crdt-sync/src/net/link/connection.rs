@@ -25,6 +25,8 @@ pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
 const PROBES: u32 = 4;
 /// The interval between checks for received packets.
 const LISTEN: Duration = Duration::from_secs(1);
+/// A peer without a hello on the second stream after this time is a node of version 0.1.0.
+const SECOND_HELLO: Duration = Duration::from_secs(3);
 /// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
 /// differs.
 const OURS: u8 = 0;
@@ -104,6 +106,11 @@ impl Link {
     /// Returns the address of the peer.
     pub(in crate::net) fn address(&self) -> SocketAddr {
         canonical(self.connection.remote_address())
+    }
+
+    /// Returns whether the peer exchanges named documents, or still has time to say so.
+    pub(in crate::net) fn may_be_host(&self) -> bool {
+        self.substreams.mux().peer_keeps_all().is_some() || self.since.elapsed() < SECOND_HELLO
     }
 
     pub(in crate::net) fn close(&self, reason: Close, words: &str) {

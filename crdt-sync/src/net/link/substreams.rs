@@ -12,7 +12,7 @@ use crate::net::document::access::Access;
 use crate::net::document::loaded::PeerSink;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::transport::socket::canonical;
-use crate::proto::{CloseReason, Mux, PeerError, PeerId, Terms};
+use crate::proto::{Backlog, CloseReason, Mux, PeerError, PeerId};
 
 /// The conversations on one link.
 pub(in crate::net) struct Substreams {
@@ -20,6 +20,7 @@ pub(in crate::net) struct Substreams {
     name: String,
     connection: Connection,
     mux: Mutex<Mux<Arc<Substream>>>,
+    pub(in crate::net) backlog: Mutex<Backlog>,
     pub(in crate::net) wake: Notify,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
@@ -50,6 +51,7 @@ impl Substreams {
             name: name.to_owned(),
             connection: connection.clone(),
             mux: Mutex::new(Mux::new(dialled, keeps_all, max_frame)),
+            backlog: Mutex::default(),
             wake: Notify::new(),
             waiting: AtomicUsize::new(0),
             is_resuming: AtomicBool::new(false),
@@ -58,18 +60,6 @@ impl Substreams {
 
     pub(in crate::net) fn mux(&self) -> MutexGuard<'_, Mux<Arc<Substream>>> {
         self.mux.lock()
-    }
-
-    /// Opens a conversation about this document, unless one is open.
-    pub(in crate::net) fn open(&self, name: &str, terms: Terms) {
-        self.mux().open(name, terms);
-        self.wake.notify_one();
-    }
-
-    /// Opens a conversation about a document that has changed, if the peer has the document.
-    pub(in crate::net) fn changed(&self, name: &str, terms: Terms) {
-        self.mux().changed(name, terms);
-        self.wake.notify_one();
     }
 
     /// Returns whether a program uses the document of a conversation, here or at the peer.

@@ -1,5 +1,6 @@
 //! Conflicts that a node saw: counted by kind, and the last ones in full.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
@@ -112,8 +113,8 @@ impl ConflictWatch {
         self.news.notify_one();
     }
 
-    /// Ends the task that looks at conflicts, if the document is gone.
-    pub(in crate::net) fn end(&self) {
+    /// Wakes the task that looks at conflicts. It ends if the document is gone.
+    pub(in crate::net) fn wake(&self) {
         self.news.notify_one();
     }
 
@@ -154,6 +155,20 @@ impl<T: Replicated> Journal<T> {
     /// Returns the last conflicts, the oldest first.
     pub(in crate::net) fn records(&self) -> Vec<ConflictRecord<T::Entry>> {
         self.entries().iter().map(|entry| entry.record.clone()).collect()
+    }
+
+    /// Returns the records for the time in which the document is evicted, and about their size in bytes.
+    pub(in crate::net) fn park(&self) -> Option<(Box<dyn Any + Send>, usize)> {
+        let records = std::mem::take(&mut *self.entries());
+        let bytes = records.iter().map(|record| size_of_val(record) + record.bytes).sum();
+        (!records.is_empty()).then(|| (Box::new(records) as _, bytes))
+    }
+
+    /// Continues with the records from [`park`](Self::park), if they are of this type.
+    pub(in crate::net) fn resume(&self, parked: Box<dyn Any + Send>) {
+        if let Ok(records) = parked.downcast() {
+            *self.entries() = *records;
+        }
     }
 
     /// Adds a line. The oldest give way if there are too many, or they are too large.
@@ -219,6 +234,18 @@ pub(in crate::net) fn look_at_some<T: Replicated>(
 }
 
 impl ConflictCounts {
+    /// Adds the counts of another document.
+    pub(super) fn add(&mut self, other: &Self) {
+        self.replaced += other.replaced;
+        self.outdone += other.outdone;
+        self.all_shown += other.all_shown;
+        self.unseen += other.unseen;
+        self.open += other.open;
+        self.settled += other.settled;
+        self.settled_after = self.settled_after.saturating_add(other.settled_after);
+        self.most_siblings = self.most_siblings.max(other.most_siblings);
+    }
+
     fn count(&mut self, kind: ConflictKind) {
         *match kind {
             ConflictKind::Replaced => &mut self.replaced,

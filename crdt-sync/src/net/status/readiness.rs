@@ -57,7 +57,7 @@ pub enum Reason {
     NoRuntime,
     /// The document could not be read for a second: a closure of `update` or `read` does not return. This is
     /// also the answer if the call comes from within such a closure. **Not ready, and needs a restart** if it
-    /// stays.
+    /// stays. A named document counts after 30 seconds.
     Busy,
     /// The node is [frozen](crate::Node::freeze) and refuses writes. **Not ready.**
     Frozen {
@@ -106,7 +106,8 @@ pub enum Reason {
     },
     /// The UDP socket of the node does not work any more. There are no links.
     SocketDead,
-    /// A state transfer brings data that this node lacked. Until it ends, reads may show a part of an update.
+    /// A state transfer brings data that this node lacked, or named documents arrive after a new link. Until this ends,
+    /// reads may show old values or a part of an update.
     CatchingUp,
     /// The clock of this machine was set, within the last hour, by more than
     /// [`Config::max_drift`](crate::Config::max_drift). A machine that was asleep looks the same. Writes from the
@@ -151,6 +152,12 @@ pub enum Reason {
     /// An operator has [retired](crate::Node::retire) this node, and a peer has told it so. It refuses writes.
     /// **Not ready.**
     Retired,
+    /// A host that keeps all documents has started with data, and lacks changes that its peers have. If no peer answers,
+    /// the host continues without them. Its name is `catching_up`, too. **Not ready.**
+    Behind {
+        /// The documents that have not arrived yet, as far as they are known.
+        documents: usize,
+    },
 }
 
 impl Reason {
@@ -161,7 +168,11 @@ impl Reason {
             self,
             Self::Stopped | Self::NoRuntime | Self::Busy | Self::Frozen { .. } | Self::Retired
         );
-        refuses || matches!(self, Self::Joining | Self::StoreFailing { .. } | Self::StoreBlocked { .. })
+        refuses
+            || matches!(
+                self,
+                Self::Joining | Self::Behind { .. } | Self::StoreFailing { .. } | Self::StoreBlocked { .. }
+            )
     }
 
     /// Returns a name that stays the same while the reason lasts, for labels and alerts: `isolated`,
@@ -181,7 +192,7 @@ impl Reason {
             Self::CertificateNotYetValid { .. } => "certificate_not_yet_valid",
             Self::CertificateEnds { .. } => "certificate_ends",
             Self::SocketDead => "socket_dead",
-            Self::CatchingUp => "catching_up",
+            Self::CatchingUp | Self::Behind { .. } => "catching_up",
             Self::ClockStepped { .. } => "clock_stepped",
             Self::StampAhead { .. } => "stamp_ahead",
             Self::StoreCloned => "store_cloned",
@@ -196,7 +207,12 @@ impl Reason {
     pub(in crate::net) fn may_pass(&self) -> bool {
         matches!(
             self,
-            Self::Busy | Self::Joining | Self::StoreBlocked { .. } | Self::Isolated { .. } | Self::CatchingUp
+            Self::Busy
+                | Self::Joining
+                | Self::Behind { .. }
+                | Self::StoreBlocked { .. }
+                | Self::Isolated { .. }
+                | Self::CatchingUp
         )
     }
 }
@@ -266,6 +282,10 @@ impl fmt::Display for Reason {
             Self::Retired => f.write_str("this node was retired; give it a new name and an empty store"),
             Self::SocketDead => f.write_str("the UDP socket of the node does not work any more"),
             Self::CatchingUp => f.write_str("a state transfer is incomplete"),
+            Self::Behind { documents: 0 } => {
+                f.write_str("the host has not compared its documents with its peers yet")
+            }
+            Self::Behind { documents } => write!(f, "the host lacks changes of {documents} documents"),
             Self::ClockStepped { forward, by, ago } => {
                 let way = if *forward { "forward" } else { "back" };
                 write!(f, "this machine's clock was set {way} by {}, {} ago", Rough(*by), Rough(*ago))

@@ -20,7 +20,8 @@ pub struct NodeStatus {
     pub address: SocketAddr,
     /// Whether the store works.
     pub health: Health,
-    /// The protocol: updates, log, state transfers, and the lag of each peer.
+    /// The protocol: updates, log, state transfers, and the lag of each peer. From
+    /// [`Host::status`](crate::Host::status), it is about all documents.
     pub engine: Status,
     /// The open connections.
     pub links: Vec<LinkStatus>,
@@ -41,6 +42,33 @@ pub struct NodeStatus {
     pub conflicts: ConflictCounts,
     /// Data from peers that waits for the document.
     pub inbound: InboundStatus,
+    /// The named documents of the host.
+    pub documents: DocumentCounts,
+}
+
+/// The numbers of named documents on a host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DocumentCounts {
+    /// All documents, in memory or at rest.
+    pub total: usize,
+    /// The documents in memory.
+    pub loaded: usize,
+    /// Documents of which a peer had more when it was linked, and that have not arrived yet. It is the highest number
+    /// of one peer.
+    pub missing: usize,
+}
+
+/// The result of [`Host::drain`](crate::Host::drain). Volatile documents do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DrainReport {
+    /// Whether the store and all linked peers had everything in time. [`Host::shutdown`](crate::Host::shutdown) returns this.
+    pub is_complete: bool,
+    /// Documents with data that no peer has confirmed since the start of this host.
+    pub only_here: usize,
+    /// Those of them that are not in a lasting store either. Their data ends with the process.
+    pub unsaved: usize,
 }
 
 impl NodeStatus {
@@ -104,6 +132,11 @@ pub struct KnownPeer {
     /// The number of updates that this node has and the peer has not reported, or `None` while it is unknown.
     /// It continues to grow while there is no link.
     pub lag_updates: Option<u64>,
+    /// The number of named documents with data that the peer has not confirmed. It continues to grow while there is no
+    /// link, if the peer keeps all documents. `None` if the peer was not linked since the start.
+    pub lag_documents: Option<usize>,
+    /// The age of the oldest data that the peer has not confirmed, or `None` if there is none.
+    pub lag: Option<Duration>,
 }
 
 /// The state of the connection to a peer.

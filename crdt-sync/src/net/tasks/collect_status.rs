@@ -2,20 +2,29 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::link::peer_table::{DialTarget, Failure, Met, Phase};
 use crate::net::link::table::Links;
 use crate::net::status::conflicts::ConflictCounts;
-use crate::net::status::report::{Connections, KnownPeer, LinkState, NodeStatus};
+use crate::net::status::report::{Connections, DocumentCounts, KnownPeer, LinkState, NodeStatus};
+use crate::net::status::totals::{Totals, add_loaded};
 use crate::proto::{Machine, PeerId, Status};
+
+/// How long a status waits for the lock of one named document.
+const LOCK_WAIT: Duration = Duration::from_millis(10);
 
 /// Returns the status of the node, with the given status of a document.
 pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
     let (revoked, members) = (hub.trust.revoked(), hub.read(Machine::members));
+    let (lags, documents) = (hub.lags(), count_documents(hub));
     let links = hub.links();
-    let peers = links.peers(&revoked, &engine);
+    let mut peers = links.peers(&revoked, &engine);
+    for peer in &mut peers {
+        peer.lag_documents = peer.name.as_ref().and_then(|name| lags.get(name)).map(|lag| lag.documents);
+    }
     let mut traffic = links.past;
     links.live.values().for_each(|link| traffic += link.traffic());
     NodeStatus {
@@ -31,6 +40,7 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
         certificate_ends: hub.validity().map(|validity| validity.until),
         conflicts,
         inbound: hub.inbound.status(),
+        documents,
         engine,
     }
 }
@@ -61,6 +71,7 @@ impl Links {
             [target.and_then(|target| target.failure.as_ref()), met.and_then(|met| met.failure.as_ref())];
         let failure: Option<&Failure> = failures.into_iter().flatten().max_by_key(|failure| failure.at);
         let heard = link.map(|link| link.heard()).or(met.and_then(|met| met.heard));
+        let (lag_updates, lag) = lag(engine, name, link.map(|link| link.peer)).unwrap_or_default();
         KnownPeer {
             name: name.map(str::to_owned),
             configured: target.map(|target| target.host.clone()),
@@ -70,7 +81,9 @@ impl Links {
             last_error: failure.map(|failure| failure.error.clone()),
             since_error: failure.map(|failure| failure.at.elapsed()),
             since_heard: heard.map(|heard| heard.elapsed()),
-            lag_updates: lag(engine, name, link.map(|link| link.peer)),
+            lag_updates,
+            lag_documents: None,
+            lag,
         }
     }
 
@@ -90,20 +103,67 @@ impl Links {
     }
 }
 
-/// Returns the number of updates that a peer lacks, if it is linked or was before.
-fn lag(engine: &Status, name: Option<&str>, linked: Option<PeerId>) -> Option<u64> {
+/// Returns the number of updates that a peer lacks and their age, if it is linked or was before.
+fn lag(
+    engine: &Status,
+    name: Option<&str>,
+    linked: Option<PeerId>,
+) -> Option<(Option<u64>, Option<Duration>)> {
     match linked {
-        Some(peer) => engine.peers.iter().find(|line| line.peer == peer)?.lag_updates,
-        None => {
-            engine.absent.iter().find(|line| Some(line.name.as_str()) == name).map(|line| line.lag_updates)
-        }
+        Some(id) => engine.peers.iter().find(|peer| peer.peer == id).map(|peer| (peer.lag_updates, peer.lag)),
+        None => engine
+            .absent
+            .iter()
+            .find(|peer| Some(peer.name.as_str()) == name)
+            .map(|peer| (Some(peer.lag_updates), peer.lag)),
     }
 }
 
-/// Returns the status of the node or host. Its field `engine` is about the document without a name.
+/// Returns the status of a node or host, with the sums over all its documents. It loads none of them.
 pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
     let mut engine = hub.read(|engine| engine.status_at(hub.now().mono));
     // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
     engine.frozen &= hub.has_root;
-    collect_status(hub, engine, hub.root.conflicts.counts())
+    let conflicts = add_named(hub, &mut engine).0;
+    for (name, lag) in hub.lags() {
+        if let Some(peer) = engine.peers.iter_mut().find(|peer| peer.name == name) {
+            peer.lag_updates = peer.lag_updates.map(|updates| updates + lag.updates);
+            peer.lag = peer.lag.max(lag.age);
+        } else if let Some(peer) = engine.absent.iter_mut().find(|peer| peer.name == name) {
+            peer.lag_updates += lag.updates;
+            peer.lag = peer.lag.max(lag.age);
+        }
+    }
+    collect_status(hub, engine, conflicts)
+}
+
+/// Adds the named documents to the status of the document without a name. Returns the counts of all conflicts, and
+/// for how long a document has been locked.
+pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duration) {
+    let (loaded, mut totals) = hub.documents.survey();
+    totals.add(&Totals::of(sum, hub.root.conflicts.counts()));
+    let unstored_of =
+        |status: &Status| status.durable.map_or(0, |durable| status.updates.saturating_sub(durable));
+    let (mut unstored, mut blocked, now) = (unstored_of(sum), Duration::ZERO, hub.started.elapsed());
+    for document in loaded {
+        let (own, status) = document.survey(LOCK_WAIT, now);
+        totals.add(&own);
+        blocked = blocked.max(document.blocked_for());
+        if let Some(status) = status {
+            unstored += unstored_of(&status);
+            add_loaded(sum, status);
+        }
+    }
+    if !hub.has_root && !hub.store_handle.is_volatile {
+        sum.durable = Some(0);
+    }
+    let conflicts = totals.conflicts;
+    totals.fill(sum, unstored);
+    (conflicts, blocked)
+}
+
+fn count_documents(hub: &Hub) -> DocumentCounts {
+    let (total, evicted, mut missing) = (hub.documents.len(), hub.documents.evicted(), 0);
+    hub.each_link(|link| missing = missing.max(link.substreams.backlog.lock().missing()));
+    DocumentCounts { total, loaded: total.saturating_sub(evicted), missing }
 }

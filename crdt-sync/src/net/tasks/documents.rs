@@ -13,11 +13,9 @@ use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
-use crate::proto::{CloseReason, Config, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
+use crate::proto::residence::{Room, admit, named_config};
+use crate::proto::{CloseReason, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
 use crate::store::{Store, StoreError, StoreFault, inherit};
-
-/// The number of documents from which on peers cannot add more.
-const MAX_DOCUMENTS: usize = 1_000_000;
 
 /// Opens a document, or returns the open one.
 #[inline(never)]
@@ -67,6 +65,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
         hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
         document.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
         hub.dirty.add(&document, true);
+        hub.track(&document);
         drop(document);
         if hub.documents.evict(&key) {
             break;
@@ -98,15 +97,9 @@ pub(in crate::net) async fn find_or_load(
         return Ok(document);
     }
     let evicted = hub.documents.maker(&hub.key_of(name));
-    let make = match evicted {
-        Some(make) => make,
-        None if !hub.keeps_all => return Err(CloseReason::Absent),
-        None if hub.documents.len() >= MAX_DOCUMENTS => return Err(CloseReason::Later),
-        None => make_untyped(theirs.is_struct),
-    };
-    if hub.documents.bytes() > hub.net.awake_bytes {
-        return Err(CloseReason::Later);
-    }
+    let room = Room { keeps_all: hub.keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
+    admit(evicted.is_some(), room)?;
+    let make = evicted.unwrap_or(make_untyped(theirs.is_struct));
     if let Err(error) = load(hub, name, make).await {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
     }
@@ -116,12 +109,13 @@ pub(in crate::net) async fn find_or_load(
 /// Loads a document that is not in memory. It is empty if the store does not have it.
 async fn load(hub: &Arc<Hub>, name: &str, make: Make) -> Result<(), OpenError> {
     let key = hub.key_of(name);
-    let config = hub.read(|engine| named(engine.config()));
+    let config = hub.read(|engine| named_config(engine.config()));
     let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
     let parked = hub.documents.take_parked(&key);
     let here = hub.clone();
     let load = hub.store_of(name).with(move |store| recover(&here, &entry, store, parked).map(|()| entry));
     let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
+    *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
     hub.documents.insert(key, entry);
     hub.documents_changed.notify_one();
@@ -136,7 +130,7 @@ pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, 
         give_up_rights(hub, name).await?;
         let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
         let was_held = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
-        hub.each_link(|link| _ = link.substreams.close(name, CloseReason::Absent));
+        hub.forgotten(name);
         let called = name.to_owned();
         match hub.store_of(name).with(move |store| store.forget_document(&called)).await {
             Some(Err(error)) => Err(OpenError::Store(error)),
@@ -201,30 +195,6 @@ fn recover(
         tracing::warn!(document = name, %error, "replica id not stored, rights of earlier starts not taken over");
     }
     Ok(())
-}
-
-/// Bytes of recent updates in memory for each named document.
-const LOG_BYTES: usize = 256 << 10;
-
-/// Bytes of records in the store for each named document. A start replays them.
-const STORE_LOG_BYTES: usize = 64 << 10;
-
-/// Returns the configuration of a named document.
-fn named(config: &Config) -> Config {
-    let config = config.clone();
-    // At least one update must fit.
-    let log_bytes = config.log_bytes.min(LOG_BYTES.max(config.max_update_bytes));
-    Config {
-        // The document of the empty name keeps the member list. An engine without a name keeps none.
-        name: String::new(),
-        // The links belong to the host.
-        few_links: false,
-        // Conversations lose no frames, and their ends compare the documents too. Thousands of them are open at once.
-        exchange_every: config.exchange_every.saturating_mul(4).min(config.exchange_every_idle),
-        log_bytes,
-        store_log_bytes: config.store_log_bytes.min(STORE_LOG_BYTES),
-        ..config
-    }
 }
 
 /// A loaded document with its type, and the guard that keeps it loaded.

@@ -9,17 +9,12 @@ use tokio::time::sleep;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
-use crate::net::link::connection::Link;
-use crate::proto::{CloseReason, Machine};
+use crate::proto::Machine;
+use crate::proto::policy;
+use crate::proto::residence::{SWEEP, Usage};
 
-/// The interval between two searches for idle documents.
-const SWEEP: Duration = Duration::from_millis(200);
-
-/// The same for each document in memory, if that is longer. The search then takes a small share of one core.
+/// The pause for each loaded document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
-
-/// A conversation about a document that no program uses ends after this time without changes.
-const COMPARED_IDLE: Duration = Duration::from_secs(1);
 
 /// Ends conversations in which both sides are silent, and moves unused documents out of memory.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
@@ -45,34 +40,30 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
     if document.read(|engine| engine.lacks_retired(&retired)) {
         document.input(hub, |engine, now| engine.retire_all(&retired, now));
     }
-    let idle = document.idle();
-    let is_idle = idle >= hub.net.rest_after;
-    let is_full = hub.documents.bytes() > hub.net.awake_bytes;
-    let moment = if is_full { Duration::ZERO } else { COMPARED_IDLE };
+    hub.track(&document);
+    let name = document.name.as_str();
+    let usage = Usage {
+        idle: document.idle(),
+        rest_after: hub.net.rest_after,
+        was_visited: document.visits() > 0,
+        is_held: document.has_handles() || document.has_peers(),
+        is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
+        is_full: hub.is_full(),
+    };
     if document.has_peers() && document.read(Machine::is_settled) {
         hub.each_link(|link| {
-            if is_idle || idle >= moment && !link.substreams.is_used(&document.name) {
-                close_idle(hub, link, &document);
+            if !usage.closes(link.substreams.is_used(name)) {
+                return;
+            }
+            let state = document.read(Machine::state_hash);
+            if policy::close_idle(&mut hub.port(link), name, state) {
+                document.compared(state);
             }
         });
     }
-    // A document that no program has used was only compared.
-    let is_recent = document.visits() > 0 && !is_idle;
-    // Without a store, this process has the only copy of an update that no peer has.
-    let is_alone = hub.store_handle.is_volatile && !is_volatile(&document.name) && !document.is_shared();
-    let is_needed = document.has_handles() || document.has_peers() || is_recent || is_alone;
-    let key = hub.key_of(&document.name);
+    let key = hub.key_of(name);
     drop(document);
-    if !is_needed {
+    if usage.evicts() {
         hub.documents.evict(&key);
-    }
-}
-
-/// Ends a conversation in which both sides are silent. The next change opens another one.
-fn close_idle(hub: &Hub, link: &Link, document: &DocumentGuard) {
-    let state = document.read(Machine::state_hash);
-    if link.substreams.close(&document.name, CloseReason::Idle(state)) {
-        document.compared(state);
-        hub.watch_quiet(link, &document.name, state);
     }
 }

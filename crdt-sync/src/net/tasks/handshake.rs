@@ -277,6 +277,7 @@ fn keep(hub: &Arc<Hub>, link: Arc<Link>) -> Result<Kept, Close> {
     }
     let old = links.link(&link);
     drop(links);
+    hub.resume_backlog(&link);
     let kept = Kept { hub: hub.clone(), link };
     // Check trust after the connection is in the table. A concurrent change of trust then sees the
     // connection, or this check sees the change.

@@ -11,15 +11,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use metrics::{counter, gauge, with_recorder};
+use metrics::{counter, describe_counter, describe_gauge, gauge, with_recorder};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::collect_status;
-use super::described;
 use super::readiness;
 use crate::net::hub::Hub;
-use crate::net::status::report::NodeStatus;
+use crate::net::status::report::{LinkState, NodeStatus};
 use crate::net::status::store_health::Health;
 use crate::proto::{MemberState, PeerState};
 
@@ -68,7 +67,6 @@ impl Counters {
         let recorder = with_recorder(|recorder| std::ptr::from_ref(recorder).addr());
         if self.recorder != recorder {
             *self = Self { recorder, given: Sums::new() };
-            described::describe();
         }
         let mut all = GIVEN.lock();
         let key = (recorder, status.name.clone());
@@ -76,61 +74,78 @@ impl Counters {
             all.pop_first();
         }
         let sums = all.entry(key).or_default();
-        for (name, now) in counted(status) {
-            let before = self.given.insert(name, now).unwrap_or(0);
+        for (name, help, now) in counted(status) {
+            let before = self.given.insert(name, now);
+            if before.is_none() {
+                describe_counter!(name, help);
+            }
             let sum = sums.entry(name).or_default();
-            *sum += now.saturating_sub(before);
+            *sum += now.saturating_sub(before.unwrap_or(0));
             counter!(name, "node" => status.name.clone()).absolute(*sum);
         }
     }
 }
 
-/// Returns the counters since the start of the node.
-fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, u64)> {
+/// Returns the name, help text and value of each counter since the start of the node.
+#[rustfmt::skip]
+fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'static str, u64)> {
     let (sums, links, traffic) = (&status.engine.counters, &status.connections, &status.traffic);
     let conflicts = &status.conflicts;
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     [
-        ("crdt_sync_updates_written_total", sums.writes),
-        ("crdt_sync_updates_applied_total", sums.applied),
-        ("crdt_sync_updates_received_twice_total", sums.duplicates),
-        ("crdt_sync_updates_sent_total", sums.sent),
-        ("crdt_sync_updates_trimmed_total", sums.trimmed),
-        ("crdt_sync_updates_compacted_total", sums.compacted),
-        ("crdt_sync_updates_not_held_total", sums.not_held),
-        ("crdt_sync_differences_total", sums.differences),
-        ("crdt_sync_walks_received_total", sums.walks_in_complete),
-        ("crdt_sync_walks_given_total", sums.walks_out),
-        ("crdt_sync_walk_overflows_total", sums.walk_overflows),
-        ("crdt_sync_divergences_total", sums.diverged),
-        ("crdt_sync_drifts_total", sums.drifts),
-        ("crdt_sync_conflicts_total", sums.conflicts),
-        ("crdt_sync_unreadable_received_total", sums.unreadable),
-        ("crdt_sync_rights_asked_total", sums.rights_asked),
-        ("crdt_sync_rights_given_total", sums.rights_given),
-        ("crdt_sync_events_lost_total", sums.events_lost),
-        ("crdt_sync_sent_bytes_total", traffic.bytes_sent),
-        ("crdt_sync_received_bytes_total", traffic.bytes_received),
-        ("crdt_sync_sent_frames_total", traffic.frames_sent),
-        ("crdt_sync_received_frames_total", traffic.frames_received),
-        ("crdt_sync_connections_made_total", links.made),
-        ("crdt_sync_dials_failed_total", links.dials_failed),
-        ("crdt_sync_connections_refused_total", links.refused),
-        ("crdt_sync_handshakes_failed_total", links.incoming_failed),
-        ("crdt_sync_handshakes_turned_away_total", links.turned_away),
-        ("crdt_sync_duplicate_names_total", links.duplicate_names),
-        ("crdt_sync_conflicts_replaced_total", conflicts.replaced),
-        ("crdt_sync_conflicts_outdone_total", conflicts.outdone),
-        ("crdt_sync_conflicts_all_shown_total", conflicts.all_shown),
-        ("crdt_sync_conflicts_unseen_total", conflicts.unseen),
-        ("crdt_sync_conflicts_settled_total", conflicts.settled),
-        ("crdt_sync_conflicts_settled_after_microseconds_total", micros(conflicts.settled_after)),
-        ("crdt_sync_inbound_waited_microseconds_total", micros(status.inbound.waited)),
+        ("crdt_sync_updates_written_total", "Updates written by this node", sums.writes),
+        ("crdt_sync_updates_applied_total", "Updates of other nodes that were applied", sums.applied),
+        ("crdt_sync_updates_received_twice_total", "Updates that arrived again", sums.duplicates),
+        ("crdt_sync_updates_sent_total", "Updates sent, once for each peer", sums.sent),
+        ("crdt_sync_updates_trimmed_total", "Updates that left the full log", sums.trimmed),
+        ("crdt_sync_updates_compacted_total", "Updates that were merged with others in the full log", sums.compacted),
+        ("crdt_sync_updates_not_held_total", "Updates for which a frozen node had no room", sums.not_held),
+        ("crdt_sync_differences_total", "Exchanges that found a difference", sums.differences),
+        ("crdt_sync_walks_received_total", "State transfers received in full", sums.walks_in_complete),
+        ("crdt_sync_walks_given_total", "State transfers begun as the sender", sums.walks_out),
+        ("crdt_sync_walk_overflows_total", "State transfers that started again because a bound was exceeded", sums.walk_overflows),
+        ("crdt_sync_divergences_total", "Nodes with the same updates and different states, which is a fault", sums.diverged),
+        ("crdt_sync_drifts_total", "Writes with a time from the future", sums.drifts),
+        ("crdt_sync_conflicts_total", "Writes of peers that contradict others", sums.conflicts),
+        ("crdt_sync_unreadable_received_total", "Entries of peers that this build cannot read", sums.unreadable),
+        ("crdt_sync_rights_asked_total", "Counters for which rights were asked", sums.rights_asked),
+        ("crdt_sync_rights_given_total", "Updates that gave rights to others", sums.rights_given),
+        ("crdt_sync_events_lost_total", "Events that nobody took in time", sums.events_lost),
+        ("crdt_sync_sent_bytes_total", "UDP payload sent", traffic.bytes_sent),
+        ("crdt_sync_received_bytes_total", "UDP payload received", traffic.bytes_received),
+        ("crdt_sync_sent_frames_total", "Frames of the protocol sent", traffic.frames_sent),
+        ("crdt_sync_received_frames_total", "Frames of the protocol received", traffic.frames_received),
+        ("crdt_sync_connections_made_total", "Connections to peers that were kept", links.made),
+        ("crdt_sync_dials_failed_total", "Attempts to dial a peer that failed", links.dials_failed),
+        ("crdt_sync_connections_refused_total", "Connections that this node or the peer refused", links.refused),
+        ("crdt_sync_handshakes_failed_total", "Incoming handshakes that failed", links.incoming_failed),
+        ("crdt_sync_handshakes_turned_away_total", "Incoming handshakes for which there was no room", links.turned_away),
+        ("crdt_sync_duplicate_names_total", "Connections refused because another live process has the name", links.duplicate_names),
+        ("crdt_sync_conflicts_replaced_total", "Conflicts in which the write that arrived won", conflicts.replaced),
+        ("crdt_sync_conflicts_outdone_total", "Conflicts in which the write that arrived lost", conflicts.outdone),
+        ("crdt_sync_conflicts_all_shown_total", "Conflicts of which all values are shown", conflicts.all_shown),
+        ("crdt_sync_conflicts_unseen_total", "Conflicts that were settled before they were looked at", conflicts.unseen),
+        ("crdt_sync_conflicts_settled_total", "Conflicts that a later write settled", conflicts.settled),
+        ("crdt_sync_conflicts_settled_after_microseconds_total", "How long the settled conflicts were open", micros(conflicts.settled_after)),
+        ("crdt_sync_inbound_waited_microseconds_total", "How long frames of peers waited for the document", micros(status.inbound.waited)),
     ]
 }
 
 /// Exports the current values.
 fn gauges(status: &NodeStatus, is_ready: bool) {
+    describe_gauge!("crdt_sync_limit_use", "The part of a limit in the configuration that is in use");
+    for used in &status.engine.limits {
+        gauge!("crdt_sync_limit_use", "node" => status.name.clone(), "limit" => used.limit).set(used.share());
+    }
+    for (name, help, value) in measured(status, is_ready) {
+        describe_gauge!(name, help);
+        gauge!(name, "node" => status.name.clone()).set(value);
+    }
+}
+
+/// Returns the name, help text and value of each gauge.
+#[rustfmt::skip]
+fn measured(status: &NodeStatus, is_ready: bool) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
     let engine = &status.engine;
     // A revoked peer never comes back.
     let absent = || engine.absent.iter().filter(|peer| !status.revoked.contains(&peer.name));
@@ -140,44 +155,45 @@ fn gauges(status: &NodeStatus, is_ready: bool) {
     let bytes = bytes.chain(absent().filter_map(|peer| peer.lag_bytes)).max();
     let lag =
         engine.peers.iter().filter_map(|peer| peer.lag).chain(absent().filter_map(|peer| peer.lag)).max();
+    let present = status.peers.iter().filter(|peer| peer.state != LinkState::Revoked);
+    let documents = present.filter_map(|peer| peer.lag_documents).max();
     let missing = engine.peers.iter().filter_map(|peer| peer.missing_updates).max();
     let reconciling = engine.peers.iter().filter(|peer| peer.state == PeerState::Reconciling).count();
     let missed = status.members.iter().filter(|member| member.state == MemberState::Missed).count();
     let unstored = engine.durable.map_or(0, |durable| engine.updates.saturating_sub(durable));
     let measured = [
-        ("crdt_sync_updates", engine.updates as f64),
-        ("crdt_sync_updates_not_durable", unstored as f64),
-        ("crdt_sync_replicas", engine.replicas as f64),
-        ("crdt_sync_log_updates", engine.log_len as f64),
-        ("crdt_sync_log_bytes", engine.log_bytes as f64),
-        ("crdt_sync_held_updates", engine.held as f64),
-        ("crdt_sync_held_bytes", engine.held_bytes as f64),
-        ("crdt_sync_frozen", f64::from(u8::from(engine.frozen))),
-        ("crdt_sync_partial", f64::from(u8::from(engine.partial))),
-        ("crdt_sync_unreadable_entries", engine.unreadable as f64),
-        ("crdt_sync_walks_being_given", engine.donor_walks as f64),
-        ("crdt_sync_connections", status.connections.open as f64),
-        ("crdt_sync_guests", engine.guests.len() as f64),
-        ("crdt_sync_members", 1.0 + status.members.len() as f64),
-        ("crdt_sync_members_missed", missed as f64),
-        ("crdt_sync_peers_reconciling", reconciling as f64),
-        ("crdt_sync_peer_lag_updates_max", updates.unwrap_or(0) as f64),
-        ("crdt_sync_peer_lag_bytes_max", bytes.unwrap_or(0) as f64),
-        ("crdt_sync_peer_lag_seconds_max", lag.unwrap_or_default().as_secs_f64()),
-        ("crdt_sync_inbound_missing_updates", missing.unwrap_or(0) as f64),
-        ("crdt_sync_store_healthy", f64::from(u8::from(status.health == Health::Healthy))),
-        ("crdt_sync_ready", f64::from(u8::from(is_ready))),
-        ("crdt_sync_conflicts_open", status.conflicts.open as f64),
-        ("crdt_sync_conflict_siblings_max", status.conflicts.most_siblings as f64),
-        ("crdt_sync_inbound_waiting", status.inbound.waiting as f64),
-        ("crdt_sync_inbound_waiting_max", status.inbound.most as f64),
+        ("crdt_sync_updates", "Updates applied", engine.updates as f64),
+        ("crdt_sync_updates_not_durable", "Updates that the store does not have yet", unstored as f64),
+        ("crdt_sync_documents", "Named documents, in memory or at rest", status.documents.total as f64),
+        ("crdt_sync_documents_loaded", "Named documents in memory", status.documents.loaded as f64),
+        ("crdt_sync_documents_missing", "Documents of a newly linked peer that have not arrived", status.documents.missing as f64),
+        ("crdt_sync_peer_lag_documents_max", "Named documents that the slowest peer lacks", documents.unwrap_or(0) as f64),
+        ("crdt_sync_replicas", "Replica ids in the version vector", engine.replicas as f64),
+        ("crdt_sync_log_updates", "Updates in the log", engine.log_len as f64),
+        ("crdt_sync_log_bytes", "Bytes of the log", engine.log_bytes as f64),
+        ("crdt_sync_held_updates", "Updates that wait until the frozen node thaws", engine.held as f64),
+        ("crdt_sync_held_bytes", "Bytes of the updates that wait until the frozen node thaws", engine.held_bytes as f64),
+        ("crdt_sync_frozen", "1 if the node is frozen", f64::from(u8::from(engine.frozen))),
+        ("crdt_sync_partial", "1 if a state transfer is incomplete", f64::from(u8::from(engine.partial))),
+        ("crdt_sync_unreadable_entries", "Live entries that this build cannot read", engine.unreadable as f64),
+        ("crdt_sync_walks_being_given", "State transfers being sent", engine.donor_walks as f64),
+        ("crdt_sync_connections", "Peers that are linked", status.connections.open as f64),
+        ("crdt_sync_guests", "Attached replicas outside the cluster, such as browsers", engine.guests.len() as f64),
+        ("crdt_sync_members", "Members of the cluster that the node has heard of, itself included", 1.0 + status.members.len() as f64),
+        ("crdt_sync_members_missed", "Members that others lost and that have not answered since", missed as f64),
+        ("crdt_sync_peers_reconciling", "Linked peers that need a state transfer", reconciling as f64),
+        ("crdt_sync_peer_lag_updates_max", "Updates that the slowest peer lacks", updates.unwrap_or(0) as f64),
+        ("crdt_sync_peer_lag_bytes_max", "Bytes of the updates that the slowest peer lacks", bytes.unwrap_or(0) as f64),
+        ("crdt_sync_peer_lag_seconds_max", "For how long the slowest peer has been behind", lag.unwrap_or_default().as_secs_f64()),
+        ("crdt_sync_inbound_missing_updates", "Updates that a linked peer has and this node does not have yet", missing.unwrap_or(0) as f64),
+        ("crdt_sync_store_healthy", "1 if the store works, or there is none", f64::from(u8::from(status.health == Health::Healthy))),
+        ("crdt_sync_ready", "1 if requests may be sent to this node", f64::from(u8::from(is_ready))),
+        ("crdt_sync_conflicts_open", "Listed conflicts that no later write has settled", status.conflicts.open as f64),
+        ("crdt_sync_conflict_siblings_max", "The most writes in one open conflict", status.conflicts.most_siblings as f64),
+        ("crdt_sync_inbound_waiting", "Frames of peers that wait for the document", status.inbound.waiting as f64),
+        ("crdt_sync_inbound_waiting_max", "The most frames of peers that waited at the same time", status.inbound.most as f64),
     ];
     let ends = status.certificate_ends.and_then(|ends| ends.duration_since(UNIX_EPOCH).ok());
-    let ends = ends.map(|ends| ("crdt_sync_certificate_end_timestamp_seconds", ends.as_secs_f64()));
-    for line in &engine.limits {
-        gauge!("crdt_sync_limit_use", "node" => status.name.clone(), "limit" => line.limit).set(line.share());
-    }
-    for (name, value) in measured.into_iter().chain(ends) {
-        gauge!(name, "node" => status.name.clone()).set(value);
-    }
+    let help = "When the certificate of the node ends";
+    measured.into_iter().chain(ends.map(|ends| ("crdt_sync_certificate_end_timestamp_seconds", help, ends.as_secs_f64())))
 }

@@ -15,14 +15,11 @@
 //! - `collect_status`: builds the status
 //! - `readiness`: finds problems
 //! - `monitor`: logs problems, and looks after certificates and the socket
-//! - `described`: help texts of metrics
 //! - `metrics`: exports the metrics
 
 pub(super) mod accept;
 pub(super) mod admin;
 pub(super) mod collect_status;
-#[cfg(feature = "metrics")]
-pub(super) mod described;
 pub(super) mod dial;
 pub(super) mod documents;
 pub(super) mod evict;

@@ -13,6 +13,7 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::transport::socket::Replacement;
+use crate::proto::policy;
 
 /// The interval between two comparisons of the clock. It is short, so that short steps are noticed.
 const TICK: Duration = Duration::from_secs(1);
@@ -55,6 +56,7 @@ async fn look_after(hub: &Hub) {
             sleep(TICK).await;
             // This call notices steps of the clock.
             hub.now();
+            hub.each_link(|link| policy::tick(&mut hub.port(link)));
         }
     }
 }

@@ -6,18 +6,24 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
+use super::collect_status::add_named;
 use crate::net::document::reentrancy::Inside;
 use crate::net::env;
 use crate::net::hub::Hub;
+use crate::net::link::peer_table::DialTarget;
 use crate::net::link::peer_table::{Failure, Phase};
 use crate::net::link::table::Links;
+use crate::net::status::join::Sight;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
-use crate::proto::{Machine, PeerState, Status};
+use crate::proto::{Member, MemberState};
+use crate::proto::{PeerState, Status};
 
 /// The time limit for reading the document during a readiness check.
 const BUSY: Duration = Duration::from_secs(1);
 
+/// The time for which a named document must stay locked. A long edit of one document is no reason to restart a host.
+const NAMED_BUSY: Duration = Duration::from_secs(30);
 /// The time for one write after which a store counts as blocked.
 const BLOCKED: Duration = Duration::from_secs(3);
 
@@ -40,13 +46,29 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
-    if hub.has_root {
-        let inside = Inside::enter(&hub.root).ok();
-        match inside.and_then(|_inside| hub.root.try_read(BUSY, Machine::status)) {
-            Some(status) => reasons.extend(document_problems(hub, &status)),
-            None => reasons.push(Reason::Busy),
-        }
+    let inside = Inside::enter(&hub.root).ok();
+    let Some((mut status, members)) =
+        inside.and_then(|_inside| hub.root.try_read(BUSY, |engine| (engine.status(), engine.members())))
+    else {
+        reasons.push(Reason::Busy);
+        return Readiness::new(reasons);
+    };
+    if hub.has_root && status.frozen {
+        reasons.push(Reason::Frozen { held: status.held });
     }
+    let is_joining = hub.has_root && is_joining(hub, &status);
+    let (_, blocked) = add_named(hub, &mut status);
+    reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
+    let sight = sight(hub, &members);
+    let named = if hub.keeps_all {
+        hub.join.lock().check(sight)
+    } else {
+        (sight.missing > 0).then_some(Reason::CatchingUp)
+    };
+    reasons.extend(
+        is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),
+    );
+    reasons.extend(document_problems(&status));
     Readiness::new(reasons)
 }
 
@@ -111,16 +133,8 @@ fn clocks(hub: &Hub) -> Vec<Reason> {
     step.into_iter().chain(ahead).filter(is_recent).collect()
 }
 
-fn document_problems(hub: &Hub, status: &Status) -> Vec<Reason> {
+fn document_problems(status: &Status) -> Vec<Reason> {
     let mut reasons = Vec::new();
-    if status.frozen {
-        reasons.push(Reason::Frozen { held: status.held });
-    }
-    if is_joining(hub, status) {
-        reasons.push(Reason::Joining);
-    } else if status.partial {
-        reasons.push(Reason::CatchingUp);
-    }
     if status.store_cloned {
         reasons.push(Reason::StoreCloned);
     }
@@ -134,6 +148,32 @@ fn document_problems(hub: &Hub, status: &Status) -> Vec<Reason> {
         }
     }
     reasons
+}
+
+/// Returns how far the host is with the named documents of its peers.
+fn sight(hub: &Hub, members: &[Member]) -> Sight {
+    let mut sight = Sight::default();
+    hub.each_link(|link| {
+        if link.may_be_host() {
+            let backlog = link.substreams.backlog.lock();
+            sight.hosts += 1;
+            sight.comparing += usize::from(!backlog.is_compared());
+            sight.missing = sight.missing.max(backlog.missing());
+            sight.found_new |= backlog.found_new();
+        }
+    });
+    // A dead member gives no answer, so the wait has an end. With few links, the host never dials most peers.
+    if hub.started.elapsed() < hub.net.handshake_timeout && !(hub.few_links && sight.hosts > 0) {
+        let links = hub.links();
+        let is_awaited =
+            |member: &Member| member.state == MemberState::Here && !links.live.contains_key(&member.name);
+        let is_untried = |target: &DialTarget| {
+            target.failure.is_none() && target.phase != Phase::Own && !links.reach(target)
+        };
+        sight.awaits_peers =
+            links.peers.targets().any(is_untried) || hub.net.dial_members && members.iter().any(is_awaited);
+    }
+    sight
 }
 
 /// Returns whether the node started without data and still lacks data of its peers. After it has received

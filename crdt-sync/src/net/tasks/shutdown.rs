@@ -2,43 +2,92 @@
 
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use super::wait::within;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::Boxed;
 use crate::net::hub::Hub;
+use crate::net::status::report::DrainReport;
 use crate::proto::{Machine, PeerState, PeerStatus};
 
 /// The minimum time for a shutdown if peers or the store do not answer.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 
+/// The interval between two checks whether the peers have all documents.
+const HAND_OVER_POLL: Duration = Duration::from_millis(25);
+
 /// Stops the host and all its documents.
 #[inline(never)]
-pub(in crate::net) fn shutdown(hub: &Hub) -> Boxed<'_, bool> {
+pub(in crate::net) fn drain(hub: &Hub) -> Boxed<'_, DrainReport> {
     Box::pin(async move {
         hub.stop();
-        let documents = hub.loaded();
-        let are_kept =
-            || documents.iter().all(|document| is_volatile(&document.name) || document.read(is_kept));
         if hub.is_orphaned() {
             // No task is left that could send or store anything. The caller may have no timer.
+            let report = report(hub, true);
             hub.end("shut down without its runtime");
-            return are_kept();
+            return report;
         }
-        documents.iter().for_each(|document| document.input(hub, |engine, now| engine.leave(now)));
-        let flushed = async {
-            for document in &documents {
-                document.flushed(hub).await;
-            }
-        };
-        let flushed = within(hub.net.drain_timeout, flushed).await.is_some();
-        let kept = are_kept();
+        let flushed = within(hub.net.drain_timeout, flush_all(hub)).await.is_some();
+        let report = report(hub, flushed);
         hub.end("shut down");
         // The peers are notified, and the store is closed. If they did not finish in time, they may hang.
         let limit = if flushed { hub.net.drain_timeout } else { MIN_SHUTDOWN_TIME };
         within(limit, async { tokio::join!(hub.endpoint.wait_idle(), hub.store.closed()) }).await;
-        flushed && kept
+        report
     })
+}
+
+/// Waits until the store and all linked peers have all documents.
+async fn flush_all(hub: &Hub) {
+    let documents = hub.loaded();
+    for document in &documents {
+        document.input(hub, |engine, now| {
+            engine.leave(now);
+            // A slow peer of one document must not keep the others from the store.
+            engine.flush_store(&engine.token(), now);
+        });
+    }
+    // A document must be able to leave memory, so that others can be loaded for the peers.
+    for document in documents {
+        document.flushed(hub).await;
+    }
+    while hub.documents.len() > 0 {
+        hub.documents.loaded().iter().for_each(|document| hub.track(document));
+        let mut is_delivered = true;
+        hub.each_link(|link| {
+            let is_host = link.may_be_host();
+            let mut backlog = link.substreams.backlog.lock();
+            backlog.finish();
+            is_delivered &= !is_host || backlog.is_delivered();
+        });
+        if is_delivered {
+            return;
+        }
+        sleep(HAND_OVER_POLL).await;
+    }
+}
+
+/// Counts the documents that depend on this host.
+fn report(hub: &Hub, flushed: bool) -> DrainReport {
+    let mut report = DrainReport::default();
+    let mut count = |is_elsewhere: bool, is_stored: bool| {
+        report.only_here += usize::from(!is_elsewhere);
+        report.unsaved += usize::from(!is_elsewhere && !is_stored);
+    };
+    count(hub.read(is_elsewhere), hub.read(is_stored));
+    for name in hub.documents.names().iter().filter(|name| !is_volatile(name)) {
+        match hub.find(name) {
+            Some(document) => {
+                hub.track(&document);
+                count(document.read(is_elsewhere) || hub.is_confirmed(name), document.read(is_stored));
+            }
+            // Without a lasting store, only a document that a peer has leaves memory.
+            None => count(hub.store_handle.is_volatile || hub.is_confirmed(name), true),
+        }
+    }
+    DrainReport { is_complete: flushed && report.unsaved == 0, ..report }
 }
 
 impl Loaded {
@@ -82,11 +131,18 @@ impl Loaded {
     }
 }
 
-/// Returns whether the data of the node survives its end: the store has everything, a linked peer has
-/// everything, or there is no data.
+/// Returns whether the data of the node survives its end.
 fn is_kept(engine: &Machine) -> bool {
+    is_stored(engine) || is_elsewhere(engine)
+}
+
+fn is_stored(engine: &Machine) -> bool {
+    engine.durable().is_some() && engine.is_stored()
+}
+
+/// Returns whether a connected peer has everything, or there is no data.
+fn is_elsewhere(engine: &Machine) -> bool {
     let status = engine.status();
-    let is_stored = status.durable.is_some() && engine.is_stored();
     let has_all = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates == Some(0);
-    status.updates == 0 && status.held == 0 || is_stored || status.peers.iter().any(has_all)
+    status.updates == 0 && status.held == 0 || status.peers.iter().any(has_all)
 }

@@ -1,5 +1,6 @@
 //! The calls that wait for updates, for the store or for peers.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::timeout_at;
@@ -100,16 +101,14 @@ impl Loaded {
         limit: Duration,
     ) -> Result<bool, NodeError> {
         let have = |engine: &Machine| engine.replicas_covering(token) >= count;
-        let mut left = limit;
+        let begun = env::instant();
         while !self.look(have)? {
-            // This also reaches peers that were linked since.
+            // A peer gets the request only after its hello. So each new peer ends the pause.
+            let greeted = self.greeted.load(Ordering::Relaxed);
             self.input(hub, |engine, now| engine.ask_to_save(token, now));
-            let pause = left.min(ASK_AGAIN);
-            if self.wait(hub, pause, have).await? {
-                return Ok(true);
-            }
-            left -= pause;
-            if left.is_zero() {
+            let left = limit.saturating_sub(begun.elapsed());
+            let has_news = |engine: &Machine| have(engine) || self.greeted.load(Ordering::Relaxed) != greeted;
+            if !self.wait(hub, left.min(ASK_AGAIN), has_news).await? && left <= ASK_AGAIN {
                 return Ok(false);
             }
         }

@@ -63,6 +63,16 @@ impl Machine {
         !self.state.is_partial() && self.peers.values().any(has_all)
     }
 
+    /// Returns the lag of a peer, and whether this node has everything that the peer has. Returns `None` until the peer
+    /// has reported its updates.
+    pub(crate) fn standing(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
+        let peer = self.peers.get(&id).filter(|peer| peer.is_live() && !peer.vector_follows)?;
+        let status = self.peer_status(id, peer, now);
+        let has_all =
+            peer.role == Role::Reader || !self.state.is_partial() && status.missing_updates == Some(0);
+        Some((status, has_all))
+    }
+
     /// Returns whether this node and all connected peers have the same updates, and nothing is under way.
     pub(crate) fn is_settled(&self) -> bool {
         let held = self.state.held();

@@ -2,6 +2,12 @@
 //!
 //! - `digest`: finds the documents that differ between two hosts
 //! - `mux`: opens and closes one substream for each document
+//! - `backlog`: the documents that a peer or this host lacks
+//! - `residence`: when a document is loaded, offered and evicted
+//! - `policy`: when a host opens, answers and closes substreams
 
+pub(super) mod backlog;
 pub(super) mod digest;
 pub(super) mod mux;
+pub(crate) mod policy;
+pub(crate) mod residence;

@@ -25,6 +25,7 @@
 //! documents, and end as soon as these are equal.
 
 mod frame;
+mod substream;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -32,6 +33,7 @@ use std::sync::Arc;
 
 use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
+use self::substream::{Half, Substream};
 use super::digest::{Answer, Digest, Key, MOST, Range};
 use crate::proto::error::PeerError;
 
@@ -75,38 +77,6 @@ pub(crate) struct Mux<P> {
     parted: usize,
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
-}
-
-struct Substream<P> {
-    /// The number of this side, or that of the peer if only the peer opened the conversation.
-    number: u64,
-    /// The other number, if both sides opened it.
-    alias: Option<u64>,
-    ours: Half,
-    theirs: Half,
-    /// Set while the engine is connected.
-    peer: Option<P>,
-    is_ready: bool,
-    /// Whether this side had no room for the document.
-    is_declined: bool,
-    /// The rest of a long frame, and how many bytes of it have been sent.
-    rest: Option<(Vec<u8>, usize)>,
-    /// The first parts of a long frame from the peer.
-    parts: Vec<u8>,
-    /// Whether a program uses the document, here or at the peer.
-    is_used: bool,
-    /// Whether the conversation counts as a comparison.
-    is_compared: bool,
-    /// Set if another conversation follows this one.
-    again: Option<Terms>,
-}
-
-/// The last message of one side in a conversation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Half {
-    Nothing,
-    Open,
-    Closed,
 }
 
 /// The reaction of the driver to a frame of the peer.
@@ -193,7 +163,7 @@ impl<P: Clone> Mux<P> {
 
     /// Opens a conversation about a document that has changed, if the peer has the document.
     pub(crate) fn changed(&mut self, name: &str, terms: Terms) {
-        if self.greeted == Some(true) || self.shared.contains(name) {
+        if self.peer_takes(name) {
             self.open(name, terms);
         }
     }
@@ -210,11 +180,6 @@ impl<P: Clone> Mux<P> {
         digests
             .chunks(MOST)
             .for_each(|digests| self.say(&Frame::Digests { range: None, digests: digests.to_vec() }));
-    }
-
-    /// Compares the documents of two hosts that keep all. `hash` is that of all lines here.
-    pub(crate) fn compare(&mut self, hash: u64) {
-        self.say(&Frame::Ranges(vec![(Range::ALL, hash)]));
     }
 
     /// Sends the answers to ranges of the peer.
@@ -451,6 +416,7 @@ impl<P: Clone> Mux<P> {
         let (peer, is_over) = (substream.peer.take(), substream.ours == Half::Closed);
         // If this side had no room for the document, it must not try again at once.
         let reason = if substream.is_declined { CloseReason::Later } else { reason };
+        substream.is_declined = reason == CloseReason::Later;
         if reason == CloseReason::Absent {
             self.shared.remove(&name);
         }
@@ -475,9 +441,12 @@ impl<P: Clone> Mux<P> {
         self.parts.0 -= substream.parts.len();
         self.numbers.remove(&substream.number);
         substream.alias.and_then(|alias| self.numbers.remove(&alias));
-        if !substream.is_declined {
-            self.room = (self.room + 1).min(MAX_COMPARED);
+        if substream.is_declined {
+            // The next document would find no room either. A timer or the end of another substream resumes.
+            self.later.extend(substream.again.map(|terms| (name.into(), terms)));
+            return;
         }
+        self.room = (self.room + 1).min(MAX_COMPARED);
         if let Some(terms) = substream.again {
             self.open(name, terms);
         }
@@ -506,6 +475,20 @@ impl<P: Clone> Mux<P> {
     /// Returns whether the peer keeps all documents. `None` if the link is down or the peer is no host.
     pub(crate) fn peer_keeps_all(&self) -> Option<bool> {
         self.greeted
+    }
+
+    pub(crate) fn keeps_all(&self) -> bool {
+        self.keeps_all
+    }
+
+    /// Returns whether the peer has a document, or keeps all.
+    pub(crate) fn peer_takes(&self, name: &str) -> bool {
+        self.greeted == Some(true) || self.shared.contains(name)
+    }
+
+    /// Returns whether frames wait that are not part of a document.
+    pub(crate) fn has_frames(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// Returns the documents of all conversations with an engine.
@@ -558,41 +541,6 @@ impl<P: Clone> Mux<P> {
         }
         // Without an engine, this side has declined the conversation.
         Ok(substream.peer.clone().map_or(MuxEvent::Nothing, event))
-    }
-}
-
-impl<P> Substream<P> {
-    fn new(number: u64, ours: Half, theirs: Half, terms: Terms) -> Self {
-        Self {
-            number,
-            alias: None,
-            ours,
-            theirs,
-            peer: None,
-            is_ready: false,
-            is_declined: false,
-            rest: None,
-            parts: Vec::new(),
-            is_used: terms.is_used,
-            is_compared: !terms.is_used,
-            again: None,
-        }
-    }
-}
-
-impl<P> Substream<P> {
-    /// Returns the next part of a long frame.
-    fn next_part(&mut self) -> Option<Vec<u8>> {
-        let (frame, sent) = self.rest.as_mut()?;
-        let (number, begin) = (self.number, *sent);
-        *sent = (begin + PART).min(frame.len());
-        let bytes = &frame[begin..*sent];
-        if *sent < frame.len() {
-            return Some(Frame::Part { number, bytes }.encode());
-        }
-        let last = Frame::Inner { number, bytes }.encode();
-        self.rest = None;
-        Some(last)
     }
 }
 

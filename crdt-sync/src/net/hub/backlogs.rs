@@ -1,0 +1,113 @@
+//! Keeps the backlog of each peer up to date, also while the peer is away.
+//!
+//! No write touches a backlog. The search for idle documents counts the new updates of each loaded document.
+
+use std::collections::BTreeMap;
+
+use parking_lot::MutexGuard;
+
+use super::Hub;
+use crate::net::document::loaded::Loaded;
+use crate::net::link::connection::Link;
+use crate::proto::{Backlog, CloseReason, Machine, TotalLag, policy};
+
+/// The largest number of absent peers with a backlog. Each can have one entry for each document.
+const MAX_ABSENT: usize = 16;
+
+impl Hub {
+    /// Adds the new updates of a named document to all backlogs.
+    pub(in crate::net) fn track(&self, document: &Loaded) {
+        drop(self.track_locked(document));
+    }
+
+    /// Like `track`. No other thread tracks the document while the result exists.
+    fn track_locked<'a>(&self, document: &'a Loaded) -> MutexGuard<'a, u64> {
+        let mut tracked = document.tracked.lock();
+        let (name, now) = (document.name.as_str(), self.started.elapsed());
+        let updates = document.read(|engine| engine.vector().len());
+        let news = updates.saturating_sub(std::mem::replace(&mut *tracked, updates));
+        self.each_link(|link| {
+            let peer = link.substreams.mux().engine(name).map(|substream| substream.peer);
+            let measured = peer.and_then(|peer| document.read(|engine| engine.standing(peer, now)));
+            policy::track(&mut self.port(link), name, news, measured);
+        });
+        if news > 0 {
+            for (_, backlog) in self.absent.lock().iter_mut().filter(|(peer, _)| self.may_see(peer, name)) {
+                backlog.changed(self.key_of(name), news, now);
+            }
+        }
+        tracked
+    }
+
+    /// Notes that a peer has a document with this state hash.
+    pub(super) fn confirm(&self, link: &Link, name: &str, state: u64) {
+        let document = self.find(name);
+        // A change after the check below is tracked after the confirmation.
+        let _tracked = document.as_ref().map(|document| self.track_locked(document));
+        if let Some(document) = &document {
+            document.compared(state);
+        }
+        if document.as_ref().is_none_or(|document| document.read(Machine::state_hash) == state) {
+            link.substreams.backlog.lock().equal(&self.key_of(name), self.started.elapsed());
+        }
+    }
+
+    /// Ends the exchange of a document that this host no longer has.
+    pub(in crate::net) fn forgotten(&self, name: &str) {
+        let (key, now) = (self.key_of(name), self.started.elapsed());
+        self.each_link(|link| {
+            link.substreams.close(name, CloseReason::Absent);
+            link.substreams.backlog.lock().equal(&key, now);
+        });
+        self.absent.lock().values_mut().for_each(|backlog| backlog.equal(&key, now));
+    }
+
+    /// Gives a new link the backlog of its peer.
+    pub(in crate::net) fn resume_backlog(&self, link: &Link) {
+        let backlog = self.absent.lock().remove(&link.name);
+        if let Some(mut backlog) = backlog {
+            backlog.restart();
+            *link.substreams.backlog.lock() = backlog;
+        }
+    }
+
+    /// Keeps the backlog of a lost peer that keeps all documents. With few links, links to running peers end all the time.
+    pub(super) fn keep_backlog(&self, link: &Link) {
+        let keeps_all = link.substreams.mux().peer_keeps_all() == Some(true);
+        if !keeps_all || self.few_links || self.is_linked(Some(&link.name), None) {
+            return;
+        }
+        let backlog = std::mem::take(&mut *link.substreams.backlog.lock());
+        let mut absent = self.absent.lock();
+        if absent.len() >= MAX_ABSENT {
+            absent.pop_first();
+        }
+        absent.insert(link.name.clone(), backlog);
+    }
+
+    /// Returns the lag of each peer in named documents, by name.
+    pub(in crate::net) fn lags(&self) -> BTreeMap<String, TotalLag> {
+        let (now, retired) = (self.started.elapsed(), self.retired().clone());
+        let mut absent = self.absent.lock();
+        absent.retain(|name, _| !retired.contains(name));
+        let mut lags: BTreeMap<_, _> =
+            absent.iter().map(|(name, backlog)| (name.clone(), backlog.total(now))).collect();
+        drop(absent);
+        self.each_link(|link| _ = lags.insert(link.name.clone(), link.substreams.backlog.lock().total(now)));
+        lags
+    }
+
+    /// Returns whether a present or former peer has confirmed all data of a document.
+    pub(in crate::net) fn is_confirmed(&self, name: &str) -> bool {
+        let key = self.key_of(name);
+        let has = |peer: &str, backlog: &Backlog| {
+            backlog.is_compared() && !backlog.lacks(&key) && self.may_see(peer, name)
+        };
+        let mut is_confirmed = self.absent.lock().iter().any(|(peer, backlog)| has(peer, backlog));
+        self.each_link(|link| {
+            let takes = link.substreams.mux().peer_takes(name);
+            is_confirmed |= takes && has(&link.name, &link.substreams.backlog.lock());
+        });
+        is_confirmed
+    }
+}

@@ -1,0 +1,95 @@
+//! Decides whether a host that keeps all documents has those of its peers.
+
+use super::readiness::Reason;
+
+/// The progress of a host since its start.
+#[derive(Debug, Default)]
+pub(in crate::net) struct Join {
+    started_empty: bool,
+    /// Whether the host was ready because no peer answered.
+    was_alone: bool,
+    /// Whether a peer had documents that the host lacked.
+    was_behind: bool,
+    /// Whether the host has had everything once. Later links are no reason to keep requests away from it.
+    is_over: bool,
+}
+
+/// The links of a host at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::net) struct Sight {
+    /// The number of linked hosts, and of those whose comparison still runs.
+    pub(in crate::net) hosts: usize,
+    pub(in crate::net) comparing: usize,
+    /// The highest number of documents that one of them has more of.
+    pub(in crate::net) missing: usize,
+    /// Whether one of them had a document that this host did not have at all.
+    pub(in crate::net) found_new: bool,
+    /// Whether known peers are neither linked nor found to be down.
+    pub(in crate::net) awaits_peers: bool,
+}
+
+impl Join {
+    pub(in crate::net) fn new(started_empty: bool) -> Self {
+        Self { started_empty, ..Self::default() }
+    }
+
+    /// Returns the reason for a host that lacks documents, or that cannot know yet.
+    pub(in crate::net) fn check(&mut self, sight: Sight) -> Option<Reason> {
+        if self.is_over {
+            return (sight.missing > 0).then_some(Reason::CatchingUp);
+        }
+        self.was_behind |= sight.found_new;
+        // An empty host needs the answer of each peer, because the first one may be empty too.
+        let awaits_peers = sight.awaits_peers && (self.started_empty || sight.hosts == 0);
+        if !awaits_peers && sight.comparing == 0 && sight.missing == 0 {
+            self.was_alone |= sight.hosts == 0;
+            self.is_over = match sight.hosts {
+                0 => !self.started_empty && !self.was_behind,
+                _ => true,
+            };
+            return None;
+        }
+        if self.was_alone && !self.was_behind {
+            // The first host of a cluster stays ready when an empty one joins.
+            return None;
+        }
+        Some(if self.started_empty { Reason::Joining } else { Reason::Behind { documents: sight.missing } })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIALLING: Sight = Sight { awaits_peers: true, ..ALONE };
+    const ALONE: Sight = Sight { hosts: 0, comparing: 0, missing: 0, found_new: false, awaits_peers: false };
+    const COMPARING: Sight = Sight { hosts: 1, comparing: 1, ..ALONE };
+    const LACKING: Sight = Sight { hosts: 1, missing: 7, found_new: true, ..ALONE };
+    const EQUAL: Sight = Sight { hosts: 1, ..ALONE };
+
+    fn ready(started_empty: bool, sights: &[Sight]) -> Vec<bool> {
+        let mut join = Join::new(started_empty);
+        sights.iter().map(|sight| join.check(*sight).is_none_or(|reason| !reason.blocks())).collect()
+    }
+
+    #[test]
+    fn a_host_is_ready_after_it_had_everything_once() {
+        for started_empty in [true, false] {
+            let answers = ready(started_empty, &[DIALLING, COMPARING, LACKING, EQUAL, LACKING]);
+            assert_eq!(answers, [false, false, false, true, true]);
+        }
+    }
+
+    #[test]
+    fn an_interrupted_or_late_join_is_no_complete_one() {
+        assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, true, false, true]);
+        assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
+        assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
+    }
+
+    #[test]
+    fn only_an_empty_host_waits_for_a_second_peer() {
+        let one_of_two = Sight { awaits_peers: true, ..EQUAL };
+        assert_eq!((ready(true, &[one_of_two]), ready(false, &[one_of_two])), (vec![false], vec![true]));
+    }
+}

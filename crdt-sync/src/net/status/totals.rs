@@ -1,0 +1,68 @@
+//! Sums over the documents of a host.
+
+use super::conflicts::ConflictCounts;
+use crate::proto::{Counters, LimitUse, PeerState, Status};
+
+/// The figures of documents that do not depend on a connection.
+#[derive(Clone, Debug, Default)]
+pub(in crate::net) struct Totals {
+    pub(in crate::net) counters: Counters,
+    pub(in crate::net) conflicts: ConflictCounts,
+    pub(in crate::net) updates: u64,
+    pub(in crate::net) unreadable: usize,
+    /// The highest use of each limit.
+    pub(in crate::net) limits: Vec<LimitUse>,
+    pub(in crate::net) store_cloned: bool,
+}
+
+impl Totals {
+    pub(in crate::net) fn of(status: &Status, conflicts: ConflictCounts) -> Self {
+        let Status { counters, updates, unreadable, store_cloned, .. } = *status;
+        Self { counters, conflicts, updates, unreadable, limits: status.limits.clone(), store_cloned }
+    }
+
+    pub(in crate::net) fn add(&mut self, other: &Self) {
+        self.counters.add(&other.counters);
+        self.conflicts.add(&other.conflicts);
+        self.updates += other.updates;
+        self.unreadable += other.unreadable;
+        self.store_cloned |= other.store_cloned;
+        for theirs in &other.limits {
+            match self.limits.iter_mut().find(|ours| ours.limit == theirs.limit) {
+                Some(ours) if ours.share() < theirs.share() => *ours = *theirs,
+                Some(_) => {}
+                None => self.limits.push(*theirs),
+            }
+        }
+    }
+
+    /// Writes the sums into a status. `unstored` is the number of updates that the store lacks.
+    pub(in crate::net) fn fill(self, status: &mut Status, unstored: u64) {
+        (status.counters, status.updates, status.unreadable) = (self.counters, self.updates, self.unreadable);
+        (status.limits, status.store_cloned) = (self.limits, self.store_cloned);
+        status.durable = status.durable.map(|_| self.updates.saturating_sub(unstored));
+    }
+}
+
+/// Adds the figures of a loaded document that end with its engine.
+pub(in crate::net) fn add_loaded(sum: &mut Status, document: Status) {
+    sum.replicas = sum.replicas.max(document.replicas);
+    sum.log_len += document.log_len;
+    sum.log_bytes += document.log_bytes;
+    sum.partial |= document.partial;
+    sum.frozen |= document.frozen;
+    sum.held += document.held;
+    sum.held_bytes += document.held_bytes;
+    sum.donor_walks += document.donor_walks;
+    sum.guests.extend(document.guests);
+    for theirs in document.peers {
+        let Some(ours) = sum.peers.iter_mut().find(|peer| peer.name == theirs.name) else { continue };
+        ours.lag_bytes = ours.lag_bytes.map(|bytes| bytes + theirs.lag_bytes.unwrap_or(0));
+        ours.missing_updates =
+            ours.missing_updates.map(|updates| updates + theirs.missing_updates.unwrap_or(0));
+        ours.too_large = ours.too_large.max(theirs.too_large);
+        if ours.state == PeerState::Live && theirs.state == PeerState::Reconciling {
+            ours.state = theirs.state;
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The named documents in which this host and one peer may differ.
+//!
+//! The comparison at the start of a link has no last frame, because equal ranges get no answer. A host therefore sends a
+//! *fence* behind its ranges: a range with a wrong hash, which every peer answers. The stream keeps the order. So the
+//! comparison is complete when all fences are answered. Hosts of version 0.1.1 answer them too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::digest::{Key, Range};
+use crate::proto::status::PeerStatus;
+
+/// The range of a fence. It almost never has a document.
+pub(super) const FENCE: Range = Range { depth: 8, prefix: u32::MAX };
+/// The largest number of ranges that one comparison asks for. A million documents need a sixteenth of it.
+const MAX_ASKED: usize = 1 << 20;
+/// If no missing document arrives for this long, the hosts compare again. The peer may have forgotten the document.
+const STALLED: Duration = Duration::from_secs(30);
+
+/// The documents that one peer lacks, and those that this host lacks. It outlives a link.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    /// Documents with data that the peer has not confirmed.
+    unconfirmed: BTreeMap<Key, Lag>,
+    /// The same from before the running comparison.
+    earlier: BTreeMap<Key, Lag>,
+    /// Documents of which the comparison found that the peer may have more.
+    missing: BTreeSet<Key>,
+    /// Whether the comparison found a document that this host did not have at all.
+    found_new: bool,
+    /// The time at which `missing` last changed.
+    progressed: Duration,
+    /// The ranges whose digests this host has or has asked for.
+    asked: BTreeSet<(u8, u32)>,
+    /// The number of fences without an answer. `None` until the first one.
+    fences: Option<usize>,
+    /// Whether later changes do not count, because the host stops.
+    is_final: bool,
+}
+
+/// The data of one document that a peer has not confirmed.
+#[derive(Clone, Copy, Debug)]
+struct Lag {
+    since: Duration,
+    /// At least one, while the number is not known.
+    updates: u64,
+    /// Whether the peer does not take the document, so that waiting does not help.
+    is_refused: bool,
+}
+
+/// The sum of the data that a peer has not confirmed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TotalLag {
+    pub(crate) documents: usize,
+    pub(crate) updates: u64,
+    /// The age of the oldest change.
+    pub(crate) age: Option<Duration>,
+}
+
+impl Backlog {
+    /// Forgets the last comparison. The ages of unconfirmed changes stay.
+    pub(crate) fn restart(&mut self) {
+        let mut earlier = std::mem::take(&mut self.earlier);
+        earlier.append(&mut self.unconfirmed);
+        *self = Self { earlier, found_new: self.found_new, is_final: self.is_final, ..Self::default() };
+    }
+
+    /// Returns whether to ask for the peer's digests of a range. The answer is `true` at most once.
+    pub(super) fn ask(&mut self, range: Range) -> bool {
+        let has_room = self.asked.len() < MAX_ASKED;
+        !self.is_compared() && range != FENCE && has_room && self.asked.insert((range.depth, range.prefix))
+    }
+
+    pub(super) fn fence_sent(&mut self) {
+        *self.fences.get_or_insert(0) += 1;
+    }
+
+    pub(super) fn fence_answered(&mut self) {
+        self.fences = self.fences.map(|fences| fences.saturating_sub(1));
+        if self.is_compared() {
+            (self.earlier, self.asked) = Default::default();
+        }
+    }
+
+    /// Notes that the peer may lack data of a document.
+    pub(super) fn peer_lacks(&mut self, key: Key, now: Duration) {
+        self.lag_of(key, now).is_refused = false;
+    }
+
+    /// Notes that this host may lack data of a document, or all of it.
+    pub(super) fn host_lacks(&mut self, key: Key, is_new: bool, now: Duration) {
+        if !self.is_compared() {
+            self.missing.insert(key);
+            self.found_new |= is_new;
+            self.progressed = now;
+        }
+    }
+
+    /// Notes new updates of a document that has no engine connected to the peer.
+    pub(crate) fn changed(&mut self, key: Key, updates: u64, now: Duration) {
+        if !self.is_final {
+            let known = self.unconfirmed.get(&key).or(self.earlier.get(&key)).map_or(0, |lag| lag.updates);
+            self.lag_of(key, now).updates = known + updates;
+        }
+    }
+
+    /// Takes the lag of a document from its engine.
+    pub(super) fn measured(&mut self, key: Key, peer: &PeerStatus, has_all: bool, now: Duration) {
+        if has_all {
+            self.received(&key, now);
+        }
+        let updates = peer.lag_updates.unwrap_or(1);
+        if updates == 0 {
+            self.delivered(&key);
+        } else if !self.is_final || self.lacks(&key) {
+            let lag = self.lag_of(key, now);
+            lag.updates = updates;
+            // Only a peer that is served from the log has an exact age.
+            if let (Some(age), Some(_)) = (peer.lag, peer.lag_bytes) {
+                lag.since = now.saturating_sub(age);
+            }
+        }
+    }
+
+    /// Notes that both hosts have the same document, or that this host no longer has it.
+    pub(crate) fn equal(&mut self, key: &Key, now: Duration) {
+        self.delivered(key);
+        self.received(key, now);
+    }
+
+    /// Notes that the hosts do not exchange a document, or only in one direction.
+    pub(super) fn refused(&mut self, key: &Key, now: Duration) {
+        self.received(key, now);
+        if let Some(lag) = self.unconfirmed.get_mut(key) {
+            lag.is_refused = true;
+        }
+    }
+
+    /// Ignores later changes. A host that stops hands over its present data only.
+    pub(crate) fn finish(&mut self) {
+        self.is_final = true;
+    }
+
+    /// Returns the missing documents if none has arrived for a long time.
+    pub(super) fn stalled(&mut self, now: Duration) -> Option<BTreeSet<Key>> {
+        let is_stalled = self.is_compared() && !self.missing.is_empty() && now >= self.progressed + STALLED;
+        is_stalled.then(|| std::mem::take(&mut self.missing))
+    }
+
+    /// Returns whether all differences from the start of the link are known.
+    pub(crate) fn is_compared(&self) -> bool {
+        self.fences == Some(0)
+    }
+
+    /// Returns the number of documents of which the peer had more at the start of the link.
+    pub(crate) fn missing(&self) -> usize {
+        self.missing.len()
+    }
+
+    /// Returns whether the peer had a document that this host did not have at all.
+    pub(crate) fn found_new(&self) -> bool {
+        self.found_new
+    }
+
+    /// Returns whether the peer has all documents that it takes.
+    pub(crate) fn is_delivered(&self) -> bool {
+        self.is_compared() && self.unconfirmed.values().all(|lag| lag.is_refused)
+    }
+
+    /// Returns whether the peer is known to lack data of a document.
+    pub(crate) fn lacks(&self, key: &Key) -> bool {
+        self.unconfirmed.contains_key(key) || self.earlier.contains_key(key)
+    }
+
+    pub(crate) fn total(&self, now: Duration) -> TotalLag {
+        let lags = || self.unconfirmed.values().chain(self.earlier.values());
+        TotalLag {
+            documents: lags().count(),
+            updates: lags().map(|lag| lag.updates).sum(),
+            age: lags().map(|lag| now.saturating_sub(lag.since)).max(),
+        }
+    }
+
+    fn lag_of(&mut self, key: Key, now: Duration) -> &mut Lag {
+        let new = self.earlier.remove(&key).unwrap_or(Lag { since: now, updates: 1, is_refused: false });
+        self.unconfirmed.entry(key).or_insert(new)
+    }
+
+    fn delivered(&mut self, key: &Key) {
+        self.unconfirmed.remove(key);
+        self.earlier.remove(key);
+    }
+
+    fn received(&mut self, key: &Key, now: Duration) {
+        if self.missing.remove(key) {
+            self.progressed = now;
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The state of one substream.
+
+use super::PART;
+use super::frame::{Frame, Terms};
+
+pub(super) struct Substream<P> {
+    /// The number of this side, or that of the peer if only the peer opened the conversation.
+    pub(super) number: u64,
+    /// The other number, if both sides opened it.
+    pub(super) alias: Option<u64>,
+    pub(super) ours: Half,
+    pub(super) theirs: Half,
+    /// Set while the engine is connected.
+    pub(super) peer: Option<P>,
+    pub(super) is_ready: bool,
+    /// Whether one side had no room for the document.
+    pub(super) is_declined: bool,
+    /// The rest of a long frame, and how many bytes of it have been sent.
+    pub(super) rest: Option<(Vec<u8>, usize)>,
+    /// The first parts of a long frame from the peer.
+    pub(super) parts: Vec<u8>,
+    /// Whether a program uses the document, here or at the peer.
+    pub(super) is_used: bool,
+    /// Whether the conversation counts as a comparison.
+    pub(super) is_compared: bool,
+    /// Set if another conversation follows this one.
+    pub(super) again: Option<Terms>,
+}
+
+/// The last message of one side in a conversation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Half {
+    Nothing,
+    Open,
+    Closed,
+}
+
+impl<P> Substream<P> {
+    pub(super) fn new(number: u64, ours: Half, theirs: Half, terms: Terms) -> Self {
+        Self {
+            number,
+            alias: None,
+            ours,
+            theirs,
+            peer: None,
+            is_ready: false,
+            is_declined: false,
+            rest: None,
+            parts: Vec::new(),
+            is_used: terms.is_used,
+            is_compared: !terms.is_used,
+            again: None,
+        }
+    }
+
+    /// Returns the next part of a long frame.
+    pub(super) fn next_part(&mut self) -> Option<Vec<u8>> {
+        let (frame, sent) = self.rest.as_mut()?;
+        let (number, begin) = (self.number, *sent);
+        *sent = (begin + PART).min(frame.len());
+        let bytes = &frame[begin..*sent];
+        if *sent < frame.len() {
+            return Some(Frame::Part { number, bytes }.encode());
+        }
+        let last = Frame::Inner { number, bytes }.encode();
+        self.rest = None;
+        Some(last)
+    }
+}

@@ -1,0 +1,344 @@
+//! The decisions of a host about one link: when it opens, answers and closes substreams.
+//!
+//! The driver and the simulator both call these functions (I17). They hold no lock while they read a document.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::backlog::{Backlog, FENCE};
+use super::digest::{Answer, Digest, Key, Range, compare, plan};
+use super::mux::{CloseReason, Mux, MuxEvent, Terms};
+use crate::proto::error::PeerError;
+use crate::proto::machine::Machine;
+use crate::proto::peer_id::PeerId;
+use crate::proto::status::PeerStatus;
+use crate::proto::time::Now;
+
+/// After a fault, the hosts wait this long before they try the document again.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The same if one of them had no memory for the document, and no other substream has ended.
+pub(crate) const RESUME_AFTER: Duration = Duration::from_secs(1);
+
+/// One link of a host, and the documents of the host as the peer may see them.
+pub(crate) trait Port {
+    /// The connection of an engine to the peer.
+    type Peer: Clone;
+
+    fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R;
+    fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R;
+    fn now(&self) -> Duration;
+    fn key_of(&self, name: &str) -> Key;
+    fn name_of(&self, key: &Key) -> Option<String>;
+    /// Returns the digests of the visible documents among these, sorted.
+    fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest>;
+    /// Returns `None` if the host lacks the document, or if the peer may not see it.
+    fn terms(&self, name: &str) -> Option<Terms>;
+    fn state_of(&self, name: &str) -> Option<u64>;
+    /// Returns the names of the documents in memory.
+    fn loaded(&self) -> Vec<String>;
+    /// Lets the next change of a loaded document call [`changed`] for each link.
+    fn watch(&mut self, name: &str);
+    /// Disconnects an engine. Returns whether one side could only read.
+    fn detach(&mut self, peer: Self::Peer) -> bool;
+    /// Calls [`Backlog::equal`] if the document still has this state hash.
+    fn confirm(&mut self, name: &str, state: u64);
+}
+
+/// The work that remains for the host after a frame.
+pub(crate) enum Action<'a, P> {
+    Nothing,
+    /// Load the document if [`admit`](super::residence::admit) allows it, and call [`Mux::begin`]. Otherwise close the
+    /// substream.
+    Attach(Arc<str>, Terms),
+    /// Pass the data to the engine of this peer.
+    Deliver(P, Payload<'a>),
+    /// Call [`Mux::resume`] after [`RESUME_AFTER`].
+    Resume,
+    /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
+    Retry(Arc<str>, &'a str),
+}
+
+/// Data for an engine.
+pub(crate) enum Payload<'a> {
+    Frame(&'a [u8]),
+    Long(Vec<u8>),
+    Datagram(&'a [u8]),
+}
+
+impl Payload<'_> {
+    pub(crate) fn deliver(&self, engine: &mut Machine, peer: PeerId, now: Now) -> Result<(), PeerError> {
+        match self {
+            Self::Frame(bytes) => engine.handle_frame(peer, bytes, now),
+            Self::Long(bytes) => engine.handle_frame(peer, bytes, now),
+            Self::Datagram(bytes) => engine.handle_datagram(peer, bytes, now),
+        }
+    }
+}
+
+/// Processes a frame of the peer.
+///
+/// # Errors
+/// If the peer breaks a rule of the link.
+pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Action<'a, H::Peer>, PeerError> {
+    match port.mux(|mux| mux.handle(frame))? {
+        MuxEvent::Nothing => {}
+        MuxEvent::Greeted => greet(port),
+        MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
+        MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
+        MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(port, key)),
+        MuxEvent::Asked(name, theirs) => {
+            note_request(port, &name);
+            return Ok(Action::Attach(name, theirs));
+        }
+        MuxEvent::Frame(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Frame(bytes))),
+        MuxEvent::Long(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Long(bytes))),
+        MuxEvent::Datagram(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Datagram(bytes))),
+        MuxEvent::Ended(name, peer, reason) => {
+            let is_restricted = peer.is_some_and(|peer| port.detach(peer));
+            return Ok(handle_close(port, name, reason, is_restricted));
+        }
+    }
+    Ok(Action::Nothing)
+}
+
+/// Opens a substream, if this host has the document and the peer may see it.
+pub(crate) fn open(port: &mut impl Port, name: &str) {
+    if let Some(terms) = port.terms(name) {
+        port.mux(|mux| mux.open(name, terms));
+    }
+}
+
+/// Opens a substream for a changed document, if the peer has the document.
+pub(crate) fn changed(port: &mut impl Port, name: &str) {
+    if let Some(terms) = port.terms(name) {
+        port.mux(|mux| mux.changed(name, terms));
+    }
+}
+
+/// Connects the engine of a document to the peer, on the terms of this host.
+pub(crate) fn connect(engine: &mut Machine, peer: PeerId, name: &str, ours: Terms, now: Now) {
+    if ours.is_read_only {
+        engine.connected_guest(peer, name, false, now);
+    } else {
+        engine.connected(peer, name, now);
+    }
+}
+
+/// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.
+pub(crate) fn close_idle(port: &mut impl Port, name: &str, state: u64) -> bool {
+    let was_open = port.mux(|mux| mux.close(name, CloseReason::Idle(state)));
+    if was_open {
+        watch_from(port, name, state);
+    }
+    was_open
+}
+
+/// Updates the backlog of a loaded document, which has this many new updates. `measured` is from
+/// [`Machine::standing`], if the engine is connected to the peer.
+pub(crate) fn track(port: &mut impl Port, name: &str, news: u64, measured: Option<(PeerStatus, bool)>) {
+    let (key, now) = (port.key_of(name), port.now());
+    if let Some((peer, has_all)) = measured {
+        port.backlog(|backlog| backlog.measured(key, &peer, has_all, now));
+    } else if news > 0 && port.mux(|mux| mux.peer_takes(name)) && port.terms(name).is_some() {
+        port.backlog(|backlog| backlog.changed(key, news, now));
+    }
+}
+
+/// Compares the documents again if missing ones do not arrive. Call it about once a second.
+pub(crate) fn tick(port: &mut impl Port) {
+    let now = port.now();
+    let Some(missing) = port.backlog(|backlog| backlog.stalled(now)) else { return };
+    if port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
+        port.backlog(Backlog::restart);
+        compare_all(port);
+        return;
+    }
+    fence(port);
+    for key in missing {
+        if port.name_of(&key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))) {
+            port.backlog(|backlog| backlog.host_lacks(key, false, now));
+        }
+    }
+}
+
+/// Starts to compare the documents of the two hosts.
+fn greet(port: &mut impl Port) {
+    let loaded = port.loaded();
+    // The peer has no substream for documents that do not differ. The next change opens one.
+    for name in &loaded {
+        port.watch(name);
+    }
+    let (keeps_all, theirs, dialled) =
+        port.mux(|mux| (mux.keeps_all(), mux.peer_keeps_all(), mux.has_dialled()));
+    if !keeps_all {
+        let digests = port.digests(Range::ALL.keys());
+        port.mux(|mux| mux.tell(&digests));
+        fence(port);
+    } else if theirs == Some(false) {
+        fence(port);
+    } else if dialled {
+        compare_all(port);
+    }
+    // The peer may not have these documents yet, so it must learn which ones are in use.
+    for name in &loaded {
+        if port.terms(name).is_some_and(|terms| terms.is_used) {
+            open(port, name);
+        }
+    }
+}
+
+fn compare_all(port: &mut impl Port) {
+    let hash = Range::ALL.hash(&port.digests(Range::ALL.keys()));
+    port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(Range::ALL, hash)])]));
+    fence(port);
+}
+
+fn fence(port: &mut impl Port) {
+    port.backlog(Backlog::fence_sent);
+    port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
+}
+
+/// Answers the ranges that differ. Digests alone would tell only the peer of the differences. So this host also asks
+/// for those of the peer.
+fn handle_ranges(port: &mut impl Port, ranges: &[(Range, u64)]) {
+    let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
+    let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
+    let Some((first, last)) = first.zip(last) else { return };
+    let mut answers = compare(&port.digests(first..=last), ranges);
+    let mut asked = Vec::new();
+    for answer in &answers {
+        if let Answer::Digests(range, own) = answer
+            && port.backlog(|backlog| backlog.ask(*range))
+        {
+            asked.push((*range, range.hash(own)));
+        }
+    }
+    if !asked.is_empty() {
+        answers.push(Answer::Ranges(asked));
+    }
+    let continues =
+        ranges[0].0 == Range::ALL || answers.iter().any(|answer| matches!(answer, Answer::Ranges(_)));
+    port.mux(|mux| mux.answer(answers));
+    if continues && !port.backlog(|backlog| backlog.is_compared()) {
+        fence(port);
+    }
+}
+
+/// Opens substreams for the documents that differ from those of the peer.
+fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest]) {
+    if range == Some(FENCE) {
+        return port.backlog(Backlog::fence_answered);
+    }
+    // A comparison has thousands of these frames, so each reads only its own documents.
+    let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
+    let own = match range {
+        Some(range) => port.digests(range.keys()),
+        None => keys.iter().flat_map(|key| port.digests(*key..=*key)).collect(),
+    };
+    let (plan, now) = (plan(&own, range, theirs), port.now());
+    port.backlog(|backlog| {
+        // This host needs not ask for these digests any more.
+        range.into_iter().for_each(|range| _ = backlog.ask(range));
+        plan.open
+            .iter()
+            .filter(|key| keys.contains(*key))
+            .for_each(|key| backlog.host_lacks(*key, false, now));
+    });
+    // The equal documents have the order of the digests.
+    let mut same = plan.same.iter().peekable();
+    for (key, state) in theirs {
+        if let Some(name) = same.next_if_eq(&key).and_then(|key| port.name_of(key)) {
+            port.mux(|mux| mux.shares(&name));
+            port.confirm(&name, *state);
+            watch_from(port, &name, *state);
+        }
+    }
+    for key in plan.open {
+        open_differing(port, key);
+    }
+    if port.mux(|mux| mux.keeps_all()) && !plan.missing.is_empty() {
+        port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, true, now)));
+        port.mux(|mux| mux.want(&plan.missing));
+    }
+}
+
+/// Opens a substream for a document of which the peer has another state, or none.
+fn open_differing(port: &mut impl Port, key: Key) {
+    let Some(name) = port.name_of(&key) else { return };
+    let Some(terms) = port.terms(&name) else { return };
+    let now = port.now();
+    port.backlog(|backlog| backlog.peer_lacks(key, now));
+    port.mux(|mux| {
+        mux.shares(&name);
+        mux.open(&name, terms);
+    });
+}
+
+/// A host that keeps only some documents gets no digests. It learns of a difference when the peer opens a substream.
+fn note_request(port: &mut impl Port, name: &str) {
+    if port.mux(|mux| mux.keeps_all())
+        || port.backlog(|backlog| backlog.is_compared())
+        || port.terms(name).is_none()
+    {
+        return;
+    }
+    let (key, now) = (port.key_of(name), port.now());
+    port.backlog(|backlog| {
+        backlog.peer_lacks(key, now);
+        backlog.host_lacks(key, false, now);
+    });
+}
+
+/// Ends a substream that the peer has closed. Opens another one if the two documents differ. If one side may only
+/// read, they can differ forever.
+fn handle_close<'a, H: Port>(
+    port: &mut H,
+    name: Arc<str>,
+    reason: CloseReason<'a>,
+    is_restricted: bool,
+) -> Action<'a, H::Peer> {
+    let (key, now, state) = (port.key_of(&name), port.now(), port.state_of(&name));
+    port.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
+    let Some(state) = state else {
+        if reason == CloseReason::Later {
+            // The peer offers the document again. Deferred documents of this host need the timer.
+            return Action::Resume;
+        }
+        port.backlog(|backlog| backlog.equal(&key, now));
+        return Action::Nothing;
+    };
+    match reason {
+        CloseReason::Idle(theirs) if theirs == state => port.confirm(&name, state),
+        CloseReason::Idle(_) if !is_restricted => {
+            open(port, &name);
+            return Action::Nothing;
+        }
+        CloseReason::Absent if !port.mux(|mux| mux.peer_takes(&name)) || port.terms(&name).is_none() => {
+            port.backlog(|backlog| backlog.equal(&key, now));
+        }
+        CloseReason::Idle(_) | CloseReason::Absent => port.backlog(|backlog| backlog.refused(&key, now)),
+        CloseReason::Later => {
+            if let Some(terms) = port.terms(&name) {
+                port.mux(|mux| mux.defer(&name, terms));
+            }
+            return Action::Resume;
+        }
+        CloseReason::Fault(text) => {
+            port.backlog(|backlog| backlog.refused(&key, now));
+            return Action::Retry(name, text);
+        }
+    }
+    watch_from(port, &name, state);
+    Action::Nothing
+}
+
+/// Opens another substream with the next change of the document after this state.
+fn watch_from(port: &mut impl Port, name: &str, state: u64) {
+    port.watch(name);
+    // An update that came before this line opens no substream by itself.
+    if port.state_of(name) != Some(state) {
+        changed(port, name);
+    }
+}

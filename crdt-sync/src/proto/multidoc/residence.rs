@@ -1,0 +1,116 @@
+//! The decisions of a host about one named document: when it is loaded, offered to peers and evicted.
+//!
+//! The driver and the simulator both call these functions (I17).
+
+use std::time::Duration;
+
+use super::mux::CloseReason;
+use crate::proto::config::Config;
+
+/// The interval between two searches for idle documents.
+pub(crate) const SWEEP: Duration = Duration::from_millis(200);
+/// A substream of a document that no program uses ends after this time without changes.
+const COMPARED_IDLE: Duration = Duration::from_secs(1);
+/// The number of documents from which on peers cannot add more.
+const MAX_DOCUMENTS: usize = 1_000_000;
+
+/// Bytes of recent updates in memory for each named document.
+const LOG_BYTES: usize = 256 << 10;
+
+/// Bytes of records in the store for each named document. A start replays them.
+const STORE_LOG_BYTES: usize = 64 << 10;
+
+/// The documents that a host takes from its peers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    pub(crate) keeps_all: bool,
+    pub(crate) documents: usize,
+    /// Whether the loaded documents take all memory that they may.
+    pub(crate) is_full: bool,
+}
+
+/// The use of a loaded document.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// The time without an access, an update or a new peer.
+    pub(crate) idle: Duration,
+    /// The idle time after which a document that a program has used leaves memory.
+    pub(crate) rest_after: Duration,
+    /// Whether a program has read or written it since it was loaded.
+    pub(crate) was_visited: bool,
+    /// Whether it has a handle or a peer.
+    pub(crate) is_held: bool,
+    /// Whether this process has the only copy of an update, because there is no lasting store.
+    pub(crate) is_only_copy: bool,
+    /// As [`Room::is_full`].
+    pub(crate) is_full: bool,
+}
+
+/// The links on which a host opens a substream after an input of an engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Nobody,
+    /// The peers that have the document.
+    Holders,
+    /// All peers that may see it.
+    Everybody,
+}
+
+impl Usage {
+    /// Returns whether to close a substream of a settled document. `is_used` tells whether a program on either side
+    /// uses the document.
+    pub(crate) fn closes(&self, is_used: bool) -> bool {
+        self.idle >= self.rest_after || !is_used && (self.is_full || self.idle >= COMPARED_IDLE)
+    }
+
+    /// Returns whether the document leaves memory, as soon as the store has all of it.
+    pub(crate) fn evicts(&self) -> bool {
+        // A document that no program has used was only compared.
+        let is_recent = self.was_visited && self.idle < self.rest_after;
+        !self.is_held && !is_recent && !self.is_only_copy
+    }
+}
+
+impl Reach {
+    /// `is_news` is a change that a peer without a substream lacks. `seeks_members` tells that the engine waits for
+    /// linked members. `lacks_peers` tells that a write lacked rights, which silent hosts give in a new substream.
+    pub(crate) fn of(is_news: bool, seeks_members: bool, lacks_peers: bool) -> Self {
+        match (lacks_peers, is_news || seeks_members) {
+            (true, _) => Self::Everybody,
+            (false, true) => Self::Holders,
+            (false, false) => Self::Nobody,
+        }
+    }
+}
+
+/// Decides whether to load a document for a peer. `is_known` tells whether the store has it.
+///
+/// # Errors
+/// The answer for the peer.
+pub(crate) fn admit(is_known: bool, room: Room) -> Result<(), CloseReason<'static>> {
+    if !is_known && !room.keeps_all {
+        return Err(CloseReason::Absent);
+    }
+    if room.is_full || !is_known && room.documents >= MAX_DOCUMENTS {
+        return Err(CloseReason::Later);
+    }
+    Ok(())
+}
+
+/// Returns the configuration of a named document.
+pub(crate) fn named_config(config: &Config) -> Config {
+    let config = config.clone();
+    // At least one update must fit.
+    let log_bytes = config.log_bytes.min(LOG_BYTES.max(config.max_update_bytes));
+    Config {
+        // The document of the empty name keeps the member list. An engine without a name keeps none.
+        name: String::new(),
+        // The links belong to the host.
+        few_links: false,
+        // Substreams lose no frames, and their ends compare the documents too. Thousands of them are open at once.
+        exchange_every: config.exchange_every.saturating_mul(4).min(config.exchange_every_idle),
+        log_bytes,
+        store_log_bytes: config.store_log_bytes.min(STORE_LOG_BYTES),
+        ..config
+    }
+}
