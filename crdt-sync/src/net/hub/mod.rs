@@ -46,7 +46,7 @@ use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
 use crate::proto::Backlog;
 use crate::proto::PeerError;
-use crate::proto::{Batch, Machine, Now, PeerId};
+use crate::proto::{Machine, Now, PeerId};
 
 /// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
 /// of them.
@@ -209,21 +209,6 @@ impl Hub {
     /// Returns whether the loaded documents take all memory that they may.
     pub(super) fn is_full(&self) -> bool {
         self.documents.bytes() > self.net.awake_bytes
-    }
-
-    /// Returns the next batch for the store.
-    pub(super) fn next_batch(&self) -> Option<Batch> {
-        let has_root = self.has_root;
-        let poll =
-            |engine: &mut Machine, _| if has_root { engine.poll_persist() } else { engine.poll_roster() };
-        let batch = self.root.output(self, poll);
-        self.store.given(batch.is_some());
-        batch
-    }
-
-    /// Adds to the batch. Returns whether more pieces of a state follow.
-    pub(super) fn extend_batch(&self, batch: &mut Batch) -> bool {
-        self.root.output(self, |engine, _| engine.extend_persist(batch))
     }
 
     /// Closes a link whose peer broke a rule, unless it is closed already.

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::net::env;
+use crate::proto::Token;
 use crate::store::StoreError;
 
 /// Whether a node can store its data.
@@ -40,8 +41,10 @@ impl fmt::Display for Health {
 pub(in crate::net) struct StoreHealth {
     failing: watch::Sender<Option<(Instant, StoreError)>>,
     open: watch::Sender<bool>,
-    /// Since when the store has been writing a batch.
-    writing: Mutex<Option<Instant>>,
+    /// Since when the writer of the named documents, and that of the other one, has waited for a commit.
+    writing: Mutex<[Option<Instant>; 2]>,
+    /// The updates of each document at the last failure, until the store has them.
+    pub(in crate::net) owed: Mutex<Vec<(String, Token)>>,
 }
 
 impl StoreHealth {
@@ -56,7 +59,6 @@ impl StoreHealth {
 
     /// Records a success or a failure. Returns whether the state or the error is new.
     pub(in crate::net) fn set(&self, failure: Option<StoreError>) -> bool {
-        self.given(false);
         self.failing.send_if_modified(|failing| match (failing.as_mut(), failure) {
             (None, None) => false,
             (Some((_, old)), Some(new)) => std::mem::replace(old, new.clone()) != new,
@@ -67,14 +69,14 @@ impl StoreHealth {
         })
     }
 
-    /// Records whether the store is writing a batch from now on.
-    pub(in crate::net) fn given(&self, batch: bool) {
-        *self.writing.lock() = batch.then(env::instant);
+    /// Records whether one of the two writers waits for a commit from now on.
+    pub(in crate::net) fn set_writing(&self, is_root: bool, is_writing: bool) {
+        self.writing.lock()[usize::from(is_root)] = is_writing.then(env::instant);
     }
 
     /// Returns how long the store has been writing the current batch.
     pub(in crate::net) fn writing(&self) -> Option<Duration> {
-        self.writing.lock().map(|since| since.elapsed())
+        self.writing.lock().iter().flatten().map(Instant::elapsed).max()
     }
 
     pub(in crate::net) fn opened(&self, open: bool) {

@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::commit::{PAUSES, commit, next_batch};
 use super::named;
-use super::named::{PAUSES, note};
-use crate::net::document::store::panicked;
+use crate::net::document::registry::DocumentGuard;
 use crate::net::env::{self, spread_below};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
-use crate::proto::{Batch, Machine, Now};
+use crate::proto::{Machine, Now};
 use crate::store::{Store, StoreError, inherit};
 
 /// How long closing a store may take after the time limit of a shutdown.
@@ -98,21 +98,15 @@ async fn overdue(hub: &Hub) {
 async fn write_root(hub: &Arc<Hub>) {
     let (mut progress, mut ended) = (hub.root.progress(), hub.ended());
     let (mut pause, mut due) = (PAUSES, env::instant());
-    let mut nears = warn_of_limits(hub, false);
     while !*ended.borrow() {
         gather(hub, due).await;
         progress.mark_unchanged();
         let next = env::instant() + hub.store_handle.wait.min(LONGEST);
-        let Some(written) = write(hub).await else {
-            note(hub, Some(panicked(&hub.store_handle.place)));
-            return;
-        };
+        let written = write(hub).await;
         let failed = written.is_err();
         if written != Ok(0) {
             due = next;
-            nears = warn_of_limits(hub, nears);
         }
-        note(hub, written.err());
         tokio::select! {
             () = sleep(spread_below(pause.failed())), if failed => {}
             changed = progress.changed(), if !failed => {
@@ -141,60 +135,16 @@ async fn gather(hub: &Hub, until: Instant) {
     }
 }
 
-/// Warns once when the version vector of this node exceeds half of a limit.
-fn warn_of_limits(hub: &Hub, warned: bool) -> bool {
-    let [replicas, runs] = hub.read(|engine| {
-        let (vector, config) = (engine.vector(), engine.config());
-        [(vector.replicas(), config.max_replicas), (vector.runs(), config.max_runs)]
-    });
-    let nears = |(found, allowed): (usize, usize)| found > allowed / 2;
-    if !warned && (nears(replicas) || nears(runs)) {
-        let (max_replicas, max_runs) = (replicas.1, runs.1);
-        tracing::warn!(
-            replicas = replicas.0,
-            max_replicas,
-            runs = runs.0,
-            max_runs,
-            "version vector near a limit"
-        );
-    }
-    nears(replicas) || nears(runs)
-}
-
 /// Writes batch after batch until nothing is left, or only updates that may gather. Without this second end,
-/// a slow disk would write all the time. Returns the number of batches, or `None` if the store panicked.
-async fn write(hub: &Arc<Hub>) -> Option<Result<usize, StoreError>> {
+/// a slow disk would write all the time. Returns the number of batches.
+async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut batches = 0;
-    while let Some(batch) = next_batch(hub).await {
-        let here = hub.clone();
-        let written = hub.store_handle.with(move |store| commit(&here, store, &batch)).await?;
-        if let Err(error) = written {
-            return Some(Err(error));
-        }
+    while let Some((batch, _)) = next_batch(hub, &hub.root).await {
+        commit(hub, vec![DocumentGuard::new(hub.root.clone())], move |store| store.commit(&batch)).await?;
         batches += 1;
-        note(hub, None);
         if hub.read(Machine::may_gather) {
             break;
         }
     }
-    Some(Ok(batches))
-}
-
-/// Returns the next batch, as full as possible. Releases the engine's lock between two pieces of a state.
-async fn next_batch(hub: &Hub) -> Option<Batch> {
-    let mut batch = hub.next_batch()?;
-    while hub.extend_batch(&mut batch) {
-        tokio::task::coop::consume_budget().await;
-    }
-    Some(batch)
-}
-
-/// Writes a batch, and tells the engine whether this succeeded.
-fn commit(hub: &Hub, store: &mut dyn Store, batch: &Batch) -> Result<(), StoreError> {
-    let written = store.commit(batch);
-    hub.input(|engine, now| match &written {
-        Ok(()) => engine.persisted(now),
-        Err(_) => engine.persist_failed(now),
-    });
-    written
+    Ok(batches)
 }
