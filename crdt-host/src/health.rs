@@ -85,6 +85,8 @@ fn peer(peer: &KnownPeer) -> Value {
         "linked": peer.state == LinkState::Up,
         "state": format!("{:?}", peer.state).to_lowercase(),
         "lag_updates": peer.lag_updates,
+        "lag_documents": peer.lag_documents,
+        "lag_seconds": peer.lag_documents.map(|_| peer.lag.unwrap_or_default().as_secs_f64()),
         "seconds_since_heard": peer.since_heard.as_ref().map(Duration::as_secs),
         "last_error": peer.last_error.as_ref().map(ToString::to_string),
     })

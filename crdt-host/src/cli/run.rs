@@ -123,10 +123,20 @@ fn warn(settings: &Settings) {
 
 /// Stops the host after its peers have all documents, or after `--stop-timeout`.
 async fn hand_over(host: &Host) -> Result<(), String> {
-    if !host.shutdown().await {
+    let report = host.drain().await;
+    if report.only_here > 0 {
+        tracing::warn!(documents = report.only_here - report.unsaved, "documents are only on this disk");
+    } else if report.is_complete {
+        tracing::info!("a peer has each document");
+    } else {
         tracing::warn!("stopped before another host or the store had all data");
     }
-    Ok(())
+    match report.unsaved {
+        0 => Ok(()),
+        lost => {
+            Err(format!("accepted writes to {lost} documents are lost: neither the disk nor a peer has them"))
+        }
+    }
 }
 
 /// Reads tokens and certificates again, and keeps those of which a file is invalid.

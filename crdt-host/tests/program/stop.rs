@@ -25,5 +25,6 @@ fn a_host_announces_its_stop_and_does_not_wait_for_a_slow_client() {
     assert_eq!(closed(&mut page), 1012, "the page connects to another host");
     assert!(host.process.wait().unwrap().success());
     assert!(host.log().contains("some requests did not end in time"), "{}", host.log());
+    assert!(host.log().contains("documents are only on this disk documents=1"), "{}", host.log());
     assert_eq!(Host::start(&dir.0, &[]).get("/documents/a"), 1);
 }
