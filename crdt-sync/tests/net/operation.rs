@@ -1,1 +1,204 @@
 //! Readiness, status, metrics and the stop of hosts with named documents.
+
+use std::time::Duration;
+
+use crdt_core::LwwMap;
+use crdt_sync::certs::Ca;
+use crdt_sync::store::{DiskFault, FaultyStore};
+use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice, Reason};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::net::documents::builder;
+use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, until};
+
+/// More than one range of a comparison holds.
+const COUNT: usize = 40;
+
+fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
+    builder(ca, name, peers).keep_all().store(FaultyStore::default())
+}
+
+/// Writes one element to each document, and waits until all of them rest.
+async fn fill(host: &Host, element: &str) {
+    for at in 0..COUNT {
+        add(&host.open::<Set>(&format!("d/{at}")).await.unwrap(), element);
+    }
+    until("all documents rest", || host.resting() == host.document_count()).await;
+}
+
+/// Counts the documents with this element, without the help of peers.
+async fn count(host: &Host, element: &str) -> usize {
+    host.cut(None);
+    let mut count = 0;
+    for name in host.documents() {
+        count += usize::from(has(&host.open::<Set>(&name).await.unwrap(), element));
+    }
+    count
+}
+
+fn problems(host: &Host) -> Vec<&'static str> {
+    host.readiness().reasons.iter().map(Reason::name).collect()
+}
+
+fn peer(host: &Host, name: &str) -> KnownPeer {
+    host.status().peers.into_iter().find(|peer| peer.name.as_deref() == Some(name)).expect("a known peer")
+}
+
+fn with_limit(drain_timeout: Duration) -> NetConfig {
+    let mut net = eager();
+    (net.rest_after, net.drain_timeout) = (Duration::from_millis(300), drain_timeout);
+    net
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_is_not_ready_until_it_has_the_documents_of_its_peers() {
+    pace();
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let old = server(&ca, "old", &[]).start().await.unwrap();
+    assert!(old.readiness().is_ready(), "the first host of a cluster");
+    fill(&old, "early").await;
+    let empty = server(&ca, "empty", &[]).start().await.unwrap();
+
+    let new = server(&ca, "new", &[&empty, &old]).store(disk.clone()).start().await.unwrap();
+    assert_eq!((problems(&new)[0], new.readiness().is_ready()), ("joining", false));
+    until("it has joined", || new.readiness().is_ready()).await;
+    assert_eq!(count(&new, "early").await, COUNT);
+    new.shutdown().await;
+
+    fill(&old, "late").await;
+    let back = server(&ca, "new", &[&old]).store(disk.clone()).start().await.unwrap();
+    assert_eq!((problems(&back)[0], back.readiness().is_ready()), ("catching_up", false));
+    until("it has caught up", || back.readiness().is_ready()).await;
+    assert_eq!(count(&back, "late").await, COUNT);
+    back.shutdown().await;
+
+    let alone = server(&ca, "new", &[]).peers([reserved()]).store(disk).start().await.unwrap();
+    until("it continues without its peer", || alone.readiness().is_ready()).await;
+    assert_eq!(problems(&alone), ["isolated"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_hands_over_resting_documents() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = server(&ca, "old", &[]).start().await.unwrap();
+    fill(&old, "x").await;
+    let new = server(&ca, "new", &[&old]).start().await.unwrap();
+    until("they are linked", || !old.status().links.is_empty()).await;
+    let report = old.drain().await;
+    assert_eq!((report.is_complete, report.only_here, report.unsaved), (true, 0, 0));
+    assert_eq!(count(&new, "x").await, COUNT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_counts_the_documents_that_no_peer_and_no_disk_has() {
+    pace();
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let a = server(&ca, "a", &[]).net(with_limit(Duration::from_millis(200))).store(disk.clone());
+    let a = a.start().await.unwrap();
+    fill(&a, "x").await;
+    let b = server(&ca, "b", &[&a]).start().await.unwrap();
+    until("it has joined", || b.readiness().is_ready()).await;
+    until("it has confirmed all", || peer(&a, "b").lag_documents == Some(0)).await;
+    a.cut(None);
+    for name in ["d/0", "d/1", "volatile/cursors"] {
+        add(&a.open::<Set>(name).await.unwrap(), "stored");
+    }
+    until("all documents rest", || a.resting() == a.document_count()).await;
+    disk.fail(Some(DiskFault::Full));
+    add(&a.open::<Set>("d/2").await.unwrap(), "lost");
+    let report = a.drain().await;
+    assert_eq!((report.is_complete, report.only_here, report.unsaved), (false, 3, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
+    type Prices = LwwMap<String, u32>;
+    async fn set(host: &Host, price: u32) {
+        for name in ["a", "b", "c"] {
+            let prices = host.open::<Prices>(name).await.unwrap();
+            prices.update(|prices| prices.insert("tea".to_owned(), price)).unwrap();
+        }
+        until("all documents rest", || host.resting() == 3).await;
+    }
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a", &[]).start().await.unwrap();
+    let b = server(&ca, "b", &[&a]).start().await.unwrap();
+    set(&a, 1).await;
+    until("it has confirmed all", || a.status().links.len() == 1 && peer(&a, "b").lag_documents == Some(0))
+        .await;
+    until("it has joined", || b.readiness().is_ready()).await;
+    a.cut(None);
+    let cut = Instant::now();
+    set(&a, 2).await;
+    set(&a, 3).await;
+    set(&b, 4).await;
+    sleep(Duration::from_secs(1)).await;
+
+    let (status, lag) = (a.status(), peer(&a, "b"));
+    assert_eq!((status.documents.total, status.documents.loaded), (3, 0));
+    assert_eq!(
+        (status.engine.counters.writes, status.engine.updates, status.engine.durable),
+        (9, 9, Some(9))
+    );
+    assert_eq!((lag.lag_documents, lag.lag_updates), (Some(3), Some(6)));
+    assert!((Duration::from_secs(1)..=cut.elapsed()).contains(&lag.lag.unwrap()), "{lag:?}");
+
+    a.heal();
+    until("the conflicts are counted", || a.status().conflicts.open == 3 && a.resting() == 3).await;
+    let (status, lag) = (a.status(), peer(&a, "b"));
+    assert_eq!(
+        (status.engine.counters.conflicts, status.engine.counters.applied, status.engine.updates),
+        (3, 3, 12)
+    );
+    assert_eq!((lag.lag_documents, lag.lag_updates, lag.lag), (Some(0), Some(0), None));
+    let prices = a.open::<Prices>("b").await.unwrap();
+    assert_eq!(prices.conflicts().len(), 1, "the record survives a rest");
+    prices.update(|prices| prices.insert("tea".to_owned(), 5)).unwrap();
+    until("one is settled", || a.status().conflicts.settled == 1).await;
+    assert_eq!(a.status().conflicts.open, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_fails_until_it_has_all_accepted_writes() {
+    pace();
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let host = server(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
+    let set = host.open::<Set>("a").await.unwrap();
+    set.durable(&add(&set, "first"), LIMIT).await.unwrap();
+    let mut notices = set.subscribe();
+    disk.fail(Some(DiskFault::Full));
+    let token = add(&set, "second");
+    let mut healths = Vec::new();
+    let collect = async {
+        loop {
+            if let Some(Notice::Health(health)) = notices.next().await {
+                healths.push(health == Health::Healthy);
+                // An input of the engine without a name wakes the other writer of the store.
+                host.retire("nobody", crdt_sync::GoneForGood).unwrap_err();
+            }
+        }
+    };
+    timeout(Duration::from_secs(1), collect).await.unwrap_err();
+    assert_eq!((healths, problems(&host)), (vec![false], vec!["store_failing"]));
+    disk.fail(None);
+    set.durable(&token, LIMIT).await.unwrap();
+    until("the store works again", || problems(&host).is_empty()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_resting_document_needs_no_second_request() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a", &[]).start().await.unwrap();
+    let path = tempfile::tempdir().unwrap();
+    // This store gathers updates for a minute, unless a peer asks it to commit.
+    let options = crdt_sync::store::RedbOptions::default().longest_wait(Duration::from_secs(60));
+    let b =
+        server(&ca, "b", &[&a]).store(options.open(path.path().join("b")).unwrap()).start().await.unwrap();
+    until("it has joined", || b.readiness().is_ready()).await;
+    let set = a.open::<Set>("new").await.unwrap();
+    // The request would be repeated after one second of this clock.
+    set.replicated(&add(&set, "x"), 1, Duration::from_millis(900)).await.unwrap();
+}

@@ -214,3 +214,101 @@ fn removed_keys_of_a_named_document_free_their_memory() {
     hosts.run_for(60 * SECOND);
     assert_eq!(live(&hosts), [Some(0); 3]);
 }
+
+/// Returns two servers. The first one has this many resting documents.
+fn servers(documents: u32, seed: u64) -> Hosts<OrSet<u32>> {
+    let mut hosts = Hosts::<OrSet<u32>>::new(2, &[0, 1], seed).expect("the default configuration");
+    (0..documents).for_each(|at| insert(&mut hosts, 0, at, 0));
+    hosts.run_for(SECOND);
+    hosts
+}
+
+fn insert(hosts: &mut Hosts<OrSet<u32>>, host: usize, document: u32, element: u32) {
+    hosts.write(host, &document.to_string(), |set| set.insert(element)).expect("a small update");
+    hosts.close(host, &document.to_string());
+}
+
+/// Cuts the link, and returns the documents of a host that have this element.
+fn having(hosts: &mut Hosts<OrSet<u32>>, host: usize, element: u32) -> usize {
+    hosts.cut(0, 1);
+    let mut names: Vec<String> = hosts.names(host).into_iter().map(str::to_owned).collect();
+    names.retain(|name| {
+        hosts.open(host, name).expect("a disk without faults");
+        hosts.close(host, name);
+        hosts.doc(host, name).is_some_and(|set| set.contains(&element))
+    });
+    names.len()
+}
+
+fn run_until(hosts: &mut Hosts<OrSet<u32>>, done: impl Fn(&Hosts<OrSet<u32>>) -> bool) {
+    for _ in 0..10_000 {
+        if done(hosts) {
+            return;
+        }
+        hosts.run_for(SECOND / 100);
+    }
+    unreachable!("the backlogs stay at {:?} and {:?}", hosts.backlog(0, 1), hosts.backlog(1, 0));
+}
+
+#[test]
+fn an_empty_backlog_means_that_the_documents_have_arrived() {
+    for (seed, documents) in [0, 1, 17, 120].into_iter().enumerate() {
+        for (dials, watches) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            let mut hosts = servers(documents, seed as u64);
+            let done = |hosts: &Hosts<_>| {
+                let backlog = hosts.backlog(watches, 1 - watches);
+                backlog.is_some_and(|(missing, unconfirmed)| [unconfirmed, missing][watches] == 0)
+            };
+            hosts.link(dials, 1 - dials);
+            run_until(&mut hosts, done);
+            assert_eq!(having(&mut hosts, 1, 0), documents as usize, "a join");
+            (0..documents).step_by(7).for_each(|at| insert(&mut hosts, 0, at, 1));
+            hosts.run_for(SECOND);
+            hosts.link(dials, 1 - dials);
+            run_until(&mut hosts, done);
+            assert_eq!(having(&mut hosts, 1, 1), documents.div_ceil(7) as usize, "a return");
+        }
+    }
+}
+
+#[test]
+fn a_host_without_memory_gets_all_documents_later_and_is_asked_rarely() {
+    let mut hosts = servers(30, 1);
+    hosts.limit_memory(1, 0);
+    hosts.open(1, "large").unwrap();
+    hosts.link(0, 1);
+    hosts.run_for(10 * SECOND);
+    let before = hosts.traffic().0;
+    hosts.run_for(10 * SECOND);
+    let frames = hosts.traffic().0 - before;
+    assert!(frames <= 40, "{frames} frames: one attempt a second takes three");
+    assert_eq!((hosts.names(1), hosts.backlog(1, 0)), (vec!["large"], Some((30, 0))));
+    hosts.limit_memory(1, 5);
+    run_until(&mut hosts, |hosts| hosts.backlog(1, 0) == Some((0, 0)));
+    assert_eq!(having(&mut hosts, 1, 0), 30);
+}
+
+#[test]
+fn a_refused_document_is_tried_again_after_a_minute() {
+    let mut hosts = servers(1, 1);
+    hosts.link(0, 1);
+    run_until(&mut hosts, |hosts| hosts.awake(1) == 1);
+    assert!(hosts.refuse(1, 0, "0"));
+    hosts.run_for(50 * SECOND);
+    assert_eq!(hosts.backlog(0, 1), Some((0, 1)));
+    hosts.run_for(15 * SECOND);
+    assert_eq!((hosts.backlog(0, 1), having(&mut hosts, 1, 0)), (Some((0, 0)), 1));
+}
+
+#[test]
+fn a_reader_keeps_its_own_writes_and_becomes_silent() {
+    let mut hosts = servers(1, 1);
+    hosts.admit_reader(0, 1);
+    insert(&mut hosts, 1, 0, 1);
+    hosts.link(0, 1);
+    hosts.run_for(10 * SECOND);
+    let before = hosts.traffic().0;
+    hosts.run_for(100 * SECOND);
+    assert_eq!(hosts.traffic().0, before);
+    assert_eq!([having(&mut hosts, 1, 0), having(&mut hosts, 1, 1), having(&mut hosts, 0, 1)], [1, 1, 0]);
+}

@@ -14,7 +14,7 @@ use super::typed::{AnyDocument, Entry, Make, make_untyped};
 use crate::net::env;
 use crate::net::status::totals::Totals;
 use crate::proto::{Digest, Key, Machine, ParkedWriter, Terms, key_of};
-use crate::store::{DocumentInfo, Store};
+use crate::store::DocumentInfo;
 
 /// The memory for the conflict records of all evicted documents. Further records end with their engines.
 const CONFLICT_BYTES: usize = 16 << 20;

@@ -12,7 +12,6 @@ use tokio::time::sleep;
 
 use super::documents;
 use crate::net::document::access::Access;
-use crate::net::document::loaded::PeerSink;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::env::spread_below;
 use crate::net::hub::{Hub, spawn};

@@ -327,7 +327,8 @@ fn handle_close<'a, H: Port>(
         }
         CloseReason::Fault(text) => {
             port.backlog(|backlog| backlog.refused(&key, now));
-            return Action::Retry(name, text);
+            // The refused side tries again.
+            return if text.is_empty() { Action::Nothing } else { Action::Retry(name, text) };
         }
     }
     watch_from(port, &name, state);

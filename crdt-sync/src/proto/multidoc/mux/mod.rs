@@ -100,7 +100,8 @@ pub(crate) enum MuxEvent<'a, P> {
     Long(P, Vec<u8>),
     /// Pass the datagram to the engine.
     Datagram(P, &'a [u8]),
-    /// The conversation is over. Disconnect the engine, if it was connected.
+    /// The conversation is over. Disconnect the engine, if it was connected. A fault without a text is one
+    /// that this side has reported.
     Ended(Arc<str>, Option<P>, CloseReason<'a>),
 }
 
@@ -235,7 +236,8 @@ impl<P: Clone> Mux<P> {
             return false;
         };
         substream.ours = Half::Closed;
-        substream.is_declined = reason == CloseReason::Later;
+        substream.is_declined |= reason == CloseReason::Later;
+        substream.has_failed = matches!(reason, CloseReason::Fault(_));
         let number = substream.number;
         self.parted -= usize::from(substream.rest.take().is_some());
         self.say(&Frame::Close { number, reason });
@@ -414,8 +416,12 @@ impl<P: Clone> Mux<P> {
         }
         substream.theirs = Half::Closed;
         let (peer, is_over) = (substream.peer.take(), substream.ours == Half::Closed);
-        // If this side had no room for the document, it must not try again at once.
-        let reason = if substream.is_declined { CloseReason::Later } else { reason };
+        // If this side had no room for the document, or has refused it, it must not try again at once.
+        let reason = match reason {
+            _ if substream.is_declined => CloseReason::Later,
+            CloseReason::Idle(_) if substream.has_failed => CloseReason::Fault(""),
+            reason => reason,
+        };
         substream.is_declined = reason == CloseReason::Later;
         if reason == CloseReason::Absent {
             self.shared.remove(&name);

@@ -15,6 +15,8 @@ pub(super) struct Substream<P> {
     pub(super) is_ready: bool,
     /// Whether one side had no room for the document.
     pub(super) is_declined: bool,
+    /// Whether this side has refused the peer.
+    pub(super) has_failed: bool,
     /// The rest of a long frame, and how many bytes of it have been sent.
     pub(super) rest: Option<(Vec<u8>, usize)>,
     /// The first parts of a long frame from the peer.
@@ -45,6 +47,7 @@ impl<P> Substream<P> {
             peer: None,
             is_ready: false,
             is_declined: false,
+            has_failed: false,
             rest: None,
             parts: Vec::new(),
             is_used: terms.is_used,
