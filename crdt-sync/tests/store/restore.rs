@@ -8,7 +8,9 @@ use crdt_core::{BoundedCounter, Dot, LwwMap, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Snapshot};
 use crdt_sync::store::{DifferenceKind, DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
-use crdt_sync::{Host, Node};
+use crdt_sync::{GoneForGood, Host, Node};
+
+use crate::net::support::{eager, loopback, pace, until};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -200,4 +202,45 @@ async fn a_backup_over_its_original_has_no_rights() {
         assert_eq!(tokyo.update(|stock| (stock.value(), stock.rights())).unwrap().value, (100, rights));
         tokyo.shutdown().await;
     }
+}
+
+/// The restored store does not list the start that sold. Its row in the roster must not replace the one that does.
+#[tokio::test(start_paused = true)]
+async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
+    type Shop = Node<BoundedCounter>;
+    pace();
+    let (ca, dir) = (Ca::generate("shop").unwrap(), tempfile::tempdir().unwrap());
+    let (file, backup) = (dir.path().join("a"), dir.path().join("backup"));
+    let builder = |name| Shop::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager());
+    let sell = |node: &Shop, amount| node.try_update(|stock| stock.sub(amount)).is_ok();
+    let b = builder("b").start().await.unwrap();
+    let start = async |is_linked: bool| {
+        let a = builder("a").peers(is_linked.then(|| b.local_addr()));
+        a.store(RedbStore::open(&file).unwrap()).start().await.unwrap()
+    };
+    let stop = async |a: Shop| {
+        // The nodes exchange their rosters in this time.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        a.shutdown().await;
+    };
+    let a = start(true).await;
+    let token = a.update(|stock| stock.add(100)).unwrap().token;
+    a.durable(&token, LIMIT).await.unwrap();
+    a.back_up(&backup).await.unwrap();
+    stop(a).await;
+    let a = start(true).await;
+    assert!(sell(&a, 60));
+    b.wait_for(&a.token().unwrap(), LIMIT).await.unwrap();
+    stop(a).await;
+
+    fs::write(&file, fs::read(&backup).unwrap()).unwrap();
+    let a = start(false).await;
+    a.update(|stock| stock.add(0)).unwrap();
+    stop(a).await;
+    let a = start(true).await;
+    a.wait_for(&b.token().unwrap(), LIMIT).await.unwrap();
+    stop(a).await;
+    until("it is retired", || b.retire("a", GoneForGood).is_ok()).await;
+    until("the rights have moved", || sell(&b, 1)).await;
+    assert_eq!(std::iter::repeat_with(|| sell(&b, 1)).take_while(|sold| *sold).count(), 39);
 }

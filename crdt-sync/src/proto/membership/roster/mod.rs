@@ -309,6 +309,13 @@ impl Roster {
             let is_own = name == self.own && from.is_some();
             let is_related = is_own && !row.ids.is_disjoint(&old.ids);
             row = old.clone().joined(row);
+            if from.is_some()
+                && !received.ids.is_disjoint(&old.ids)
+                && received.ids.len() + old.ids.len() <= MAX_IDS
+            {
+                // A restored store can raise its version without the ids of the starts after its backup.
+                row.ids.extend(received.ids.union(&old.ids));
+            }
             if is_related {
                 // This start has listed all ids that its store knows.
                 self.clones.running.extend(row.ids.difference(&old.ids));
