@@ -118,8 +118,9 @@ pub struct Config {
     /// receiver may have to buffer one chunk. Default 16 MiB.
     pub max_chunk_bytes: usize,
 
-    /// State transfers that this node serves at the same time, at least 1. Each one keeps a part of the log
-    /// and a list of removed entries. Further peers wait and ask again. Default 4.
+    /// State transfers that this node serves to members at the same time, at least 1. Each one keeps a part of the log
+    /// and a list of removed entries. Further peers wait and ask again. Guests have as many places of their own, at
+    /// least 2, and guests of one name get at most half of them. Default 4.
     #[doc(alias = "state transfer")]
     pub max_donor_walks: usize,
 
