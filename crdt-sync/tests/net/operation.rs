@@ -202,3 +202,16 @@ async fn a_copy_of_a_resting_document_needs_no_second_request() {
     // The request would be repeated after one second of this clock.
     set.replicated(&add(&set, "x"), 1, Duration::from_millis(900)).await.unwrap();
 }
+
+/// Other threads run the tasks of a host while it starts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_starting_host_never_takes_itself_for_the_first_one() {
+    let (ca, silent) = (Ca::generate("test").unwrap(), reserved());
+    let mut net = eager();
+    net.handshake_timeout = LIMIT;
+    for _ in 0..20 {
+        let host = server(&ca, "a", &[]).net(net.clone()).peers([silent]).start().await.unwrap();
+        add(&host.open::<Set>("a").await.unwrap(), "x");
+        assert_eq!(problems(&host)[0], "joining");
+    }
+}

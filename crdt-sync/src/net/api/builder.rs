@@ -273,8 +273,6 @@ impl Settings {
         tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
         spawn(&hub, evict::sweep(hub.clone()));
         spawn(&hub, monitor::expire(hub.clone()));
-        #[cfg(feature = "metrics")]
-        crate::net::tasks::metrics::spawn(&hub);
         spawn(&hub, monitor::guard(hub.clone(), replacement));
         spawn(&hub, accept::accept(hub.clone()));
         spawn(&hub, link_members(hub.clone()));
@@ -284,7 +282,10 @@ impl Settings {
         for peer in self.peers {
             dial_too(&hub, peer);
         }
+        // These tasks check the readiness. Without its peers, the node would take itself for the first of a cluster.
         monitor::spawn(&hub);
+        #[cfg(feature = "metrics")]
+        crate::net::tasks::metrics::spawn(&hub);
         tracing::info!(node = %hub.name, address = %hub.address(), "started");
         Ok(hub)
     }

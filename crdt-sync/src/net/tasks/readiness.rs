@@ -24,6 +24,8 @@ const BUSY: Duration = Duration::from_secs(1);
 
 /// The time for which a named document must stay locked. A long edit of one document is no reason to restart a host.
 const NAMED_BUSY: Duration = Duration::from_secs(30);
+/// The time for which a host whose join was interrupted waits for its peers, before it serves the documents that it has.
+const RELINK: Duration = Duration::from_secs(30);
 /// The time for one write after which a store counts as blocked.
 const BLOCKED: Duration = Duration::from_secs(3);
 
@@ -152,7 +154,9 @@ fn document_problems(status: &Status) -> Vec<Reason> {
 
 /// Returns how far the host is with the named documents of its peers.
 fn sight(hub: &Hub, members: &[Member]) -> Sight {
-    let mut sight = Sight::default();
+    let lost_link =
+        hub.links().peers.met().values().filter_map(|met| met.heard).any(|heard| heard.elapsed() < RELINK);
+    let mut sight = Sight { lost_link, is_empty: hub.documents.len() == 0, ..Sight::default() };
     hub.each_link(|link| {
         if link.may_be_host() {
             let backlog = link.substreams.backlog.lock();
@@ -167,8 +171,9 @@ fn sight(hub: &Hub, members: &[Member]) -> Sight {
         let links = hub.links();
         let is_awaited =
             |member: &Member| member.state == MemberState::Here && !links.live.contains_key(&member.name);
+        // A peer can refuse a new host for a moment, while it still has a link to the former one of this name.
         let is_untried = |target: &DialTarget| {
-            target.failure.is_none() && target.phase != Phase::Own && !links.reach(target)
+            (sight.is_empty || target.failure.is_none()) && target.phase != Phase::Own && !links.reach(target)
         };
         sight.awaits_peers =
             links.peers.targets().any(is_untried) || hub.net.dial_members && members.iter().any(is_awaited);
