@@ -72,7 +72,12 @@ fn members(status: &Value) -> Vec<[String; 6]> {
     }
     for peer in peers {
         let is_wanted = peer["linked"] == true || peer["configured"].is_string() && peer["state"] != "own";
-        if is_wanted && members.iter().all(|member| member["name"] != peer["name"]) {
+        // A configured peer has no name until it answers, but a member may have its address.
+        let is_it = |member: &Value| {
+            member["name"] == peer["name"]
+                || peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
+        };
+        if is_wanted && !members.iter().any(is_it) {
             let state = if peer["linked"] == true { "linked" } else { "no link" };
             rows.push(row(&peer["name"], state, &peer["configured"], peer));
         }
