@@ -448,9 +448,10 @@ fn certificates_are_private_and_never_overwritten() {
     let certs = |name: &str| gossip_node().args(["certs", name, "--dir"]).arg(dir).output().expect("it runs");
     assert!(certs("c").status.success());
     assert_eq!(fs::read(dir.join("ca.pem")).expect("still there"), authority);
-    let again = certs("a");
-    assert_eq!(again.status.code(), Some(1));
-    assert!(one_line(&again).contains("cannot write"));
+    let files = || ["a.pem", "a.key"].map(|file| fs::read(dir.join(file)).expect("made"));
+    let before = files();
+    assert!(certs("a").status.success());
+    assert_eq!(files(), before);
 }
 
 #[test]
