@@ -84,8 +84,8 @@ impl HostBuilder {
 
     /// Also keeps documents that this host never opened, for the peers that open them. Use it for servers.
     ///
-    /// The host needs no types for this, if the documents are derived structs. It stores them, compares them, and
-    /// passes their updates on. A document of another type is exchanged only between hosts that have opened it.
+    /// The host needs no types for this. It stores the documents, compares them, and passes their updates on. After a
+    /// start, it is not [ready](Host::readiness) until it has the documents of the peers that answer.
     #[doc(alias("relay", "hub", "server"))]
     pub fn keep_all(mut self) -> Self {
         self.node.settings.keeps_all = true;

@@ -40,13 +40,13 @@ pub(in crate::net) struct Loaded {
     /// Whether the node had data when it started, or has since received all data of its peers.
     pub(in crate::net) joined: AtomicBool,
     pub(in crate::net) engine: Arc<SharedMachine>,
-    /// The number of uses that keep the document in memory: handles, conversations and tasks.
+    /// The number of uses that keep the document in memory: handles, substreams and tasks.
     uses: AtomicUsize,
     /// The number of handles that the application has, without their clones.
     handles: AtomicUsize,
     /// The state hash at the last time when a peer had the same document, or 0.
     compared: AtomicU64,
-    /// Whether a peer that has the document may have no conversation about it. The next change then opens one.
+    /// Whether a peer that has the document may have no substream for it. The next change then opens one.
     pub(in crate::net) is_quiet: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
@@ -187,7 +187,7 @@ impl Loaded {
         size
     }
 
-    /// Notes that a conversation about the document has ended, and that the peer may lack the next update.
+    /// Notes that a substream for the document has ended, and that the peer may lack the next update.
     pub(in crate::net) fn quiet(&self) {
         self.is_quiet.store(true, Ordering::SeqCst);
     }

@@ -22,7 +22,7 @@ struct Effects {
     due: Option<Duration>,
     /// Whether an update was applied.
     is_changed: bool,
-    /// Members without a conversation that the others wait for.
+    /// Members without a substream that the others wait for.
     missing: Vec<String>,
     /// Whether there is something for the store, and whether it is urgent.
     store: Option<bool>,
@@ -187,7 +187,7 @@ impl Loaded {
     fn note(&self, hub: &Hub, event: &Event) {
         let document = (!self.name.is_empty()).then_some(self.name.as_str());
         match event {
-            // Conversations about named documents begin and end all the time, while their link stays.
+            // Substreams about named documents begin and end all the time, while their link stays.
             Event::PeerUp { peer, name } | Event::PeerDown { peer, name } if document.is_some() => {
                 tracing::trace!(document, peer = %name, link = peer.0, "conversation changed");
             }

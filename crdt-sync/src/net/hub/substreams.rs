@@ -21,12 +21,12 @@ impl Hub {
         LinkPort { hub: self, link }
     }
 
-    /// Opens conversations about this document with all peers that may see it.
+    /// Opens substreams for this document with all peers that may see it.
     pub(in crate::net) fn offer(&self, name: &str) {
         self.each_link(|link| policy::open(&mut self.port(link), name));
     }
 
-    /// Applies the access rule to all conversations again.
+    /// Applies the access rule to all substreams again.
     pub(in crate::net) fn recheck_access(&self) {
         self.each_link(|link| {
             let substreams = link.substreams.mux().substreams();
@@ -39,12 +39,12 @@ impl Hub {
         });
     }
 
-    /// Opens conversations about a changed document with the peers that have it.
+    /// Opens substreams for a changed document with the peers that have it.
     pub(in crate::net) fn changed(&self, name: &str) {
         self.each_link(|link| policy::changed(&mut self.port(link), name));
     }
 
-    /// Ends a conversation, and ignores further data of the peer in it.
+    /// Ends a substream, and ignores further data of the peer in it.
     pub(in crate::net) fn release(&self, link: &Link, name: &str, reason: CloseReason<'_>) {
         let substream = link.substreams.mux().release(name, reason);
         link.substreams.wake.notify_one();

@@ -50,7 +50,7 @@ pub(in crate::net) struct Link {
     pub(in crate::net) frames_received: AtomicU64,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
-    /// The conversations about named documents.
+    /// The substreams for named documents.
     pub(in crate::net) substreams: Arc<Substreams>,
     heard: Mutex<Heard>,
     /// The number of the last probe. `answered` has the number of the last probe that the peer answered.

@@ -14,7 +14,7 @@ use crate::net::document::registry::DocumentGuard;
 use crate::net::transport::socket::canonical;
 use crate::proto::{Backlog, CloseReason, Mux, PeerError, PeerId};
 
-/// The conversations on one link.
+/// The substreams on one link.
 pub(in crate::net) struct Substreams {
     /// The name of the peer.
     name: String,
@@ -24,11 +24,11 @@ pub(in crate::net) struct Substreams {
     pub(in crate::net) wake: Notify,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
-    /// Whether a task will open deferred conversations.
+    /// Whether a task will open deferred substreams.
     pub(in crate::net) is_resuming: AtomicBool,
 }
 
-/// One conversation. It is a peer of the document's engine.
+/// One substream. It is a peer of the document's engine.
 pub(in crate::net) struct Substream {
     pub(in crate::net) owner: Weak<Substreams>,
     pub(in crate::net) document: DocumentGuard,
@@ -62,12 +62,12 @@ impl Substreams {
         self.mux.lock()
     }
 
-    /// Returns whether a program uses the document of a conversation, here or at the peer.
+    /// Returns whether a program uses the document of a substream, here or at the peer.
     pub(in crate::net) fn is_used(&self, name: &str) -> bool {
         self.mux().is_used(name)
     }
 
-    /// Ends a conversation. Returns whether there was one.
+    /// Ends a substream. Returns whether there was one.
     pub(in crate::net) fn close(&self, name: &str, reason: CloseReason<'_>) -> bool {
         let was_open = self.mux().close(name, reason);
         self.wake.notify_one();

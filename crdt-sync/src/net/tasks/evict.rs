@@ -16,7 +16,7 @@ use crate::proto::residence::{SWEEP, Usage};
 /// The pause for each loaded document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
 
-/// Ends conversations in which both sides are silent, and moves unused documents out of memory.
+/// Ends substreams in which both sides are silent, and moves unused documents out of memory.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     loop {
         let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);

@@ -1,4 +1,4 @@
-//! The conversations about named documents on one link.
+//! The substreams for named documents on one link.
 //!
 //! They use a second stream of the connection, which the dialling side opens. Nodes of the first release neither
 //! open nor read it.
@@ -22,7 +22,7 @@ use crate::net::transport::link_error::{LinkError, readable};
 use crate::proto::policy::{self, Action, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::{CloseReason, Machine, Next, Now, Terms, in_frame, put_frame};
 
-/// The largest number of bytes that a conversation adds to a frame of its engine.
+/// The largest number of bytes that a substream adds to a frame of its engine.
 const ENVELOPE: usize = 16;
 /// The bytes of frames that a document may send in its turn before the last one.
 const SMALL_FRAMES: usize = 1 << 10;
@@ -173,7 +173,7 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
     });
 }
 
-/// Takes part in a conversation of the peer, or declines it.
+/// Takes part in a substream of the peer, or declines it.
 async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) {
     let document = match hub.access(&link.name, name) {
         Access::None => Err(CloseReason::Absent),
@@ -206,7 +206,7 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     });
     let current = link.substreams.mux().engine(&substream.document.name).map(|current| current.peer);
     if current != Some(peer) {
-        // The conversation or the link ended before the engine was connected. The document could never rest.
+        // The substream or the link ended before the engine was connected. The document could never rest.
         substream.document.detach(hub, substream.peer);
     }
 }

@@ -3,8 +3,8 @@
 //! - `digest`: finds the documents that differ between two hosts
 //! - `mux`: opens and closes one substream for each document
 //! - `backlog`: the documents that a peer or this host lacks
-//! - `residence`: when a document is loaded, offered and evicted
-//! - `policy`: when a host opens, answers and closes substreams
+//! - `residence`: when a document is loaded, offered and evicted, and when its substreams are idle
+//! - `policy`: the answers of a host to the frames of a link
 
 pub(super) mod backlog;
 pub(super) mod digest;

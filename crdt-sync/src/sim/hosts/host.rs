@@ -1,4 +1,4 @@
-//! One simulated host: its documents in memory, those at rest, its disk and its conversations.
+//! One simulated host: its documents in memory, those at rest, its disk and its substreams.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::store::{DocumentInfo, FaultyStore, NamedBatch, Store, inherit};
 
 /// The size of a frame if the engine can choose it.
 const FRAME: usize = 1_200;
-/// How long a document that a program uses may be silent before its conversations end.
+/// How long a document that a program uses may be silent before its substreams end.
 const QUIET: Duration = Duration::from_secs(5);
 
 pub(super) struct Host<T: Wire> {
@@ -33,7 +33,7 @@ pub(super) struct Host<T: Wire> {
     disk: FaultyStore,
     /// The names of retired hosts.
     pub(super) retired: Vec<String>,
-    /// The conversations with each linked host.
+    /// The substreams with each linked host.
     pub(super) links: BTreeMap<usize, Link>,
     /// The names of all documents.
     pub(super) keys: BTreeMap<Key, String>,
@@ -49,7 +49,7 @@ pub(super) struct Host<T: Wire> {
 pub(super) struct Loaded<T: Wire> {
     pub(super) machine: Machine<Typed<T>>,
     pub(super) is_open: bool,
-    /// Whether the next change opens conversations.
+    /// Whether the next change opens substreams.
     pub(super) is_quiet: bool,
     /// The next timer of the engine.
     due: Option<Duration>,
@@ -251,7 +251,7 @@ impl<T: Wire> Host<T> {
         }
     }
 
-    /// Writes all documents to the disk, ends silent conversations, and moves unused documents out of memory.
+    /// Writes all documents to the disk, ends silent substreams, and moves unused documents out of memory.
     pub(super) fn sweep(&mut self, now: Now) {
         let names: Vec<String> = self.loaded.keys().cloned().collect();
         for name in names {

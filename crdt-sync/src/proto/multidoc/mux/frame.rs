@@ -27,7 +27,7 @@ pub(super) enum Frame<'a> {
     Part { number: u64, bytes: &'a [u8] },
 }
 
-/// The terms on which one side takes part in a conversation.
+/// The terms on which one side takes part in a substream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
     /// A program uses the document there.
@@ -53,7 +53,7 @@ impl Terms {
     }
 }
 
-/// Why one side ends a conversation.
+/// Why one side ends a substream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CloseReason<'a> {
     /// Its document has this state hash, and there is nothing to say.

@@ -1,6 +1,7 @@
-//! The conversations about named documents on one link.
+//! The substreams for named documents on one link.
 //!
-//! Two hosts use a second stream of their link for all documents that have a name. A *conversation* connects
+//! Two hosts use a second stream of their link for all documents that have a name. A *substream*, in the guides a
+//! conversation, connects
 //! their engines of one document. Each frame on this stream begins with its kind:
 //!
 //! | kind | frame | fields |
@@ -8,20 +9,20 @@
 //! | 1 | hello | version, flags (1 keeps all documents) |
 //! | 2 | open | number, flags (1 in use, 2 struct, 4 read-only), name |
 //! | 3 | accept | number, flags |
-//! | 4 | shut | number, reason (1 at rest, 2 not here, 3 later, 4 fault), then the state hash or a text |
+//! | 4 | close | number, reason (1 at rest, 2 not here, 3 later, 4 fault), then the state hash or a text |
 //! | 5 | frame | number, a frame of the document's engine |
-//! | 6 | digest | number, a datagram of the document's engine |
-//! | 7 | ranges | depth, prefix and hash of each (see [`directory`](super::digest)) |
-//! | 8 | lines | depth and prefix of their range, then key and state hash of each. Depth 255 means all documents that the sender may exchange, if it does not keep all |
+//! | 6 | datagram | number, a datagram of the document's engine |
+//! | 7 | ranges | depth, prefix and hash of each (see [`digest`](super::digest)) |
+//! | 8 | digests | depth and prefix of their range, then key and state hash of each. Depth 255 means all documents that the sender may exchange, if it does not keep all |
 //! | 9 | want | keys of documents that the receiver should open |
 //! | 10 | part | number, the next bytes of a long frame of the document's engine. The rest follows as *frame* |
 //!
-//! The dialling side opens conversations with even numbers, and the other side with odd ones. If both open one
-//! about the same document, it has both numbers. Each side ends a conversation with exactly one `shut`, also if
-//! it did not accept. Only then can a new conversation about the document begin. So no frame can be taken for
-//! one of another conversation.
+//! The dialling side opens substreams with even numbers, and the other side with odd ones. If both open one
+//! about the same document, it has both numbers. Each side ends a substream with exactly one `close`, also if
+//! it did not accept. Only then can a new substream for the document begin. So no frame can be taken for
+//! one of another substream.
 //!
-//! A conversation about a document that a program uses lasts until both sides are silent. Other ones only compare two
+//! A substream for a document that a program uses lasts until both sides are silent. Other ones only compare two
 //! documents, and end as soon as these are equal.
 
 mod frame;
@@ -39,9 +40,9 @@ use crate::proto::error::PeerError;
 
 /// The longest name of a document, in bytes.
 pub(crate) const MAX_NAME: usize = 255;
-/// How many conversations a peer may begin at the same time.
+/// How many substreams a peer may begin at the same time.
 const MAX_SUBSTREAMS: usize = 65_536;
-/// How many conversations only compare documents at the same time. Further ones wait for their end.
+/// How many substreams only compare documents at the same time. Further ones wait for their end.
 const MAX_COMPARED: usize = 4_096;
 /// How many documents send long frames in parts at the same time. The other side keeps the parts until the last one.
 const MAX_PARTED: usize = 4;
@@ -50,13 +51,13 @@ const PART: usize = 16 << 10;
 /// Bytes of answers that may wait for a peer that does not read them.
 const MAX_WAITING: usize = 64 << 20;
 
-/// The conversations on one link. `P` identifies a conversation for the driver.
+/// The substreams on one link. `P` identifies a substream for the driver.
 pub(crate) struct Mux<P> {
     /// By the name of the document.
     substreams: BTreeMap<Arc<str>, Substream<P>>,
-    /// The names by the numbers of their conversations.
+    /// The names by the numbers of their substreams.
     numbers: BTreeMap<u64, Arc<str>>,
-    /// The number of the next conversation that this side opens.
+    /// The number of the next substream that this side opens.
     next: u64,
     keeps_all: bool,
     /// Whether the peer keeps all documents. `None` until its hello.
@@ -65,7 +66,7 @@ pub(crate) struct Mux<P> {
     shared: BTreeSet<Arc<str>>,
     /// Documents to compare when other comparisons have ended.
     later: BTreeMap<Arc<str>, Terms>,
-    /// The number of conversations that only compare documents, and how many there may be.
+    /// The number of substreams that only compare documents, and how many there may be.
     compared: usize,
     room: usize,
     /// Frames that are not part of a document, and their size.
@@ -83,7 +84,7 @@ pub(crate) struct Mux<P> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum MuxEvent<'a, P> {
     Nothing,
-    /// The peer is a host. The driver may open conversations now.
+    /// The peer is a host. The driver may open substreams now.
     Greeted,
     /// The peer compares ranges of its documents.
     Ranges(Vec<(Range, u64)>),
@@ -91,7 +92,7 @@ pub(crate) enum MuxEvent<'a, P> {
     Digests(Option<Range>, Vec<Digest>),
     /// The driver opens these documents, as far as the peer may see them.
     Want(Vec<Key>),
-    /// The peer takes part in a conversation. If this side does too, the driver calls [`Mux::begin`] and connects
+    /// The peer takes part in a substream. If this side does too, the driver calls [`Mux::begin`] and connects
     /// the engine. Otherwise it calls [`Mux::close`].
     Asked(Arc<str>, Terms),
     /// Pass the frame to the engine.
@@ -100,7 +101,7 @@ pub(crate) enum MuxEvent<'a, P> {
     Long(P, Vec<u8>),
     /// Pass the datagram to the engine.
     Datagram(P, &'a [u8]),
-    /// The conversation is over. Disconnect the engine, if it was connected. A fault without a text is one
+    /// The substream is over. Disconnect the engine, if it was connected. A fault without a text is one
     /// that this side has reported.
     Ended(Arc<str>, Option<P>, CloseReason<'a>),
 }
@@ -137,7 +138,7 @@ impl<P: Clone> Mux<P> {
         mux
     }
 
-    /// Opens a conversation about a document, unless there is one or the peer is no host. If one is about to
+    /// Opens a substream for a document, unless there is one or the peer is no host. If one is about to
     /// end, another one follows.
     pub(crate) fn open(&mut self, name: &str, terms: Terms) {
         if self.greeted.is_none() {
@@ -162,7 +163,7 @@ impl<P: Clone> Mux<P> {
         self.add(name, Substream::new(number, Half::Open, Half::Nothing, terms));
     }
 
-    /// Opens a conversation about a document that has changed, if the peer has the document.
+    /// Opens a substream for a document that has changed, if the peer has the document.
     pub(crate) fn changed(&mut self, name: &str, terms: Terms) {
         if self.peer_takes(name) {
             self.open(name, terms);
@@ -210,7 +211,7 @@ impl<P: Clone> Mux<P> {
         self.substreams.insert(name, substream);
     }
 
-    /// Takes part in a conversation that the peer opened or accepted. Returns `false` if it has ended
+    /// Takes part in a substream that the peer opened or accepted. Returns `false` if it has ended
     /// meanwhile. The driver connects the engine afterwards.
     pub(crate) fn begin(&mut self, name: &str, terms: Terms, peer: P) -> bool {
         self.shares(name);
@@ -227,7 +228,7 @@ impl<P: Clone> Mux<P> {
         true
     }
 
-    /// Ends or declines a conversation. Data of the peer arrives until the peer has ended it too. Returns
+    /// Ends or declines a substream. Data of the peer arrives until the peer has ended it too. Returns
     /// `false` if this side has ended it before.
     pub(crate) fn close(&mut self, name: &str, reason: CloseReason<'_>) -> bool {
         let Some(substream) =
@@ -244,13 +245,13 @@ impl<P: Clone> Mux<P> {
         true
     }
 
-    /// Ends a conversation, and ignores further data of the peer in it. Returns its engine, if it was connected.
+    /// Ends a substream, and ignores further data of the peer in it. Returns its engine, if it was connected.
     pub(crate) fn release(&mut self, name: &str, reason: CloseReason<'_>) -> Option<P> {
         self.close(name, reason);
         self.substreams.get_mut(name)?.peer.take()
     }
 
-    /// Ends all conversations without a word, because the link is gone. Returns those with an engine.
+    /// Ends all substreams without a word, because the link is gone. Returns those with an engine.
     pub(crate) fn unlinked(&mut self) -> Vec<P> {
         let fresh = Self::new(self.has_dialled(), self.keeps_all, self.parts.1 / MAX_PARTED);
         let ended = std::mem::replace(self, fresh);
@@ -433,7 +434,7 @@ impl<P: Clone> Mux<P> {
         Ok(MuxEvent::Ended(name, peer, reason))
     }
 
-    /// Answers the `shut` of the peer, if this side has not sent its own. The conversation is then over.
+    /// Answers the `close` of the peer, if this side has not sent its own. The substream is then over.
     pub(crate) fn ended(&mut self, name: &str, reason: CloseReason<'_>) {
         if self.substreams.get(name).is_some_and(|substream| substream.theirs == Half::Closed) {
             self.close(name, reason);
@@ -459,13 +460,13 @@ impl<P: Clone> Mux<P> {
         self.resume();
     }
 
-    /// Opens a conversation again when another one has ended, because one side has no room for the document now.
+    /// Opens a substream again when another one has ended, because one side has no room for the document now.
     pub(crate) fn defer(&mut self, name: &str, terms: Terms) {
         self.room = (self.compared / 2).max(1);
         self.later.insert(name.into(), terms);
     }
 
-    /// Opens conversations that wait for others to end, if there is room for them.
+    /// Opens substreams that wait for others to end, if there is room for them.
     pub(crate) fn resume(&mut self) {
         while self.compared < self.room
             && let Some((next, terms)) = self.later.pop_first()
@@ -497,13 +498,13 @@ impl<P: Clone> Mux<P> {
         !self.waiting.is_empty()
     }
 
-    /// Returns the documents of all conversations with an engine.
+    /// Returns the documents of all substreams with an engine.
     pub(crate) fn substreams(&self) -> Vec<(Arc<str>, P)> {
         let substreams = self.substreams.iter();
         substreams.filter_map(|(name, substream)| Some((name.clone(), substream.peer.clone()?))).collect()
     }
 
-    /// Returns the engine of the conversation about a document, until that conversation ends.
+    /// Returns the engine of the substream for a document, until that substream ends.
     pub(crate) fn engine(&self, name: &str) -> Option<&P> {
         self.substreams.get(name)?.peer.as_ref()
     }
@@ -513,17 +514,17 @@ impl<P: Clone> Mux<P> {
         self.next.is_multiple_of(2)
     }
 
-    /// Returns whether this side takes part in a conversation.
+    /// Returns whether this side takes part in a substream.
     pub(crate) fn is_open(&self, name: &str) -> bool {
         self.substreams.get(name).is_some_and(|substream| substream.ours == Half::Open)
     }
 
-    /// Returns whether a program uses the document of this conversation, here or at the peer.
+    /// Returns whether a program uses the document of this substream, here or at the peer.
     pub(crate) fn is_used(&self, name: &str) -> bool {
         self.substreams.get(name).is_some_and(|substream| substream.is_used)
     }
 
-    /// Returns the conversation with this number.
+    /// Returns the substream with this number.
     fn substream(
         &mut self,
         number: u64,
@@ -545,12 +546,12 @@ impl<P: Clone> Mux<P> {
         if substream.theirs != Half::Open {
             return Err(PeerError::Unexpected { frame });
         }
-        // Without an engine, this side has declined the conversation.
+        // Without an engine, this side has declined the substream.
         Ok(substream.peer.clone().map_or(MuxEvent::Nothing, event))
     }
 }
 
-/// Returns a frame or a datagram of an engine as a frame of the conversation with this number.
+/// Returns a frame or a datagram of an engine as a frame of the substream with this number.
 pub(crate) fn in_frame(number: u64, bytes: &[u8], is_datagram: bool) -> Vec<u8> {
     match is_datagram {
         true => Frame::Datagram { number, bytes }.encode(),

@@ -4,7 +4,7 @@ use super::PART;
 use super::frame::{Frame, Terms};
 
 pub(super) struct Substream<P> {
-    /// The number of this side, or that of the peer if only the peer opened the conversation.
+    /// The number of this side, or that of the peer if only the peer opened the substream.
     pub(super) number: u64,
     /// The other number, if both sides opened it.
     pub(super) alias: Option<u64>,
@@ -23,13 +23,13 @@ pub(super) struct Substream<P> {
     pub(super) parts: Vec<u8>,
     /// Whether a program uses the document, here or at the peer.
     pub(super) is_used: bool,
-    /// Whether the conversation counts as a comparison.
+    /// Whether the substream counts as a comparison.
     pub(super) is_compared: bool,
-    /// Set if another conversation follows this one.
+    /// Set if another substream follows this one.
     pub(super) again: Option<Terms>,
 }
 
-/// The last message of one side in a conversation.
+/// The last message of one side in a substream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Half {
     Nothing,

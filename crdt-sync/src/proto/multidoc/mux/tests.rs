@@ -7,12 +7,12 @@ use super::*;
 
 const USED: Terms = Terms { is_used: true, is_struct: false, is_read_only: false };
 
-/// One side of a link. A conversation is identified by a number that no other one has.
+/// One side of a link. A substream is identified by a number that no other one has.
 struct Side {
     mux: Mux<u32>,
     /// The frames that the other side has not read yet.
     sent: VecDeque<Vec<u8>>,
-    /// For each conversation of this side, the conversation of the other side that its frames came from.
+    /// For each substream of this side, the substream of the other side that its frames came from.
     partners: BTreeMap<u32, u32>,
     ended: usize,
 }
@@ -27,7 +27,7 @@ impl Side {
         }
     }
 
-    /// Sends everything that waits. Each engine sends the number of its conversation.
+    /// Sends everything that waits. Each engine sends the number of its substream.
     fn send(&mut self) {
         while let Some(next) = self.mux.next() {
             self.sent.push_back(match next {
@@ -65,7 +65,7 @@ impl Side {
         }
     }
 
-    /// The names of the conversations with a connected engine.
+    /// The names of the substreams with a connected engine.
     fn live(&self) -> Vec<&str> {
         let live = |(_, substream): &(&Arc<str>, &Substream<u32>)| {
             substream.peer.is_some() && substream.ours == Half::Open
