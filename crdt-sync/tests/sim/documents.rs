@@ -292,12 +292,15 @@ fn a_host_without_memory_gets_all_documents_later_and_is_asked_rarely() {
 fn a_refused_document_is_tried_again_after_a_minute() {
     let mut hosts = servers(1, 1);
     hosts.link(0, 1);
-    run_until(&mut hosts, |hosts| hosts.awake(1) == 1);
+    hosts.run_for(5 * SECOND);
+    hosts.write(0, "0", |set| set.insert(1)).unwrap();
+    hosts.run_for(SECOND);
     assert!(hosts.refuse(1, 0, "0"));
+    hosts.write(0, "0", |set| set.insert(2)).unwrap();
     hosts.run_for(50 * SECOND);
     assert_eq!(hosts.backlog(0, 1), Some((0, 1)));
     hosts.run_for(15 * SECOND);
-    assert_eq!((hosts.backlog(0, 1), having(&mut hosts, 1, 0)), (Some((0, 0)), 1));
+    assert_eq!((hosts.backlog(0, 1), having(&mut hosts, 1, 2)), (Some((0, 0)), 1));
 }
 
 #[test]

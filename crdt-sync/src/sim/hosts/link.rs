@@ -100,7 +100,11 @@ impl<T: Wire> LinkPort<'_, T> {
 
     /// Ends the substream of a document, as after a frame that the engine refuses.
     pub(super) fn refuse(&mut self, name: &str) -> bool {
-        self.link().mux.close(name, CloseReason::Fault("a simulated fault"))
+        let Some(peer) = self.link().mux.release(name, CloseReason::Fault("a simulated fault")) else {
+            return false;
+        };
+        self.host.disconnect(peer, self.now);
+        true
     }
 }
 
