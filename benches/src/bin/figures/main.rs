@@ -51,6 +51,10 @@ const ROWS: [(&str, Row); 18] = [
 ];
 
 fn main() -> ExitCode {
+    if std::env::args().skip(1).eq(["--version"]) {
+        println!("figures {}", env!("CARGO_PKG_VERSION"));
+        return ExitCode::SUCCESS;
+    }
     let done = match Args::read() {
         Ok(Args::All { quick, only, json }) => all(quick, only.as_deref(), json.as_deref()),
         Ok(Args::Row { name, quick }) => one(&name, quick),

@@ -18,6 +18,10 @@ use crdt_benches::load::{Failure, Latencies, RATE};
 use crdt_benches::{echo, visible};
 
 fn main() -> ExitCode {
+    if std::env::args().skip(1).eq(["--version"]) {
+        println!("latency {}", env!("CARGO_PKG_VERSION"));
+        return ExitCode::SUCCESS;
+    }
     let seconds = std::env::args().nth(1).map_or(Some(10), |seconds| seconds.parse().ok());
     let Some(seconds) = seconds.filter(|seconds| (1..=600).contains(seconds)) else {
         eprintln!("latency takes a number of seconds, 1 to 600");
