@@ -26,8 +26,6 @@ pub(in crate::net) struct Sight {
     pub(in crate::net) found_new: bool,
     /// Whether known peers are neither linked nor found to be down.
     pub(in crate::net) awaits_peers: bool,
-    /// Whether the last link ended a short time ago.
-    pub(in crate::net) lost_link: bool,
     /// Whether the host has no document.
     pub(in crate::net) is_empty: bool,
 }
@@ -45,7 +43,8 @@ impl Join {
         self.was_behind |= sight.found_new;
         // An empty host needs the answer of each peer, because the first one may be empty too.
         let awaits_peers = sight.awaits_peers && (self.started_empty || sight.hosts == 0);
-        let is_interrupted = self.was_behind && sight.hosts == 0 && sight.lost_link;
+        // A new host that has lost its peers knows that it has only a part of their documents.
+        let is_interrupted = self.started_empty && self.was_behind && sight.hosts == 0;
         if !awaits_peers && !is_interrupted && sight.comparing == 0 && sight.missing == 0 {
             self.was_alone |= sight.hosts == 0;
             self.is_over = match sight.hosts {
@@ -67,15 +66,8 @@ mod tests {
     use super::*;
 
     const DIALLING: Sight = Sight { awaits_peers: true, ..ALONE };
-    const ALONE: Sight = Sight {
-        hosts: 0,
-        comparing: 0,
-        missing: 0,
-        found_new: false,
-        awaits_peers: false,
-        lost_link: false,
-        is_empty: false,
-    };
+    const ALONE: Sight =
+        Sight { hosts: 0, comparing: 0, missing: 0, found_new: false, awaits_peers: false, is_empty: false };
     const COMPARING: Sight = Sight { hosts: 1, comparing: 1, ..ALONE };
     const LACKING: Sight = Sight { hosts: 1, missing: 7, found_new: true, ..ALONE };
     const EQUAL: Sight = Sight { hosts: 1, ..ALONE };
@@ -95,8 +87,8 @@ mod tests {
 
     #[test]
     fn an_interrupted_or_late_join_is_no_complete_one() {
-        assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, true, false, true]);
-        assert_eq!(ready(true, &[LACKING, Sight { lost_link: true, ..ALONE }]), [false, false]);
+        assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, false, false, true]);
+        assert_eq!(ready(false, &[LACKING, ALONE, COMPARING, EQUAL]), [false, true, false, true]);
         assert_eq!(ready(true, &[ALONE, Sight { is_empty: true, ..COMPARING }]), [true, false]);
         assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
         assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);

@@ -24,8 +24,6 @@ const BUSY: Duration = Duration::from_secs(1);
 
 /// The time for which a named document must stay locked. A long edit of one document is no reason to restart a host.
 const NAMED_BUSY: Duration = Duration::from_secs(30);
-/// The time for which a host whose join was interrupted waits for its peers, before it serves the documents that it has.
-const RELINK: Duration = Duration::from_secs(30);
 /// The time for one write after which a store counts as blocked.
 const BLOCKED: Duration = Duration::from_secs(3);
 
@@ -154,9 +152,7 @@ fn document_problems(status: &Status) -> Vec<Reason> {
 
 /// Returns how far the host is with the named documents of its peers.
 fn sight(hub: &Hub, members: &[Member]) -> Sight {
-    let lost_link =
-        hub.links().peers.met().values().filter_map(|met| met.heard).any(|heard| heard.elapsed() < RELINK);
-    let mut sight = Sight { lost_link, is_empty: hub.documents.len() == 0, ..Sight::default() };
+    let mut sight = Sight { is_empty: hub.documents.len() == 0, ..Sight::default() };
     hub.each_link(|link| {
         if link.may_be_host() {
             let backlog = link.substreams.backlog.lock();
