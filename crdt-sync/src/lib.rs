@@ -71,6 +71,7 @@
 //! | warn | `80 % of a limit in use` | the limit is a field of `Config`; logged again only after the use fell below 70 % |
 //! | warn | `data above the limit of a peer` | this peer receives neither this data nor newer updates until its limits are raised; other peers do |
 //! | warn | `replica id not stored, rights of earlier starts not taken over` | the store could not be written at the start of a node with bounded counters |
+//! | warn | `backup lacks writes that are not durable` | the store fails or hangs; the backup has its earlier content |
 //! | warn | `store does not respond, not closed` | the disk hangs while the node stops |
 //! | warn | `value not readable by this build` | a newer release wrote it at `path`; the node keeps and forwards it |
 //! | info | `attention no longer needed` | the problem in `reason` is over |

@@ -244,3 +244,21 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
     until("the rights have moved", || sell(&b, 1)).await;
     assert_eq!(std::iter::repeat_with(|| sell(&b, 1)).take_while(|sold| *sold).count(), 39);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_has_the_writes_that_the_store_still_gathers() {
+    pace();
+    let dir = tempfile::tempdir().unwrap();
+    let options = crdt_sync::store::RedbOptions::default().longest_wait(Duration::from_secs(600));
+    let identity = Ca::generate("shop").unwrap().issue("a").unwrap();
+    let host = Host::builder().listen(loopback()).identity(identity).net(eager());
+    let host = host.store(options.open(dir.path().join("a")).unwrap()).start().await.unwrap();
+    let prices = host.open::<LwwMap<String, u32>>("prices").await.unwrap();
+    prices.update(|prices| prices.insert("tea".to_owned(), 3)).unwrap();
+    host.back_up(dir.path().join("backup")).await.unwrap();
+    let checks = StoreFile::open(dir.path().join("backup")).unwrap().check().unwrap();
+    assert_eq!(
+        checks.iter().map(|check| (check.name.as_str(), check.updates)).collect::<Vec<_>>(),
+        [("prices", 1)]
+    );
+}

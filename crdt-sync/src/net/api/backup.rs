@@ -10,6 +10,8 @@ use super::node::Node;
 use crate::net::document::store::panicked;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+#[cfg(feature = "redb")]
+use crate::net::tasks::wait;
 use crate::store::StoreError;
 #[cfg(feature = "redb")]
 use crate::store::{Backup, StoreFault};
@@ -66,8 +68,9 @@ impl Host {
 
     /// Returns all documents as a [`Backup`], which the caller then writes to a file or a connection.
     ///
-    /// The backup has all updates that were [durable](Node::durable) at the time of the call. The call returns at once,
-    /// and the host continues to commit while the backup is written. The methods of `Backup` block: call them in
+    /// The store first commits the updates that it has gathered. If that takes longer than `NetConfig::drain_timeout`, the
+    /// host logs a warning, and the backup has only the [durable](Node::durable) ones.
+    /// The host continues to commit while the backup is written. The methods of `Backup` block: call them in
     /// `tokio::task::spawn_blocking`.
     ///
     /// # Errors
@@ -84,6 +87,7 @@ impl Host {
 
 #[cfg(feature = "redb")]
 async fn begin_backup(hub: &Hub) -> Result<Option<Backup>, StoreError> {
+    wait::flush_store(hub).await;
     let begun = hub.store_handle.with(|store| store.begin_backup()).await;
     begun.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
 }
