@@ -158,7 +158,10 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     let has_url = is_given("url") || !is_given("data") && variable("CRDT_HOST_URL").is_some();
     let mut invocation =
         Invocation { task: task(&words, has_url)?, settings: Settings::default(), warnings: Vec::new() };
-    invocation.read_environment(is_given)?;
+    // One of these two on the command line replaces the variables of both.
+    let has_token = is_given("token") || is_given("token-file");
+    invocation
+        .read_environment(|name| is_given(name) || has_token && matches!(name, "token" | "token-file"))?;
     for (option, value) in &given {
         invocation.read_option(words.first().map_or("a host", String::as_str), option, value)?;
     }

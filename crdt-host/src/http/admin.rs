@@ -86,7 +86,9 @@ impl Command {
 pub(super) async fn retire(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
     let retired = command.host().retire(&name, GoneForGood);
     retired.map_err(|error| Problem::new(StatusCode::CONFLICT, error.to_string()))?;
-    Ok(command.done(&format!("{name} is retired on all hosts")))
+    Ok(command.done(&format!(
+        "{name} is retired; each other host refuses it after its next link to a host that knows this"
+    )))
 }
 
 pub(super) async fn revoke(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
