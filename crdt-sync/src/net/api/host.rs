@@ -98,7 +98,7 @@ impl Host {
     }
 
     /// Removes a document from this host only. Peers keep it, and [`open`](Host::open) gets it back from them. A host
-    /// with [`keep_all`](HostBuilder::keep_all) gets it back at the next link. Returns whether the host had it.
+    /// with [`keep_all`](crate::HostBuilder::keep_all) gets it back at the next link. Returns whether the host had it.
     ///
     /// # Errors
     /// If the document is in use: drop its handles first. If this host has rights of a
@@ -108,7 +108,8 @@ impl Host {
         documents::forget(self.hub(), name).await
     }
 
-    /// Applies the rule of [`HostBuilder::access`] to all peers again. Call it after a change of the rule.
+    /// Applies the rule of [`HostBuilder::access`](crate::HostBuilder::access) to all peers again.
+    /// Call it after a change of the rule.
     /// Peers without access get no new data from then on. They keep the data that they have.
     #[doc(alias("revoke access", "recheck"))]
     pub fn recheck_access(&self) {

@@ -193,7 +193,8 @@ impl<T: Replicated> Node<T> {
     /// [`replicated`](Node::replicated) and [`durable`](Node::durable) count deferred updates, but
     /// [`wait_for`](Node::wait_for) waits until they are applied. [`status`](Node::status) shows their number
     /// and size. Updates beyond [`Config::held_bytes`](crate::proto::Config::held_bytes) are not kept and
-    /// arrive again later. The freeze ends with a restart; see [`Builder::frozen`].
+    /// arrive again later. The freeze ends with a restart; see
+    /// [`Builder::frozen`](crate::Builder::frozen).
     ///
     /// A frozen node neither requests nor gives rights of a [`BoundedCounter`](crdt_core::BoundedCounter). If it
     /// has no store, thaw it before [`shutdown`](Node::shutdown), or its rights are lost.
@@ -504,7 +505,8 @@ impl<T: Replicated> Node<T> {
     /// answer, after about three seconds.
     ///
     /// This also ends the [host](Node::host) and its other documents, if the node was started by a
-    /// [`builder`](Node::builder). For a document from [`Host::open`], only the document is shut down: its
+    /// [`builder`](Node::builder). For a document from [`Host::open`](crate::Host::open),
+    /// only the document is shut down: its
     /// handles refuse writes until it is opened again.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
