@@ -33,14 +33,8 @@
 //! - [`certs`] makes a certificate authority and node certificates.
 //!
 //! # How updates travel
-//! Each update gets an id and is encoded once. Its bytes never change after that.
-//!
-//! - *Push*: a node sends its peers the updates that they lack, as soon as it has them.
-//! - *Catch-up*: from time to time, two nodes compare a hash of their update ids and a fingerprint of their
-//!   states. They send missing updates from a bounded log.
-//! - *Reconciliation*: if the log is too short, one donor sends its state in chunks while writes continue.
-//!
-//! Push is an optimisation. The exchange repairs all losses without a new write.
+//! A node pushes each update to its peers. Catch-up and state transfers repair all losses without a new write.
+//! The module [`proto`] describes the three ways.
 //!
 //! # Watching a node
 //! [`Node::readiness`] returns whether the node is well, with reasons, for load balancers, supervisors and
@@ -48,39 +42,10 @@
 //! seconds, the history of its connections, and the health of its store. [`Node::subscribe`] returns a stream
 //! of events.
 //!
-//! The node logs the following events through `tracing`. Each contains the name of the node, as the field
+//! The node logs through `tracing`; `docs/troubleshooting.md` lists all events. Each contains the name of the node, as the field
 //! `node` or in a span `node` or `link`. Events about a link contain the name of the `peer`, or the number
 //! `link` from the event `peer up`. Warnings and errors alone give a short log. The levels below `info` are
 //! for debugging.
-//!
-//! | level | event | what happened |
-//! |---|---|---|
-//! | error | `replicas diverged: same updates, different state` | memory or code is faulty; the nodes repair the difference |
-//! | error | `the runtime of the node is gone` | the program dropped the runtime; the node refuses all further writes |
-//! | error | `store failing, writes are not durable` | no new data is durable until `the store works again`; logged once for each reason |
-//! | error, warn | `refused` | a link to a member was refused: two live nodes have one name (error), or the member broke a rule, is no longer trusted, or refuses this node |
-//! | warn | `document refused` | a named document is not exchanged with this peer, because one of the two hosts opened it with another type, or broke a rule; all other documents are |
-//! | error | `document not loaded` | the store cannot read a named document that a peer wants; the file stays as it is |
-//! | warn | `incoming handshake failed` | a handshake with a stranger failed; at most once a second, further ones at `debug` |
-//! | warn | `peer unreachable, retrying` | a peer is unreachable; once for each reason, repetitions at `debug` |
-//! | warn | `timestamp ahead of the local clock` | the clock of this node or of a writer is wrong |
-//! | warn | `this machine's clock was set` | the clock changed by more than [`Config::max_drift`]; `by_ms` is negative if it was set back |
-//! | warn | `needs attention` | [`Node::readiness`] reports a problem, for example no link for ten seconds, or a certificate that ends within 30 days. The fields `reason` and `details` describe it. Once for each reason, and again after a day |
-//! | warn | `socket lost, binding a new one` | the operating system closed the socket, as phones do while a program is suspended |
-//! | info | `socket replaced` | the node can be reached again |
-//! | warn | `80 % of a limit in use` | the limit is a field of `Config`; logged again only after the use fell below 70 % |
-//! | warn | `data above the limit of a peer` | this peer receives neither this data nor newer updates until its limits are raised; other peers do |
-//! | warn | `replica id not stored, rights of earlier starts not taken over` | the store could not be written at the start of a node with bounded counters |
-//! | warn | `backup lacks writes that are not durable` | the store fails or hangs; the backup has its earlier content |
-//! | warn | `store does not respond, not closed` | the disk hangs while the node stops |
-//! | warn | `value not readable by this build` | a newer release wrote it at `path`; the node keeps and forwards it |
-//! | info | `attention no longer needed` | the problem in `reason` is over |
-//! | info | `started`, `stopped` | this node started or stopped |
-//! | info | `peer up`, `peer down` | a link was opened or closed |
-//! | info | `peer address leads to this node` | a configured address leads to this node |
-//! | info | `state transfer started`, `state transfer finished` | a state transfer; `role` is the side of this node, `outcome` the result |
-//! | info | `the store works again` | all data that waited during the failure has been written |
-//! | info | `frozen`, `thawed`, `identity replaced`, `revoked`, `reinstated`, `member retired`, `unlisted members retired`, `links cut for a test`, `healed` | an operator called the method |
 //!
 //! With the feature `metrics`, a node passes the following metrics to the program's recorder every second,
 //! with its name as the label `node`. They cover all its documents. If a node starts again in the same process, its counters continue from
