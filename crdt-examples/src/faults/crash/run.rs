@@ -15,6 +15,7 @@ use super::args::Plan;
 const NAMES: [&str; 3] = ["tokyo", "london", "sao-paulo"];
 /// The time limit for a node to catch up after its store was replaced.
 const PATIENCE: Duration = Duration::from_secs(60);
+const WRITES_BEFORE_A_KILL: usize = 10;
 /// The pause between two writes of a node.
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -51,6 +52,19 @@ pub(crate) fn execute(plan: &Plan) -> Result<Report, String> {
     report
 }
 
+/// Waits for new durable writes. On a slow machine, a kill would otherwise put nothing at risk.
+fn await_writes(&mut self) -> Result<(), String> {
+    let (begun, before) = (Instant::now(), self.cluster.record().sums().durable);
+    while self.cluster.record().sums().durable < before + WRITES_BEFORE_A_KILL {
+        if begun.elapsed() > PATIENCE {
+            return Err(format!("the nodes acknowledged no durable writes for {PATIENCE:?}"));
+        }
+        sleep(PAUSE);
+        self.cluster.listen()?;
+    }
+    Ok(())
+}
+
 impl Run {
     fn new(dir: &Path, seed: u64) -> Result<Self, String> {
         let (cluster, dir) = (Cluster::new(&NAMES)?, dir.to_owned());
@@ -63,6 +77,7 @@ impl Run {
         let begun = Instant::now();
         let (mut restores, mut clones) = (0, 0);
         for kill in 0..plan.kills {
+            self.await_writes()?;
             sleep(Duration::from_millis(20 + self.draw(180)));
             self.cluster.listen()?;
             let node = self.draw(3) as usize;
