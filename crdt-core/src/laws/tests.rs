@@ -117,7 +117,10 @@ fn merges<T: Crdt>(fault: Fault) -> Merges<T> {
 /// Returns the checks that fail, each with the length of its trace.
 fn caught(fault: Fault) -> impl Iterator<Item = (String, usize)> {
     type Set = OrSet<u8>;
-    let laws = Law::ALL
+    // The laws that catch most faults come first, because a law that holds plays all its histories.
+    let mut laws = Law::ALL;
+    laws.sort_by_key(|law| !matches!(law, Law::SetAlgebra | Law::AnyOrder | Law::DeadStaysDead));
+    let laws = laws
         .into_iter()
         .map(move |law| (law.to_string(), check_merges::<Set>(law, merges(fault), Histories::default())));
     let values = move || {
