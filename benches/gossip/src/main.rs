@@ -31,6 +31,10 @@ fn main() -> Result<(), Failure> {
             let _ = fs::remove_dir_all(certificates);
             compared
         }
+        [word] if word == "--version" => {
+            println!("{} {}", env!("CARGO_BIN_NAME"), env!("CARGO_PKG_VERSION"));
+            Ok(())
+        }
         [kind, certificates, name, listen, seed] => serve(kind, certificates, name, listen.parse()?, seed),
         _ => Err("this program takes no arguments".into()),
     }
