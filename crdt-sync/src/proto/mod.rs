@@ -114,6 +114,8 @@ pub(crate) use config::check;
 pub(crate) use document::Document;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use document::Typed;
+#[cfg(feature = "quic")]
+pub(crate) use document::untyped::{UntypedBytes, UntypedStruct};
 pub use engine::{Engine, GoneForGood};
 pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,

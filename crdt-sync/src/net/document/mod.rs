@@ -2,7 +2,6 @@
 //!
 //! - `access`: the rights of peers for documents
 //! - `store`: the open store of a host
-//! - `untyped`: documents whose type the program does not know
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents that wait for the store
 //! - `reentrancy`: calls from within a closure
@@ -16,4 +15,3 @@ pub(super) mod reentrancy;
 pub(super) mod registry;
 pub(super) mod store;
 pub(super) mod typed;
-pub(super) mod untyped;

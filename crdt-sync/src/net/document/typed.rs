@@ -4,11 +4,10 @@ use std::any::{Any, TypeId};
 use std::sync::Arc;
 
 use super::loaded::Loaded;
-use super::untyped::{UntypedBytes, UntypedStruct};
 use crate::net::env;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::status::conflicts::{Journal, look_at_some};
-use crate::proto::{Config, ConfigError, Machine, Now, Typed};
+use crate::proto::{Config, ConfigError, Machine, Now, Typed, UntypedBytes, UntypedStruct};
 
 /// A loaded document with its type.
 pub(in crate::net) struct Document<T: Replicated> {

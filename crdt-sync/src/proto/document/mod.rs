@@ -4,6 +4,8 @@
 //! has bytes, dots and timestamps only. [`Typed`] implements it for one document type.
 
 mod empty;
+#[cfg(feature = "quic")]
+pub(super) mod untyped;
 
 use std::mem;
 

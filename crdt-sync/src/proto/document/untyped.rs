@@ -8,14 +8,14 @@ use crdt_core::{Crdt, EwFlag};
 /// Holds a document of any derived struct. All its entries belong to unknown fields, which are kept, merged and
 /// passed on (I10). The one field here has the last tag, which no struct should use.
 #[derive(Crdt)]
-pub(in crate::net) struct UntypedStruct {
+pub(crate) struct UntypedStruct {
     #[crdt(tag = 4_294_967_295)]
     _nothing: EwFlag,
 }
 
 /// Holds a document of any other type. Its entries are bytes, whose lengths the writer gives.
 #[derive(Default)]
-pub(in crate::net) struct UntypedBytes {
+pub(crate) struct UntypedBytes {
     entries: usize,
 }
 
