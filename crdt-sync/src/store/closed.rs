@@ -47,12 +47,12 @@ impl fmt::Debug for StoreFile {
 
 /// All stored data of one document.
 #[derive(Default)]
-pub(crate) struct StoredDocument {
-    pub(crate) name: String,
+pub(super) struct StoredDocument {
+    pub(super) name: String,
     #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "only the check reads it"))]
-    pub(crate) info: DocumentInfo,
-    pub(crate) stored: Stored,
-    pub(crate) members: Vec<u8>,
+    pub(super) info: DocumentInfo,
+    pub(super) stored: Stored,
+    pub(super) members: Vec<u8>,
 }
 
 impl StoreFile {
@@ -96,7 +96,7 @@ impl StoreFile {
     }
 
     /// Reads one document at a time, sorted by name. The caller stops at the first error.
-    pub(crate) fn documents(&mut self) -> impl Iterator<Item = Result<StoredDocument, StoreError>> {
+    pub(super) fn documents(&mut self) -> impl Iterator<Item = Result<StoredDocument, StoreError>> {
         let (place, mut entries) = (&self.place, self.source.entries());
         let mut current: Option<StoredDocument> = None;
         std::iter::from_fn(move || {

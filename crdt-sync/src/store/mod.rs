@@ -12,6 +12,8 @@
 
 #[cfg(feature = "redb")]
 mod backup;
+#[cfg(all(feature = "quic", feature = "redb"))]
+mod check;
 #[cfg(feature = "redb")]
 mod closed;
 #[cfg(feature = "redb")]
@@ -53,8 +55,6 @@ use crdt_core::ReplicaId;
 pub use self::backup::Backup;
 #[cfg(feature = "redb")]
 pub use self::closed::StoreFile;
-#[cfg(all(feature = "quic", feature = "redb"))]
-pub(crate) use self::closed::StoredDocument;
 pub use self::error::{StoreError, StoreFault};
 #[cfg(feature = "sim")]
 pub use self::faulty::{DiskFault, FaultyStore};

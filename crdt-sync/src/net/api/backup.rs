@@ -1,7 +1,4 @@
-//! Backups of a running store, and the check of backups and closed files.
-
-#[cfg(feature = "redb")]
-mod check;
+//! Backups of a running store.
 
 use std::path::Path;
 

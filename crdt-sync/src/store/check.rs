@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::Wire;
 
+use super::closed::StoredDocument;
+use super::{Difference, DifferenceKind, DocumentCheck, StoreError, StoreFile};
 use crate::proto::{Config, Machine, Now, RecoverError, Typed, UntypedBytes, UntypedStruct};
-use crate::store::{Difference, DifferenceKind, DocumentCheck, StoreError, StoreFile, StoredDocument};
 
 /// The updates of a document, and its fingerprint if it has a name.
 type Content = (CausalContext, Option<u128>);
