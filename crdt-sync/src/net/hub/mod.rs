@@ -3,12 +3,12 @@
 //! - `catalog`: finds documents by name
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
-//! - `substreams`: opens and ends substreams
+//! - `port`: one link as the policy sees it; opens and ends substreams
 
 mod backlogs;
 mod catalog;
 mod engine;
-mod substreams;
+mod port;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

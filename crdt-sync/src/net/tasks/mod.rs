@@ -3,7 +3,7 @@
 //! - `timers`: the timer and the conflicts of one loaded document
 //! - `wait`: the calls that wait for updates, peers or the store
 //! - `documents`: opens, loads and forgets named documents
-//! - `substreams`: moves the frames of named documents
+//! - `named_stream`: moves the frames of named documents
 //! - `stream`: moves the frames of the document without a name
 //! - `handshake`: from a handshake to the one connection that both sides keep
 //! - `accept`: incoming connections
@@ -27,10 +27,10 @@ pub(super) mod handshake;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;
 pub(super) mod monitor;
+pub(super) mod named_stream;
 pub(super) mod persist;
 pub(super) mod readiness;
 pub(super) mod shutdown;
 pub(super) mod stream;
-pub(super) mod substreams;
 pub(super) mod timers;
 pub(super) mod wait;
