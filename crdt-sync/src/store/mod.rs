@@ -10,6 +10,26 @@
 //!   may contain the batch or not. The node then writes it again with the same indices.
 //! - A store never overwrites a file of another program. It returns an error instead.
 
+// The files, from the general ones to those that build on them.
+// - `error`: the errors of a store
+// - `inherit`: the takeover of rights from earlier starts, for any store
+// - `memory`: a store in memory
+// - `faulty`: a disk that fails on demand
+// - `faults`: converts errors and panics of the database
+// - `entry`: the live data as a sequence of entries
+// - `root`: the tables of the document without a name
+// - `named`: the tables of named documents
+// - `starts`: the starts from one file, and whether the file is a copy
+// - `source`: reads entries from a database or a backup
+// - `backup`: writes and restores backups
+// - `file`: creates and replaces the file of a store
+// - `options`: the settings of a store in a file
+// - `redb`: a store in one file
+// - `overlay`: reads a file and keeps all changes in memory
+// - `closed`: reads the file of a stopped node, or a backup
+// - `report`: the results of a check or a comparison
+// - `check`: checks and compares the documents of closed files
+
 #[cfg(feature = "redb")]
 mod backup;
 #[cfg(all(feature = "quic", feature = "redb"))]
