@@ -47,20 +47,19 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
         rest_after: hub.net.rest_after,
         was_visited: document.visits() > 0,
         is_held: document.has_handles() || document.has_peers(),
+        is_settled: document.has_peers() && document.read(Machine::is_settled),
         is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
         is_full: hub.is_full(),
     };
-    if document.has_peers() && document.read(Machine::is_settled) {
-        hub.each_link(|link| {
-            if !usage.closes(link.substreams.is_used(name)) {
-                return;
-            }
-            let state = document.read(Machine::state_hash);
-            if policy::close_idle(&mut hub.port(link), name, state) {
-                document.compared(state);
-            }
-        });
-    }
+    hub.each_link(|link| {
+        if !usage.closes(link.substreams.is_used(name)) {
+            return;
+        }
+        let state = document.read(Machine::state_hash);
+        if policy::close_idle(&mut hub.port(link), name, state) {
+            document.compared(state);
+        }
+    });
     let key = hub.key_of(name);
     drop(document);
     if usage.evicts() {

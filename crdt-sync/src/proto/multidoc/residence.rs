@@ -40,6 +40,8 @@ pub(crate) struct Usage {
     pub(crate) was_visited: bool,
     /// Whether it has a handle or a peer.
     pub(crate) is_held: bool,
+    /// Whether it has peers, and they all have the same updates.
+    pub(crate) is_settled: bool,
     /// Whether this process has the only copy of an update, because there is no lasting store.
     pub(crate) is_only_copy: bool,
     /// As [`Room::is_full`].
@@ -57,10 +59,11 @@ pub(crate) enum Reach {
 }
 
 impl Usage {
-    /// Returns whether to close a substream of a settled document. `is_used` tells whether a program on either side
-    /// uses the document.
+    /// Returns whether to close a substream. `is_used` tells whether a program on either side uses the document.
     pub(crate) fn closes(&self, is_used: bool) -> bool {
-        self.idle >= self.rest_after || !is_used && (self.is_full || self.idle >= COMPARED_IDLE)
+        let is_idle =
+            self.idle >= self.rest_after || !is_used && (self.is_full || self.idle >= COMPARED_IDLE);
+        self.is_settled && is_idle
     }
 
     /// Returns whether the document leaves memory, as soon as the store has all of it.

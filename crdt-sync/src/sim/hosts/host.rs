@@ -283,17 +283,23 @@ impl<T: Wire> Host<T> {
             loaded.active = (activity, now.mono);
         }
         let idle = now.mono - loaded.active.1;
-        let (state, is_settled) = (loaded.machine.any().state_hash(), loaded.machine.any().is_settled());
+        let state = loaded.machine.any().state_hash();
+        let is_settled = peers > 0 && loaded.machine.any().is_settled();
         let (is_held, is_full) = (loaded.is_open || peers > 0, self.is_full());
-        let usage =
-            Usage { idle, rest_after: QUIET, was_visited: false, is_held, is_only_copy: false, is_full };
-        if peers > 0 && is_settled {
-            self.each_link(now, |port| {
-                if usage.closes(port.link().mux.is_used(name)) {
-                    policy::close_idle(port, name, state);
-                }
-            });
-        }
+        let usage = Usage {
+            idle,
+            rest_after: QUIET,
+            was_visited: false,
+            is_held,
+            is_settled,
+            is_only_copy: false,
+            is_full,
+        };
+        self.each_link(now, |port| {
+            if usage.closes(port.link().mux.is_used(name)) {
+                policy::close_idle(port, name, state);
+            }
+        });
         let Some(loaded) = self.loaded.get_mut(name) else { return };
         if usage.evicts() && loaded.machine.any().can_evict() {
             let parked = loaded.machine.any_mut().park_writer();
