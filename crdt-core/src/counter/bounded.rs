@@ -1,5 +1,7 @@
 //! The counter that never goes below zero.
 
+mod takeover;
+
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -310,8 +312,8 @@ impl Lines {
         got.saturating_sub(gone)
     }
 
-    fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        // Received and spent rights of each replica.
+    /// Returns the received and the spent rights of each replica.
+    fn balances(&self) -> BTreeMap<ReplicaId, (u128, u128)> {
         let mut sums = BTreeMap::<ReplicaId, (u128, u128)>::new();
         for Record { line, totals, .. } in self.newest() {
             let of = sums.entry(line.of).or_default();
@@ -324,7 +326,11 @@ impl Lines {
                 }
             }
         }
-        let held = sums.into_iter().map(|(id, (got, gone))| (id, got.saturating_sub(gone)));
+        sums
+    }
+
+    fn holders(&self) -> Vec<(ReplicaId, u128)> {
+        let held = self.balances().into_iter().map(|(id, (got, gone))| (id, got.saturating_sub(gone)));
         held.filter(|(_, held)| *held > 0).collect()
     }
 }
@@ -361,13 +367,13 @@ impl BoundedCounter {
     /// Returns the known rights of a replica. A replica always knows its own rights.
     #[must_use]
     pub fn rights(&self, of: ReplicaId) -> u128 {
-        self.ledger.read(|lines| lines.rights(of))
+        self.ledger.read(|lines| lines.net_rights(of))
     }
 
     /// Returns the replicas with rights and their number of rights, sorted by id.
     #[must_use]
     pub fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        self.ledger.read(Lines::holders)
+        self.ledger.read(Lines::net_holders)
     }
 
     /// Returns the sum of all additions, and that of all subtractions.
@@ -452,7 +458,7 @@ impl Crdt for BoundedCounter {
     }
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(RightsEntry)) {
-        if self.rights(holder) > 0 {
+        if self.ledger.read(|lines| lines.rights(holder)) > 0 {
             each(HERE);
         }
     }
@@ -498,6 +504,10 @@ impl Rights for BoundedCounterEditor<'_> {
         let amount = self.seen().together(of);
         self.grow(Some(to), (amount, 0));
         amount
+    }
+
+    fn mark_inherited(&self, of: &[ReplicaId]) -> bool {
+        self.mark_one(of)
     }
 }
 

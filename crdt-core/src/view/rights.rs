@@ -34,4 +34,14 @@ pub trait Rights {
         let _ = (of, to);
         0
     }
+
+    /// Marks one replica in `of` as taken over, after [`inherit`](Self::inherit) with the same writer. Returns whether
+    /// another call is necessary. A mark has at most the size of a transfer.
+    ///
+    /// [`BoundedCounter::holders`](crate::BoundedCounter::holders) does not list the rights of marked replicas. The
+    /// methods of this trait ignore marks, and so does version 0.1.1.
+    fn mark_inherited(&self, of: &[ReplicaId]) -> bool {
+        let _ = of;
+        false
+    }
 }

@@ -204,6 +204,21 @@ async fn a_backup_over_its_original_has_no_rights() {
     }
 }
 
+#[tokio::test]
+async fn only_the_last_start_is_listed_as_a_holder() {
+    let dir = tempfile::tempdir().unwrap();
+    for left in [75, 50, 25, 0] {
+        let tokyo = host(&dir.path().join("store")).await;
+        let stock = tokyo.open::<BoundedCounter>("stock").await.unwrap();
+        stock.update(|stock| stock.add(if left == 75 { 100 } else { 0 })).unwrap();
+        stock.try_update(|stock| stock.sub(25)).unwrap();
+        let own = stock.status().unwrap().engine.replica.unwrap();
+        let expected = if left > 0 { vec![(own, left)] } else { vec![] };
+        assert_eq!(stock.read(|stock| (stock.holders(), stock.rights(own))), Ok((expected, left)));
+        tokyo.shutdown().await;
+    }
+}
+
 /// The restored store does not list the start that sold. Its row in the roster must not replace the one that does.
 #[tokio::test(start_paused = true)]
 async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
@@ -243,6 +258,7 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
     until("it is retired", || b.retire("a", GoneForGood).is_ok()).await;
     until("the rights have moved", || sell(&b, 1)).await;
     assert_eq!(std::iter::repeat_with(|| sell(&b, 1)).take_while(|sold| *sold).count(), 39);
+    assert_eq!(b.read(|stock| stock.holders()), Ok(vec![]));
 }
 
 #[tokio::test(start_paused = true)]

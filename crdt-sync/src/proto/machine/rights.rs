@@ -186,6 +186,23 @@ impl Machine {
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
             self.await_durable();
         }
+        if let Some(mut inherited) = self.rights.inherited.take() {
+            self.mark_inherited(&inherited.of, &mut inherited.transfer_id, &places, now);
+            self.rights.inherited = Some(inherited);
+        }
+    }
+
+    /// Marks the ids whose rights were taken over at these counters. Each update has the room of one transfer for each.
+    fn mark_inherited(&mut self, ids: &[ReplicaId], transfer_id: &mut Replica, places: &[&[u8]], now: Now) {
+        let mut has_more = true;
+        while std::mem::take(&mut has_more) {
+            let (doc, _) = self.state.writing();
+            let drawn =
+                doc.edit_rights(transfer_id, places, &self.config.update_limits(), &mut |_, rights| {
+                    has_more |= rights.mark_inherited(ids);
+                });
+            has_more &= self.finish_write(drawn, now).is_ok();
+        }
     }
 
     /// Puts the ids that have rights of this node on the roster. When it is retired, its heir takes them over.
@@ -277,6 +294,7 @@ impl Machine {
                 moved.insert(update);
                 self.await_durable();
             }
+            self.mark_inherited(ids, transfer_id, &fitting, now);
         }
         Some(moved)
     }
