@@ -80,6 +80,19 @@ pub(super) struct Rights {
     pub(super) is_double: bool,
     /// The rights of retired members that this node is taking over, by name.
     pub(super) retirements: BTreeMap<String, RetiredRights>,
+    pub(super) stranded: StrandedRights,
+}
+
+/// The rights of this node's earlier starts that its store does not list.
+#[derive(Debug, Default)]
+pub(super) struct StrandedRights {
+    /// Their sum over all counters at the last count, and the earliest time of the next count.
+    pub(super) rights: u64,
+    pub(super) count_at: Duration,
+    /// Whether an operator has confirmed that these starts have ended.
+    pub(super) is_reclaimed: bool,
+    /// The writer that moves the rights after the next agreement.
+    pub(super) transfer_id: Option<Replica>,
 }
 
 /// The rights of a retired member. `bridge` moves them, as in a [`InheritedRights`].

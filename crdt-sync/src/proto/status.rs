@@ -31,6 +31,10 @@ pub struct Status {
     /// Whether another process continued from a copy of this node's store, for example because the disk was cloned
     /// while it ran. See [`Reason::StoreCloned`](crate::Reason::StoreCloned).
     pub store_cloned: bool,
+    /// Rights of bounded counters that belong to earlier starts of this node, and that it has not taken over. The node
+    /// counts them after each new link, and then every ten seconds or, in large documents, less often. See
+    /// [`Node::reclaim_rights`](crate::Node::reclaim_rights).
+    pub stranded_rights: u64,
     /// Whether the node is frozen and applies nothing, see [`Engine::freeze`](super::Engine::freeze). Waits
     /// for tokens with deferred updates continue until it thaws.
     pub frozen: bool,

@@ -8,7 +8,7 @@ use crdt_core::{BoundedCounter, Dot, LwwMap, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Snapshot};
 use crdt_sync::store::{DifferenceKind, DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
-use crdt_sync::{GoneForGood, Host, Node};
+use crdt_sync::{GoneForGood, Host, Node, Reason};
 
 use crate::net::support::{eager, loopback, pace, until};
 
@@ -259,6 +259,43 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
     until("the rights have moved", || sell(&b, 1)).await;
     assert_eq!(std::iter::repeat_with(|| sell(&b, 1)).take_while(|sold| *sold).count(), 39);
     assert_eq!(b.read(|stock| stock.holders()), Ok(vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
+    pace();
+    let (ca, dir) = (Ca::generate("shop").unwrap(), tempfile::tempdir().unwrap());
+    let builder = |name| Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager());
+    let b = builder("b").start().await.unwrap();
+    let start = async |file: &str, is_moved: bool, name: &str| {
+        let store = RedbStore::options().moved(is_moved).open(dir.path().join(file)).unwrap();
+        let a = builder("a").peers([b.local_addr()]).store(store).start().await.unwrap();
+        a.open::<BoundedCounter>(name).await.unwrap()
+    };
+    let rights = |stock: &Node<BoundedCounter>| stock.update(|stock| stock.rights()).unwrap().value;
+    for (name, restored) in [("pens", "backup"), ("ink", "empty")] {
+        let there = b.open::<BoundedCounter>(name).await.unwrap();
+        let a = start(name, false, name).await;
+        a.replicated(&a.update(|stock| stock.add(100)).unwrap().token, 1, LIMIT).await.unwrap();
+        a.back_up(dir.path().join(if restored == "backup" { restored } else { "unused" })).await.unwrap();
+        a.replicated(&a.try_update(|stock| stock.sub(60)).unwrap().token, 1, LIMIT).await.unwrap();
+        a.host().shutdown().await;
+
+        let a = start(restored, false, name).await;
+        let stranded = || a.readiness().reasons.contains(&Reason::RightsStranded { rights: 40 });
+        until("the rights are named", stranded).await;
+        assert_eq!(rights(&a), 0);
+        a.reclaim_rights(GoneForGood).unwrap();
+        until("the rights are back", || rights(&a) == 40 && !stranded()).await;
+        there.wait_for(&a.try_update(|stock| stock.sub(10)).unwrap().token, LIMIT).await.unwrap();
+        a.host().shutdown().await;
+
+        for is_moved in [false, true] {
+            let a = start(restored, is_moved, name).await;
+            assert_eq!(rights(&a), 30, "{restored}, {is_moved}");
+            a.host().shutdown().await;
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

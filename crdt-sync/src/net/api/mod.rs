@@ -6,7 +6,7 @@
 //! - `builder`: starts a node
 //! - `host_builder`: starts a host
 //! - `admin`: status, peers, drills and certificates
-//! - `retire`: retirement of members
+//! - `retire`: retirement of members, and of earlier starts
 //! - `backup`: copies of the store
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests

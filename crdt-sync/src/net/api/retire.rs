@@ -1,4 +1,6 @@
-//! Retirement of members.
+//! Retirement of members, and of earlier starts.
+
+use std::sync::atomic::Ordering;
 
 use super::host::Host;
 use super::node::Node;
@@ -6,7 +8,7 @@ use crate::net::document::reentrancy::Inside;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::proto::GoneForGood;
+use crate::proto::{GoneForGood, Machine};
 
 impl<T: Replicated> Node<T> {
     /// Retires a member that has stopped for good. All members refuse this name from now on, also after a restart of
@@ -67,9 +69,35 @@ impl<T: Replicated> Node<T> {
         tracing::info!(node = %self.name(), "unlisted members retired");
         Ok(())
     }
+
+    /// Takes over the rights of a [`BoundedCounter`](crdt_core::BoundedCounter) that earlier starts of this node have
+    /// left. A node needs this after a restore or with an empty store, and then reports
+    /// [`Reason::RightsStranded`](crate::Reason::RightsStranded).
+    ///
+    /// The rights move as soon as all other members have agreed. [`Status::blockers`](crate::Status::blockers) names members
+    /// that are missing for this. The call covers all documents of the host, until it stops. In a named document, the
+    /// rights move while a program has it open.
+    ///
+    /// [`GoneForGood`] confirms that no other process runs with this name, and that the lost store never starts again. A
+    /// sale that reached no other node is lost with that store, so its units are sold again.
+    ///
+    /// # Errors
+    /// If this node was shut down, or the call comes from within its own `update` or `read`.
+    #[doc(alias("restore", "stranded"))]
+    pub fn reclaim_rights(&self, _: GoneForGood) -> Result<(), NodeError> {
+        reclaim_rights(self.hub())
+    }
 }
 
 impl Host {
+    /// Takes over the rights that earlier starts of this host have left: see [`Node::reclaim_rights`].
+    ///
+    /// # Errors
+    /// As [`Node::reclaim_rights`].
+    pub fn reclaim_rights(&self, _: GoneForGood) -> Result<(), NodeError> {
+        reclaim_rights(self.hub())
+    }
+
     /// Retires a member that has stopped for good: see [`Node::retire`].
     ///
     /// # Errors
@@ -85,5 +113,15 @@ fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
     hub.check_running()?;
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
     tracing::info!(node = %hub.name, member, "member retired");
+    Ok(())
+}
+
+fn reclaim_rights(hub: &Hub) -> Result<(), NodeError> {
+    hub.check_running()?;
+    hub.reclaims_rights.store(true, Ordering::SeqCst);
+    for document in hub.loaded() {
+        let _inside = Inside::enter(&document)?;
+        document.input(hub, Machine::reclaim_rights);
+    }
     Ok(())
 }

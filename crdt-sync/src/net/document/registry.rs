@@ -56,6 +56,7 @@ struct Evicted {
 struct Share {
     updates: u64,
     unreadable: usize,
+    stranded_rights: u128,
     open_conflicts: usize,
     /// The records of the conflicts, and their size.
     conflicts: Option<(Box<dyn Any + Send>, usize)>,
@@ -75,6 +76,7 @@ impl Table {
         Share {
             updates: totals.updates,
             unreadable: totals.unreadable,
+            stranded_rights: totals.stranded_rights,
             open_conflicts: totals.conflicts.open,
             conflicts,
         }
@@ -84,6 +86,7 @@ impl Table {
     fn subtract(&mut self, share: Share) -> Option<Box<dyn Any + Send>> {
         self.past.updates -= share.updates;
         self.past.unreadable -= share.unreadable;
+        self.past.stranded_rights -= share.stranded_rights;
         self.past.conflicts.open -= share.open_conflicts;
         if self.past.conflicts.open == 0 {
             self.past.conflicts.most_siblings = 0;

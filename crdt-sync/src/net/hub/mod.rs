@@ -95,6 +95,8 @@ pub(super) struct Hub {
     retired: Mutex<Vec<String>>,
     /// Whether a peer has refused this node as retired.
     pub(super) is_called_retired: AtomicBool,
+    /// Whether an operator has confirmed that all earlier starts of this node have ended.
+    pub(super) reclaims_rights: AtomicBool,
     pub(super) join: Mutex<Join>,
     links: Mutex<Links>,
     /// The backlogs of former peers, by name.
@@ -153,6 +155,7 @@ impl Hub {
             access,
             retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
+            reclaims_rights: AtomicBool::new(false),
             join: Mutex::default(),
             links: Mutex::default(),
             absent: Mutex::default(),

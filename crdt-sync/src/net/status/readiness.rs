@@ -158,6 +158,12 @@ pub enum Reason {
         /// The documents that have not arrived yet, as far as they are known.
         documents: usize,
     },
+    /// Earlier starts of this node have rights of a [`BoundedCounter`](crdt_core::BoundedCounter) that no node can use,
+    /// because the store was lost or restored. [`Node::reclaim_rights`](crate::Node::reclaim_rights) returns them.
+    RightsStranded {
+        /// Their sum over all counters. A named document counts after the program has opened it.
+        rights: u64,
+    },
 }
 
 impl Reason {
@@ -199,6 +205,7 @@ impl Reason {
             Self::LimitNear { .. } => "limit_near",
             Self::TooLargeForPeer { .. } => "too_large_for_peer",
             Self::Retired => "retired",
+            Self::RightsStranded { .. } => "rights_stranded",
         }
     }
 
@@ -301,6 +308,10 @@ impl fmt::Display for Reason {
             Self::StoreCloned => {
                 f.write_str("another process runs, or ran, from a copy of this node's store")
             }
+            Self::RightsStranded { rights } => write!(
+                f,
+                "earlier starts of this node hold rights that no node can use ({rights}); `reclaim_rights` returns them"
+            ),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

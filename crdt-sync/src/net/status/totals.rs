@@ -13,12 +13,21 @@ pub(in crate::net) struct Totals {
     /// The highest use of each limit.
     pub(in crate::net) limits: Vec<LimitUse>,
     pub(in crate::net) store_cloned: bool,
+    pub(in crate::net) stranded_rights: u128,
 }
 
 impl Totals {
     pub(in crate::net) fn of(status: &Status, conflicts: ConflictCounts) -> Self {
         let Status { counters, updates, unreadable, store_cloned, .. } = *status;
-        Self { counters, conflicts, updates, unreadable, limits: status.limits.clone(), store_cloned }
+        Self {
+            counters,
+            conflicts,
+            updates,
+            unreadable,
+            limits: status.limits.clone(),
+            store_cloned,
+            stranded_rights: status.stranded_rights.into(),
+        }
     }
 
     pub(in crate::net) fn add(&mut self, other: &Self) {
@@ -27,6 +36,7 @@ impl Totals {
         self.updates += other.updates;
         self.unreadable += other.unreadable;
         self.store_cloned |= other.store_cloned;
+        self.stranded_rights += other.stranded_rights;
         for theirs in &other.limits {
             match self.limits.iter_mut().find(|ours| ours.limit == theirs.limit) {
                 Some(ours) if ours.share() < theirs.share() => *ours = *theirs,
@@ -40,6 +50,7 @@ impl Totals {
     pub(in crate::net) fn fill(self, status: &mut Status, unstored: u64) {
         (status.counters, status.updates, status.unreadable) = (self.counters, self.updates, self.unreadable);
         (status.limits, status.store_cloned) = (self.limits, self.store_cloned);
+        status.stranded_rights = u64::try_from(self.stranded_rights).unwrap_or(u64::MAX);
         status.durable = status.durable.map(|_| self.updates.saturating_sub(unstored));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -117,7 +118,11 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make) -> Result<(), OpenError> {
     let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
     *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
+    let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);
+    if hub.reclaims_rights.load(Ordering::SeqCst) {
+        document.input(hub, Machine::reclaim_rights);
+    }
     hub.documents_changed.notify_one();
     Ok(())
 }

@@ -138,6 +138,9 @@ fn document_problems(status: &Status) -> Vec<Reason> {
     if status.store_cloned {
         reasons.push(Reason::StoreCloned);
     }
+    if status.stranded_rights > 0 {
+        reasons.push(Reason::RightsStranded { rights: status.stranded_rights });
+    }
     for line in status.limits.iter().filter(|line| line.used > 0 && line.share() >= 0.8) {
         let (used, allowed) = (line.used as u64, line.allowed as u64);
         reasons.push(Reason::LimitNear { limit: line.limit, used, allowed });

@@ -15,6 +15,7 @@ mod query;
 mod rights;
 mod roster;
 mod stability;
+mod stranded;
 mod timers;
 mod transfers;
 mod undo;

@@ -46,7 +46,10 @@ impl Machine {
     /// Rights of bounded counters do, if the store does not list the starts that have them.
     pub(crate) fn can_evict(&self) -> bool {
         let holds_rights = self.moves_rights() && self.rights.inherited.is_none();
-        let is_busy = self.state.is_frozen() || self.state.is_saving() || !self.rights.retirements.is_empty();
+        let is_busy = self.state.is_frozen()
+            || self.state.is_saving()
+            || !self.rights.retirements.is_empty()
+            || self.rights.stranded.transfer_id.is_some();
         let is_stored = self.disk.is_some() && self.is_stored() && self.roster.is_saved();
         !holds_rights && !is_busy && self.peers.is_empty() && is_stored
     }
@@ -149,6 +152,7 @@ impl Machine {
             unreadable: self.state.doc().unreadable_len(),
             partial: self.state.is_partial(),
             store_cloned: self.is_cloned() || self.rights.is_double,
+            stranded_rights: self.rights.stranded.rights,
             frozen: self.state.is_frozen(),
             held,
             held_bytes,

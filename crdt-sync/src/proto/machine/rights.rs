@@ -180,8 +180,14 @@ impl Machine {
         let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.rights.inherited) else { return };
         let (doc, _) = self.state.writing();
         let InheritedRights { of, transfer_id, .. } = &mut **inherited;
+        // A store from a backup can list starts whose rights a start that it does not list has taken over.
+        let mut all: Vec<ReplicaId> =
+            self.roster.own_ids().filter(|id| *id != own).chain(of.clone()).collect();
+        all.sort_unstable();
+        all.dedup();
         let drawn = doc.edit_rights(transfer_id, &places, &self.config.update_limits(), &mut |_, rights| {
-            rights.inherit(of, own);
+            let is_taken = all.len() > of.len() && rights.together(&all) < rights.together(of);
+            rights.inherit(if is_taken { &all } else { of }, own);
         });
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
             self.await_durable();
@@ -270,7 +276,7 @@ impl Machine {
     }
 
     /// Moves the rights of these ids. Returns the updates that did it, or `None` if the node is frozen.
-    fn take_over_retired(
+    pub(super) fn take_over_retired(
         &mut self,
         ids: &[ReplicaId],
         transfer_id: &mut Replica,
@@ -522,7 +528,7 @@ impl Machine {
     }
 
     /// Edits the rights of these counters. `each` receives the index of the counter.
-    fn edit_rights(
+    pub(super) fn edit_rights(
         &mut self,
         places: Vec<&[u8]>,
         now: Now,

@@ -38,6 +38,7 @@ impl Machine {
         }
         if self.content == Content::Readable {
             self.close_retirements();
+            self.count_stranded(now);
         }
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
@@ -80,6 +81,7 @@ impl Machine {
         }
         let round = self.stability.round.take();
         self.take_over_all_retired(now);
+        self.take_over_stranded(now);
         self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| self.is_collector());
         NEXT
     }
@@ -93,7 +95,8 @@ impl Machine {
 
     fn needs_stability(&self) -> bool {
         let is_heir = self.content == Content::Readable && !self.roster.retirements().is_empty();
-        is_heir || self.is_collector() && self.state.doc().has_tombstones()
+        let reclaims = self.rights.stranded.transfer_id.is_some();
+        is_heir || reclaims || self.is_collector() && self.state.doc().has_tombstones()
     }
 
     /// Makes a node with few links visit the members that have not agreed yet, some at a time.

@@ -220,6 +220,16 @@ impl Roster {
         self.join(&own, new, None, config);
     }
 
+    /// Adds one id to those of this node. Returns `false` if there is no room.
+    pub(in crate::proto) fn list_one(&mut self, id: ReplicaId, config: &Config) -> bool {
+        let ids: Vec<ReplicaId> = self.own_ids().chain([id]).collect();
+        let has_room = ids.len() <= MAX_IDS;
+        if has_room {
+            self.list(&ids, config);
+        }
+        has_room
+    }
+
     /// Moves the ids of this store's former names to this node.
     pub(in crate::proto) fn succeed(&mut self, config: &Config) {
         for name in self.former.clone() {
