@@ -77,6 +77,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "certs" "DIR", certs = path, "has ca.pem, NAME.pem and NAME.key; by default the host makes them in DATA/certs";
             "listen" "ADDRESS", listen = address, "where other hosts connect (UDP); default 127.0.0.1:0";
             "peer" "HOST:PORT...", peers += text, "another host; one is enough. NAME@HOST:PORT also checks its name";
+            "must-join" "", must_join = flag, "an empty host is not ready until it has reached a peer";
             "advertise" "HOST:PORT...", config.advertise += text, "the address of this host for others, behind port forwarding";
             "allow-from" "NETWORK...", allowed += text, "accept links only from these networks, such as 10.0.0.0/8";
             "revoke" "NAME...", revoked += text, "refuse the host with this name";

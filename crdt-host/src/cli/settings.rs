@@ -32,6 +32,7 @@ pub(crate) struct Settings {
     pub(crate) cluster: Option<String>,
     pub(crate) listen: SocketAddr,
     pub(crate) peers: Vec<String>,
+    pub(crate) must_join: bool,
     /// `None` for the default directory, in which the first start makes certificates.
     pub(crate) certs: Option<PathBuf>,
     pub(crate) revoked: Vec<String>,
@@ -70,6 +71,7 @@ impl Default for Settings {
             cluster: None,
             listen: ([127, 0, 0, 1], 0).into(),
             peers: Vec::new(),
+            must_join: false,
             certs: None,
             revoked: Vec::new(),
             allowed: Vec::new(),
@@ -130,6 +132,7 @@ impl Settings {
         let mut config = self.config.clone();
         identity.cluster().clone_into(&mut config.cluster);
         let builder = Host::builder().identity(identity).config(config).net(self.net.clone()).keep_all();
+        let builder = if self.must_join { builder.must_join() } else { builder };
         Ok(builder
             .allow_from(&self.allowed)
             .revoked(&self.revoked)

@@ -78,6 +78,24 @@ async fn a_host_is_not_ready_until_it_has_the_documents_of_its_peers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_empty_host_is_the_first_one_only_if_no_peer_answers() {
+    pace();
+    let (ca, other) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
+    let old = server(&ca, "old", &[]).start().await.unwrap();
+    let rejected = server(&other, "rejected", &[&old]).start().await.unwrap();
+    old.revoke("revoked");
+    let revoked = server(&ca, "revoked", &[&old]).start().await.unwrap();
+    let waiting = server(&ca, "waiting", &[]).peers([reserved()]).must_join().start().await.unwrap();
+    let first = server(&ca, "first", &[]).peers([reserved()]).start().await.unwrap();
+    until("it continues alone", || first.readiness().is_ready()).await;
+    for host in [&rejected, &revoked, &waiting] {
+        assert_eq!(problems(host), ["joining", "isolated"], "{}", host.name());
+    }
+    waiting.add_peer(old.local_addr()).unwrap();
+    until("it has joined", || waiting.readiness().is_ready()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_hands_over_resting_documents() {
     pace();
     let ca = Ca::generate("test").unwrap();

@@ -63,6 +63,7 @@ pub(in crate::net) struct Settings {
     frozen: bool,
     few_links: bool,
     pub(in crate::net) keeps_all: bool,
+    pub(in crate::net) must_join: bool,
     pub(in crate::net) access: Option<Rule>,
 }
 
@@ -263,7 +264,8 @@ impl Settings {
             store_handle,
             (has_root, self.keeps_all, self.access),
         ));
-        *hub.join.lock() = Join::new(documents.is_empty() && hub.read(|engine| engine.vector().is_empty()));
+        let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
+        *hub.join.lock() = Join::new(is_empty, self.must_join);
         hub.documents.found(&hub.cluster, documents);
         hub.shows(identity.validity());
         if self.frozen {

@@ -92,6 +92,14 @@ impl HostBuilder {
         self
     }
 
+    /// Says that the cluster exists already. A host with [`keep_all`](Self::keep_all) that starts empty is then not ready
+    /// until it has reached a peer. By default, it takes itself for the first host if no peer answers.
+    #[doc(alias("replace", "bootstrap"))]
+    pub fn must_join(mut self) -> Self {
+        self.node.settings.must_join = true;
+        self
+    }
+
     /// Decides which peer may read or write which document. The rule gets the name of the peer from its
     /// certificate, and the name of the document. Default: every member may write every document.
     ///

@@ -6,6 +6,8 @@ use super::readiness::Reason;
 #[derive(Debug, Default)]
 pub(in crate::net) struct Join {
     started_empty: bool,
+    /// Whether the host knows that it is not the first of its cluster.
+    has_cluster: bool,
     /// Whether the host was ready because no peer answered.
     was_alone: bool,
     /// Whether a peer had documents that the host lacked.
@@ -26,13 +28,15 @@ pub(in crate::net) struct Sight {
     pub(in crate::net) found_new: bool,
     /// Whether known peers are neither linked nor found to be down.
     pub(in crate::net) awaits_peers: bool,
+    /// Whether a configured peer runs, and one side does not accept the other.
+    pub(in crate::net) is_rejected: bool,
     /// Whether the host has no document.
     pub(in crate::net) is_empty: bool,
 }
 
 impl Join {
-    pub(in crate::net) fn new(started_empty: bool) -> Self {
-        Self { started_empty, ..Self::default() }
+    pub(in crate::net) fn new(started_empty: bool, has_cluster: bool) -> Self {
+        Self { started_empty, has_cluster, ..Self::default() }
     }
 
     /// Returns the reason for a host that lacks documents, or that cannot know yet.
@@ -41,11 +45,12 @@ impl Join {
             return (sight.missing > 0).then_some(Reason::CatchingUp);
         }
         self.was_behind |= sight.found_new;
+        self.has_cluster |= sight.found_new || sight.is_rejected;
         // An empty host needs the answer of each peer, because the first one may be empty too.
         let awaits_peers = sight.awaits_peers && (self.started_empty || sight.hosts == 0);
-        // A new host that has lost its peers knows that it has only a part of their documents.
-        let is_interrupted = self.started_empty && self.was_behind && sight.hosts == 0;
-        if !awaits_peers && !is_interrupted && sight.comparing == 0 && sight.missing == 0 {
+        // A new host without a link to its cluster has only a part of the documents, or none.
+        let is_outside = self.started_empty && self.has_cluster && sight.hosts == 0;
+        if !awaits_peers && !is_outside && sight.comparing == 0 && sight.missing == 0 {
             self.was_alone |= sight.hosts == 0;
             self.is_over = match sight.hosts {
                 0 => !self.started_empty && !self.was_behind,
@@ -66,14 +71,21 @@ mod tests {
     use super::*;
 
     const DIALLING: Sight = Sight { awaits_peers: true, ..ALONE };
-    const ALONE: Sight =
-        Sight { hosts: 0, comparing: 0, missing: 0, found_new: false, awaits_peers: false, is_empty: false };
+    const ALONE: Sight = Sight {
+        hosts: 0,
+        comparing: 0,
+        missing: 0,
+        found_new: false,
+        awaits_peers: false,
+        is_rejected: false,
+        is_empty: false,
+    };
     const COMPARING: Sight = Sight { hosts: 1, comparing: 1, ..ALONE };
     const LACKING: Sight = Sight { hosts: 1, missing: 7, found_new: true, ..ALONE };
     const EQUAL: Sight = Sight { hosts: 1, ..ALONE };
 
     fn ready(started_empty: bool, sights: &[Sight]) -> Vec<bool> {
-        let mut join = Join::new(started_empty);
+        let mut join = Join::new(started_empty, false);
         sights.iter().map(|sight| join.check(*sight).is_none_or(|reason| !reason.blocks())).collect()
     }
 
@@ -92,6 +104,14 @@ mod tests {
         assert_eq!(ready(true, &[ALONE, Sight { is_empty: true, ..COMPARING }]), [true, false]);
         assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
         assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
+    }
+
+    #[test]
+    fn a_rejected_host_is_not_the_first_one_unless_it_was_before() {
+        let rejected = Sight { is_rejected: true, ..ALONE };
+        assert_eq!(ready(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
+        assert_eq!(ready(true, &[ALONE, rejected]), [true, true]);
+        assert_eq!(ready(false, &[rejected]), [true]);
     }
 
     #[test]

@@ -65,7 +65,8 @@ pub enum Reason {
         held: usize,
     },
     /// The node started without data, and does not have everything yet that its peers have: reads would miss
-    /// most of it. If no configured peer answers, the node continues without them. **Not ready.**
+    /// most of it. If no configured peer answers, the node continues without them. A refusal is an answer.
+    /// **Not ready.**
     Joining,
     /// The store refuses to write. New data is lost with the process if no peer has it. **Not
     /// ready.**

@@ -155,7 +155,8 @@ fn document_problems(status: &Status) -> Vec<Reason> {
 
 /// Returns how far the host is with the named documents of its peers.
 fn sight(hub: &Hub, members: &[Member]) -> Sight {
-    let mut sight = Sight { is_empty: hub.documents.len() == 0, ..Sight::default() };
+    let is_rejected = hub.links().is_rejected();
+    let mut sight = Sight { is_empty: hub.documents.len() == 0, is_rejected, ..Sight::default() };
     hub.each_link(|link| {
         if link.may_be_host() {
             let backlog = link.substreams.backlog.lock();
@@ -188,7 +189,8 @@ fn is_joining(hub: &Hub, status: &Status) -> bool {
     }
     let is_linked = |state: PeerState| matches!(state, PeerState::Live | PeerState::Reconciling);
     if !status.peers.iter().any(|peer| is_linked(peer.state)) {
-        return !hub.links().all_tried();
+        let links = hub.links();
+        return !links.all_tried() || status.updates == 0 && links.is_rejected();
     }
     let has_all = status.peers.iter().any(|peer| peer.missing_updates == Some(0));
     let lacks = !has_all || status.partial || status.receiving_walk.is_some();
@@ -212,6 +214,16 @@ impl Links {
         let failures = targets().filter_map(|target| target.failure.as_ref());
         let failures = failures.chain(met().filter_map(|met| met.failure.as_ref()));
         Some((met().filter_map(|met| met.heard).max(), failures.max_by_key(|failure| failure.at)))
+    }
+
+    /// Returns whether the last error of a configured peer shows that it runs, and that one side rejects the other.
+    fn is_rejected(&self) -> bool {
+        let is_rejection =
+            |failure: &Option<Failure>| failure.as_ref().is_some_and(|it| it.error.is_rejection());
+        self.peers.targets().filter(|target| target.phase != Phase::Own).any(|target| {
+            let met = target.name.as_ref().and_then(|name| self.peers.met().get(name));
+            is_rejection(&target.failure) || met.is_some_and(|met| is_rejection(&met.failure))
+        })
     }
 
     /// Returns whether every configured peer was dialled without success, so that there is no peer to wait

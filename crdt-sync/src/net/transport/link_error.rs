@@ -116,6 +116,13 @@ impl LinkError {
         }
     }
 
+    /// Returns whether a node answered, and one side did not accept the other.
+    pub(in crate::net) fn is_rejection(&self) -> bool {
+        // The transport tells a rejected certificate from silence only in its error text.
+        self.is_refusal()
+            || matches!(self, Self::Handshake { reason } if reason.contains("cryptographic handshake"))
+    }
+
     pub(in crate::net) fn handshake(reason: &impl ToString) -> Self {
         let mut reason = reason.to_string();
         // Usually each node has its own authority. The transport reports this only in its error text.
