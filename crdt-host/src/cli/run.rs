@@ -127,7 +127,7 @@ async fn hand_over(host: &Host) -> Result<(), String> {
     if report.only_here > 0 {
         tracing::warn!(documents = report.only_here - report.unsaved, "documents are only on this disk");
     } else if report.is_complete {
-        tracing::info!("a peer has received each document");
+        tracing::info!("a peer has stored each document");
     } else {
         tracing::warn!("stopped before another host or the store had all data");
     }

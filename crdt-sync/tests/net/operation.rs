@@ -130,6 +130,35 @@ async fn a_stop_counts_the_documents_that_no_peer_and_no_disk_has() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_counts_no_copy_that_a_peer_has_in_memory_only() {
+    pace();
+    let (ca, own, theirs) = (Ca::generate("test").unwrap(), FaultyStore::default(), FaultyStore::default());
+    let b = server(&ca, "b", &[]).store(theirs.clone()).start().await.unwrap();
+    let start = async || {
+        let a = server(&ca, "a", &[&b]).net(with_limit(Duration::from_secs(8))).store(own.clone());
+        let a = a.start().await.unwrap();
+        until("it has joined", || a.readiness().is_ready() && a.status().links.len() == 1).await;
+        a
+    };
+    let write = async |a: &Host, name: &str| {
+        add(&a.open::<Set>(name).await.unwrap(), "x");
+        until("the peer has received it", || a.resting() == a.document_count()).await;
+    };
+    let a = start().await;
+    write(&a, "stored").await;
+    theirs.fail(Some(DiskFault::Full));
+    write(&a, "received").await;
+    assert_eq!(a.drain().await.only_here, 1);
+    let a = start().await;
+    assert_eq!(a.drain().await.only_here, 1, "the comparison confirms no such copy");
+    let a = start().await;
+    until("all documents rest", || a.resting() == 2).await;
+    theirs.fail(None);
+    let report = a.drain().await;
+    assert_eq!((report.is_complete, report.only_here), (true, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
     type Prices = LwwMap<String, u32>;
     async fn set(host: &Host, price: u32) {

@@ -17,7 +17,7 @@ use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
 use crate::net::status::totals::Totals;
 use crate::proto::Status;
-use crate::proto::{Machine, ParkedWriter, PeerError, PeerId, UpdateError};
+use crate::proto::{Machine, ParkedWriter, PeerError, PeerId, Token, UpdateError};
 
 /// The other end of one peer of an engine, such as a QUIC link.
 pub(in crate::net) trait PeerSink: Send + Sync {
@@ -52,6 +52,8 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_dirty: AtomicBool,
     /// The number of updates that the backlogs of the peers include.
     pub(in crate::net) tracked: Mutex<u64>,
+    /// The updates that the host hands over. It is set during its stop.
+    pub(in crate::net) at_stop: OnceLock<Token>,
     /// The figures at the last time when the engine could be read, and since when it cannot.
     totals: Mutex<(Totals, Option<Instant>)>,
     /// Counts the peers that have sent their hello.
@@ -104,6 +106,7 @@ impl Loaded {
             is_quiet: AtomicBool::new(true),
             is_dirty: AtomicBool::new(false),
             tracked: Mutex::default(),
+            at_stop: OnceLock::new(),
             totals: Mutex::default(),
             greeted: AtomicU64::new(0),
             active: Mutex::new(((0, 0, 0), env::instant())),

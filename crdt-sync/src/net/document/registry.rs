@@ -198,11 +198,12 @@ impl Documents {
         self.table().loaded.get(key).is_some_and(|entry| entry.is_untyped)
     }
 
-    /// Returns the keys and state hashes of the visible documents among these, sorted.
+    /// Returns the keys and state hashes of the visible documents among these, sorted. `hash` reads a loaded one.
     pub(in crate::net) fn digests(
         &self,
         keys: RangeInclusive<Key>,
         is_visible: impl Fn(&str) -> bool,
+        hash: fn(&Machine) -> u64,
     ) -> Vec<Digest> {
         let table = self.table();
         let evicted = table.evicted.range(keys.clone()).filter(|(_, evicted)| is_visible(&evicted.name));
@@ -211,7 +212,7 @@ impl Documents {
         let loaded: Vec<_> =
             loaded.map(|(key, entry)| (*key, DocumentGuard::new(entry.loaded.clone()))).collect();
         drop(table);
-        digests.extend(loaded.into_iter().map(|(key, loaded)| (key, loaded.read(Machine::state_hash))));
+        digests.extend(loaded.into_iter().map(|(key, loaded)| (key, loaded.read(hash))));
         digests.sort_unstable();
         digests
     }

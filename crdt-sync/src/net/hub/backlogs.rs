@@ -9,7 +9,7 @@ use parking_lot::MutexGuard;
 use super::Hub;
 use crate::net::document::loaded::Loaded;
 use crate::net::link::connection::Link;
-use crate::proto::{Backlog, CloseReason, Machine, TotalLag, policy};
+use crate::proto::{Backlog, CloseReason, Machine, PeerId, TotalLag, policy};
 
 /// The largest number of absent peers with a backlog. Each can have one entry for each document.
 const MAX_ABSENT: usize = 16;
@@ -29,6 +29,9 @@ impl Hub {
         self.each_link(|link| {
             let peer = link.substreams.mux().engine(name).map(|substream| substream.peer);
             let measured = peer.and_then(|peer| document.read(|engine| engine.standing(peer, now)));
+            if let Some(peer) = peer {
+                self.track_store(link, document, peer);
+            }
             policy::track(&mut self.port(link), name, news, measured);
         });
         if news > 0 {
@@ -37,6 +40,17 @@ impl Hub {
             }
         }
         tracked
+    }
+
+    /// Notes whether the store of a peer has a document. A host that stops needs no copy of later changes.
+    pub(super) fn track_store(&self, link: &Link, document: &Loaded, peer: PeerId) {
+        let is_stored = document.read(|engine| match self.is_stopped() {
+            true => engine.has_stored(peer, document.at_stop.get_or_init(|| engine.token()).updates()),
+            false => engine.has_stored(peer, engine.vector()),
+        });
+        if let Some(is_stored) = is_stored {
+            link.substreams.backlog.lock().stored(self.key_of(&document.name), is_stored);
+        }
     }
 
     /// Notes that a peer has a document with this state hash.
@@ -57,9 +71,9 @@ impl Hub {
         let (key, now) = (self.key_of(name), self.started.elapsed());
         self.each_link(|link| {
             link.substreams.close(name, CloseReason::Absent);
-            link.substreams.backlog.lock().equal(&key, now);
+            link.substreams.backlog.lock().forget(&key, now);
         });
-        self.absent.lock().values_mut().for_each(|backlog| backlog.equal(&key, now));
+        self.absent.lock().values_mut().for_each(|backlog| backlog.forget(&key, now));
     }
 
     /// Gives a new link the backlog of its peer.
@@ -97,11 +111,12 @@ impl Hub {
         lags
     }
 
-    /// Returns whether a present or former peer has confirmed all data of a document.
+    /// Returns whether a present or former peer has stored all data of a document.
     pub(in crate::net) fn is_confirmed(&self, name: &str) -> bool {
-        let key = self.key_of(name);
+        let (key, retired) = (self.key_of(name), self.retired().clone());
         let has = |peer: &str, backlog: &Backlog| {
-            backlog.is_compared() && !backlog.lacks(&key) && self.may_see(peer, name)
+            let has_all = backlog.is_compared() && !backlog.lacks(&key) && !backlog.unstored().contains(&key);
+            has_all && self.may_see(peer, name) && !retired.iter().any(|retired| retired == peer)
         };
         let mut is_confirmed = self.absent.lock().iter().any(|(peer, backlog)| has(peer, backlog));
         self.each_link(|link| {

@@ -7,7 +7,7 @@ use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile};
-use crate::proto::{Digest, Key, Terms, key_of};
+use crate::proto::{Digest, Key, Machine, Terms, key_of};
 
 impl Hub {
     pub(in crate::net) fn key_of(&self, name: &str) -> Key {
@@ -26,7 +26,10 @@ impl Hub {
 
     /// Returns the digests of the documents among these that this host exchanges with the peer, sorted.
     pub(in crate::net) fn digests(&self, peer: &str, keys: RangeInclusive<Key>) -> Vec<Digest> {
-        self.documents.digests(keys, |name| self.may_see(peer, name))
+        // A peer takes an equal hash for a stored copy. Another hash opens a substream, in which the store reports.
+        let hash =
+            |engine: &Machine| if engine.is_stored() { engine.state_hash() } else { !engine.state_hash() };
+        self.documents.digests(keys, |name| self.may_see(peer, name), hash)
     }
 
     /// Returns the terms of a substream with a peer. Returns `None` if the peer may not see the document, or if
@@ -40,6 +43,6 @@ impl Hub {
     /// Returns the state hash of a document, if this host has it.
     pub(in crate::net) fn state_of(&self, name: &str) -> Option<u64> {
         let key = self.key_of(name);
-        self.documents.digests(key..=key, |_| true).pop().map(|(_, state)| state)
+        self.documents.digests(key..=key, |_| true, Machine::state_hash).pop().map(|(_, state)| state)
     }
 }

@@ -112,6 +112,7 @@ impl Port for LinkPort<'_> {
     }
 
     fn detach(&mut self, substream: Self::Peer) -> bool {
+        self.hub.track_store(self.link, &substream.document, substream.peer);
         substream.document.detach(self.hub, substream.peer);
         substream.is_restricted
     }

@@ -48,6 +48,7 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
         was_visited: document.visits() > 0,
         is_held: document.has_handles() || document.has_peers(),
         is_settled: document.has_peers() && document.read(Machine::is_settled),
+        is_stored: document.read(Machine::is_stored_everywhere),
         is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
         is_full: hub.is_full(),
     };

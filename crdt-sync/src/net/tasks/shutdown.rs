@@ -9,14 +9,18 @@ use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::Boxed;
 use crate::net::hub::Hub;
+use crate::net::link::connection::Link;
 use crate::net::status::report::DrainReport;
-use crate::proto::{Machine, PeerState, PeerStatus};
+use crate::proto::{Machine, PeerState, PeerStatus, policy};
 
 /// The minimum time for a shutdown if peers or the store do not answer.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 
 /// The interval between two checks whether the peers have all documents.
 const HAND_OVER_POLL: Duration = Duration::from_millis(25);
+
+/// The number of these checks between two requests to the stores of peers.
+const ASK_EVERY: u32 = 10;
 
 /// Stops the host and all its documents.
 #[inline(never)]
@@ -39,7 +43,7 @@ pub(in crate::net) fn drain(hub: &Hub) -> Boxed<'_, DrainReport> {
     })
 }
 
-/// Waits until the store and all linked peers have all documents.
+/// Waits until the store and all linked peers have all documents, and each one is in the store of a peer.
 async fn flush_all(hub: &Hub) {
     let documents = hub.loaded();
     for document in &documents {
@@ -47,12 +51,15 @@ async fn flush_all(hub: &Hub) {
             engine.leave(now);
             // A slow peer of one document must not keep the others from the store.
             engine.flush_store(&engine.token(), now);
+            engine.ask_to_save(&engine.token(), now);
         });
     }
     // A document must be able to leave memory, so that others can be loaded for the peers.
     for document in documents {
         document.flushed(hub).await;
     }
+    hub.root.copied(hub).await;
+    let mut checks = 0;
     while hub.documents.len() > 0 {
         hub.documents.loaded().iter().for_each(|document| hub.track(document));
         let mut is_delivered = true;
@@ -62,11 +69,39 @@ async fn flush_all(hub: &Hub) {
             backlog.finish();
             is_delivered &= !is_host || backlog.is_delivered();
         });
-        if is_delivered {
+        if is_delivered && is_stored_by_peers(hub) {
             return;
         }
+        if checks % ASK_EVERY == 0 {
+            ask_peers_to_store(hub);
+        }
+        checks += 1;
         sleep(HAND_OVER_POLL).await;
     }
+}
+
+/// Returns the documents that a peer may have in memory only.
+fn unstored(hub: &Hub, link: &Link) -> impl Iterator<Item = String> {
+    let keys = link.substreams.backlog.lock().unstored().clone();
+    keys.into_iter().filter_map(|key| hub.documents.name_of(&key))
+}
+
+/// Returns whether some peer has stored each document that the linked ones have received.
+fn is_stored_by_peers(hub: &Hub) -> bool {
+    let mut is_stored = true;
+    hub.each_link(|link| is_stored = is_stored && unstored(hub, link).all(|name| hub.is_confirmed(&name)));
+    is_stored
+}
+
+fn ask_peers_to_store(hub: &Hub) {
+    hub.each_link(|link| {
+        for name in unstored(hub, link).filter(|name| !hub.is_confirmed(name)) {
+            policy::open(&mut hub.port(link), &name);
+            if let Some(document) = hub.find(&name) {
+                document.input(hub, |engine, now| engine.ask_to_save(&engine.token(), now));
+            }
+        }
+    });
 }
 
 /// Counts the documents that depend on this host.
@@ -76,7 +111,8 @@ fn report(hub: &Hub, flushed: bool) -> DrainReport {
         report.only_here += usize::from(!is_elsewhere);
         report.unsaved += usize::from(!is_elsewhere && !is_stored);
     };
-    count(hub.read(is_elsewhere), hub.read(is_stored));
+    // Updates of peers can arrive after the wait for a copy.
+    count(hub.read(|engine| is_elsewhere(engine) || flushed && is_received(engine)), hub.read(is_stored));
     for name in hub.documents.names().iter().filter(|name| !is_volatile(name)) {
         match hub.find(name) {
             Some(document) => {
@@ -97,11 +133,17 @@ impl Loaded {
         Box::pin(async move {
             self.close();
             if hub.is_orphaned() {
-                return self.read(is_kept);
+                return self.read(|engine| is_stored(engine) || is_elsewhere(engine));
             }
             self.input(hub, |engine, now| engine.leave(now));
-            let flushed = within(hub.net.drain_timeout, self.flushed(hub)).await.is_some();
-            flushed && self.read(is_kept)
+            let flush = async {
+                self.flushed(hub).await;
+                if !self.read(is_stored) {
+                    self.copied(hub).await;
+                }
+            };
+            let flushed = within(hub.net.drain_timeout, flush).await.is_some();
+            flushed && self.read(|engine| is_stored(engine) || is_received(engine))
         })
     }
 
@@ -129,19 +171,36 @@ impl Loaded {
             }
         }
     }
-}
 
-/// Returns whether the data of the node survives its end.
-fn is_kept(engine: &Machine) -> bool {
-    is_stored(engine) || is_elsewhere(engine)
+    /// Waits until a peer has stored the present updates, as long as one has received them.
+    async fn copied(&self, hub: &Hub) {
+        let (mut progress, token) = (self.progress(), self.read(Machine::token));
+        if token.updates().is_empty() {
+            return;
+        }
+        self.input(hub, |engine, now| engine.ask_to_save(&token, now));
+        loop {
+            progress.mark_unchanged();
+            let waits =
+                |engine: &Machine| engine.replicas_covering(&token) == 0 && engine.is_received(&token);
+            if !self.read(waits) || hub.is_orphaned() || progress.changed().await.is_err() {
+                return;
+            }
+        }
+    }
 }
 
 fn is_stored(engine: &Machine) -> bool {
     engine.durable().is_some() && engine.is_stored()
 }
 
-/// Returns whether a connected peer has everything, or there is no data.
+/// Returns whether a connected peer has stored everything, or there is no data.
 fn is_elsewhere(engine: &Machine) -> bool {
+    is_received(engine) && (engine.vector().is_empty() || engine.replicas_covering(&engine.token()) > 0)
+}
+
+/// Returns whether a connected peer has received everything, or there is no data.
+fn is_received(engine: &Machine) -> bool {
     let status = engine.status();
     let has_all = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates == Some(0);
     status.updates == 0 && status.held == 0 || status.peers.iter().any(has_all)

@@ -76,6 +76,20 @@ impl Machine {
         Some((status, has_all))
     }
 
+    /// Returns whether the store of a member has these updates. Returns `None` if the peer has not reported its updates,
+    /// or is no copy.
+    pub(crate) fn has_stored(&self, id: PeerId, updates: &CausalContext) -> Option<bool> {
+        let peer = self.peers.get(&id)?;
+        let is_copy = peer.is_live() && !peer.vector_follows && peer.is_member() && peer.takes_updates;
+        is_copy.then(|| peer.holdings.kept().is_superset(updates))
+    }
+
+    /// Returns whether the stores of this node and of all connected members have all updates.
+    pub(crate) fn is_stored_everywhere(&self) -> bool {
+        self.is_stored()
+            && self.peers.iter().all(|(id, _)| self.has_stored(*id, self.vector()) != Some(false))
+    }
+
     /// Returns whether this node and all connected peers have the same updates, and nothing is under way.
     pub(crate) fn is_settled(&self) -> bool {
         let held = self.state.held();
@@ -124,6 +138,12 @@ impl Machine {
         let covering = live.filter(|peer| peer.holdings.kept().is_superset(token.updates()));
         let mut names = BTreeSet::new();
         covering.filter(|peer| names.insert(peer.name.as_str())).count()
+    }
+
+    /// Returns whether a connected member has applied these updates. Its store may still lack them.
+    pub(crate) fn is_received(&self, token: &Token) -> bool {
+        let has = |peer: &Peer| peer.holdings.applied().is_superset(token.updates());
+        self.peers.values().any(|peer| peer.is_live() && peer.is_member() && has(peer))
     }
 
     /// Returns how many other nodes can report at the same time which updates they have.

@@ -24,6 +24,8 @@ pub(crate) struct Backlog {
     unconfirmed: BTreeMap<Key, Lag>,
     /// The same from before the running comparison.
     earlier: BTreeMap<Key, Lag>,
+    /// Documents of which the peer's store lacked data when their engines were last connected.
+    unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
     missing: BTreeSet<Key>,
     /// Whether the comparison found a document that this host did not have at all.
@@ -62,7 +64,9 @@ impl Backlog {
     pub(crate) fn restart(&mut self) {
         let mut earlier = std::mem::take(&mut self.earlier);
         earlier.append(&mut self.unconfirmed);
-        *self = Self { earlier, found_new: self.found_new, is_final: self.is_final, ..Self::default() };
+        let unstored = std::mem::take(&mut self.unstored);
+        *self =
+            Self { earlier, unstored, found_new: self.found_new, is_final: self.is_final, ..Self::default() };
     }
 
     /// Returns whether to ask for the peer's digests of a range. The answer is `true` at most once.
@@ -122,15 +126,33 @@ impl Backlog {
         }
     }
 
-    /// Notes that both hosts have the same document, or that this host no longer has it.
+    /// Notes whether the store of the peer has a document. A peer receives data before it stores them.
+    pub(crate) fn stored(&mut self, key: Key, is_stored: bool) {
+        if is_stored {
+            self.unstored.remove(&key);
+        } else if !self.is_final || self.lacks(&key) {
+            self.unstored.insert(key);
+        }
+    }
+
+    /// Notes that both hosts have the same document.
     pub(crate) fn equal(&mut self, key: &Key, now: Duration) {
         self.delivered(key);
         self.received(key, now);
     }
 
+    /// Notes that one of the hosts no longer has a document.
+    pub(crate) fn forget(&mut self, key: &Key, now: Duration) {
+        self.equal(key, now);
+        self.unstored.remove(key);
+    }
+
     /// Notes that the hosts do not exchange a document, or only in one direction.
     pub(super) fn refused(&mut self, key: &Key, now: Duration) {
         self.received(key, now);
+        if self.unstored.remove(key) {
+            self.lag_of(*key, now);
+        }
         if let Some(lag) = self.unconfirmed.get_mut(key) {
             lag.is_refused = true;
         }
@@ -170,6 +192,11 @@ impl Backlog {
     /// Returns whether the peer is known to lack data of a document.
     pub(crate) fn lacks(&self, key: &Key) -> bool {
         self.unconfirmed.contains_key(key) || self.earlier.contains_key(key)
+    }
+
+    /// Returns the documents that the peer may have in memory only.
+    pub(crate) fn unstored(&self) -> &BTreeSet<Key> {
+        &self.unstored
     }
 
     pub(crate) fn total(&self, now: Duration) -> TotalLag {

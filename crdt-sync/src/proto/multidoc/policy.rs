@@ -306,7 +306,7 @@ fn handle_close<'a, H: Port>(
             // The peer offers the document again. Deferred documents of this host need the timer.
             return Action::Resume;
         }
-        port.backlog(|backlog| backlog.equal(&key, now));
+        port.backlog(|backlog| backlog.forget(&key, now));
         return Action::Nothing;
     };
     match reason {
@@ -316,7 +316,7 @@ fn handle_close<'a, H: Port>(
             return Action::Nothing;
         }
         CloseReason::Absent if !port.mux(|mux| mux.peer_takes(&name)) || port.terms(&name).is_none() => {
-            port.backlog(|backlog| backlog.equal(&key, now));
+            port.backlog(|backlog| backlog.forget(&key, now));
         }
         CloseReason::Idle(_) | CloseReason::Absent => port.backlog(|backlog| backlog.refused(&key, now)),
         CloseReason::Later => {

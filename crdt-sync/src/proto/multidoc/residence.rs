@@ -11,6 +11,8 @@ use crate::proto::config::Config;
 pub(crate) const SWEEP: Duration = Duration::from_millis(200);
 /// A substream of a document that no program uses ends after this time without changes.
 const COMPARED_IDLE: Duration = Duration::from_secs(1);
+/// A substream stays open for this long until both stores have the document. Its end then confirms a stored copy.
+const STORE_PATIENCE: Duration = Duration::from_secs(10);
 /// The number of documents from which on peers cannot add more.
 const MAX_DOCUMENTS: usize = 1_000_000;
 
@@ -42,6 +44,8 @@ pub(crate) struct Usage {
     pub(crate) is_held: bool,
     /// Whether it has peers, and they all have the same updates.
     pub(crate) is_settled: bool,
+    /// Whether the stores of this host and of these peers have all updates.
+    pub(crate) is_stored: bool,
     /// Whether this process has the only copy of an update, because there is no lasting store.
     pub(crate) is_only_copy: bool,
     /// As [`Room::is_full`].
@@ -63,7 +67,7 @@ impl Usage {
     pub(crate) fn closes(&self, is_used: bool) -> bool {
         let is_idle =
             self.idle >= self.rest_after || !is_used && (self.is_full || self.idle >= COMPARED_IDLE);
-        self.is_settled && is_idle
+        self.is_settled && is_idle && (self.is_stored || self.idle >= STORE_PATIENCE)
     }
 
     /// Returns whether the document leaves memory, as soon as the store has all of it.

@@ -284,6 +284,7 @@ impl<T: Wire> Host<T> {
         }
         let idle = now.mono - loaded.active.1;
         let state = loaded.machine.any().state_hash();
+        let is_stored = loaded.machine.any().is_stored_everywhere();
         let is_settled = peers > 0 && loaded.machine.any().is_settled();
         let (is_held, is_full) = (loaded.is_open || peers > 0, self.is_full());
         let usage = Usage {
@@ -292,6 +293,7 @@ impl<T: Wire> Host<T> {
             was_visited: false,
             is_held,
             is_settled,
+            is_stored,
             is_only_copy: false,
             is_full,
         };
