@@ -72,18 +72,30 @@ impl Documents {
     /// # Errors
     /// If the name is not possible, or the host has too many documents.
     pub async fn open(&self, name: &str) -> Result<Node<Json>, Refused> {
+        let node = self.open_draft(name).await?;
+        if self.host.contains(name) {
+            return Ok(node);
+        }
+        let node = self.host.open(name).await.map_err(Refused::Host)?;
+        self.created.notify_waiters();
+        Ok(node)
+    }
+
+    /// Returns the node of a document, or a draft that its first change makes a document. A draft takes a place below the
+    /// limit, so that the change cannot exceed it.
+    async fn open_draft(&self, name: &str) -> Result<Node<Json>, Refused> {
         check_name(name)?;
         if self.host.contains(name) {
             return self.host.open(name).await.map_err(Refused::Host);
         }
         let _creating = self.creating.lock().await;
-        if !self.host.contains(name) && self.host.document_count() >= self.most {
+        let drafts = self.host.drafts();
+        let is_new = !drafts.iter().any(|draft| draft == name) && !self.host.contains(name);
+        if is_new && self.host.document_count() + drafts.len() >= self.most {
             self.warn_of_limit();
             return Err(Refused::Full(self.most));
         }
-        let node = self.host.open(name).await.map_err(Refused::Host)?;
-        self.created.notify_waiters();
-        Ok(node)
+        self.host.open_draft(name).await.map_err(Refused::Host)
     }
 
     /// Returns the node of a document that this host has.
@@ -94,13 +106,17 @@ impl Documents {
         if self.host.contains(name) { self.open(name).await.map(Some) } else { Ok(None) }
     }
 
-    /// Returns the node of a document that a user with this right follows. Only a writer creates documents.
+    /// Returns the node of a document that a user with this right follows. It creates no document: the first change of a
+    /// writer does. Until then, a reader gets the empty node only while a writer follows it.
     ///
     /// # Errors
     /// As [`open`](Documents::open).
     pub async fn follow(&self, name: &str, right: Right) -> Result<Option<Node<Json>>, Refused> {
         match right {
-            Right::Write => self.open(name).await.map(Some),
+            Right::Write => self.open_draft(name).await.map(Some),
+            Right::Read if self.host.drafts().iter().any(|draft| draft == name) => {
+                self.open_draft(name).await.map(Some)
+            }
             Right::Read => self.find(name).await,
             Right::None => Ok(None),
         }

@@ -9,7 +9,7 @@ use crdt_web::Client;
 use serde_json::json;
 use tungstenite::{Message, WebSocket};
 
-use crate::{Dir, Host, token};
+use crate::{Dir, Host, token, until};
 
 pub(crate) fn connect(host: &Host, document: &str, token: &str) -> WebSocket<TcpStream> {
     let stream = TcpStream::connect(host.http).unwrap();
@@ -78,4 +78,21 @@ fn a_page_has_the_rights_of_its_token() {
     {
         assert_eq!(closed(&mut connect(&host, document, token)), code, "{document}, {token:?}");
     }
+}
+
+#[test]
+fn a_page_creates_its_document_with_its_first_change() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--max-documents", "2"]);
+    let mut idle = connect(&host, "idle", "");
+    assert!(idle.read().unwrap().is_text());
+    open(&host, "written", "", 2);
+    assert_eq!(host.get("/documents"), json!(["written"]));
+    assert_eq!(host.ask("PUT /documents/other", "1").0, 507, "the idle page may still write");
+    drop(idle);
+    until("the place is free", || host.ask("PUT /documents/other", "1").0 == 200);
+    assert!(host.stop());
+    let host = Host::start(&dir.0, &[]);
+    assert_eq!(host.get("/documents"), json!(["other", "written"]));
+    assert_eq!(host.get("/documents/written"), json!({ "page": 2 }));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
-use crdt_sync::store::{DiskFault, FaultyStore};
+use crdt_sync::store::{DiskFault, FaultyStore, Store};
 use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice, Reason};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -205,6 +205,32 @@ async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
     prices.update(|prices| prices.insert("tea".to_owned(), 5)).unwrap();
     until("one is settled", || a.status().conflicts.settled == 1).await;
     assert_eq!(a.status().conflicts.open, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draft_reaches_no_store_and_no_peer_until_somebody_writes() {
+    pace();
+    let (ca, mut disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let a = server(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
+    let mut drafts = Vec::new();
+    for name in ["here", "never", "there"] {
+        let draft = a.open_draft::<Set>(name).await.unwrap();
+        drafts.push((draft.attach("page").unwrap(), draft));
+    }
+    let b = server(&ca, "b", &[&a]).start().await.unwrap();
+    until("it has joined", || b.readiness().is_ready()).await;
+    assert_eq!((a.document_count(), b.document_count(), a.contains("here")), (0, 0, false));
+    let here = &drafts[0].1;
+    here.replicated(&add(here, "x"), 1, LIMIT).await.unwrap();
+    let token = add(&b.open::<Set>("there").await.unwrap(), "x");
+    drafts[2].1.wait_for(&token, LIMIT).await.unwrap();
+    assert_eq!(a.drafts(), ["never"]);
+    drop(drafts);
+    until("the draft is gone", || a.drafts().is_empty() && a.resting() == 2).await;
+    let stored: Vec<String> = disk.documents().unwrap().unwrap().into_keys().collect();
+    for names in [stored, a.documents(), b.documents()] {
+        assert_eq!(names, ["here", "there"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

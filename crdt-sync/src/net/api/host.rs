@@ -87,10 +87,37 @@ impl Host {
     /// # Errors
     /// If the name is not possible, the document is open with another type, or the host was shut down.
     pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
-        let (in_use, document) = documents::open(self.hub(), name, make::<T>).await?;
+        self.open_as(name, false).await
+    }
+
+    /// Opens a document like [`open`](Host::open), but does not create it. Use it on a host that
+    /// [keeps all documents](crate::HostBuilder::keep_all), for guests that may never write.
+    ///
+    /// If this host lacks the document, the result is an empty *draft*. The host does not list, store or offer a draft, and
+    /// discards it after its last handle. It becomes a document with its first change, with a call of `open`, or when a
+    /// peer offers it. A type with a [`BoundedCounter`](crdt_core::BoundedCounter) has no drafts: its document is created.
+    ///
+    /// # Errors
+    /// As [`open`](Host::open).
+    pub async fn open_draft<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
+        // The store must list the replica ids of a document with rights before a guest connects.
+        self.open_as(name, !T::HAS_RIGHTS).await
+    }
+
+    /// Returns the names of the drafts from [`open_draft`](Host::open_draft).
+    #[must_use]
+    pub fn drafts(&self) -> Vec<String> {
+        self.hub().documents.drafts()
+    }
+
+    async fn open_as<T: Replicated>(&self, name: &str, as_draft: bool) -> Result<Node<T>, OpenError> {
+        let (in_use, document) = documents::open(self.hub(), name, make::<T>, as_draft).await?;
         let document: Arc<dyn Any + Send + Sync> = document;
         let document = document.downcast().map_err(|_| OpenError::OtherType { name: name.to_owned() })?;
         let node = Node::new(self.running.clone(), in_use, document);
+        if !as_draft {
+            node.loaded().keep(self.hub());
+        }
         if node.loaded().is_first_use() {
             self.hub().offer(name);
         }

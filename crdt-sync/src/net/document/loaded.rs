@@ -48,6 +48,8 @@ pub(in crate::net) struct Loaded {
     compared: AtomicU64,
     /// Whether a peer that has the document may have no substream for it. The next change then opens one.
     pub(in crate::net) is_quiet: AtomicBool,
+    /// Whether the document exists only for its handles, until its first change.
+    pub(in crate::net) is_draft: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
     /// The number of updates that the backlogs of the peers include.
@@ -104,6 +106,7 @@ impl Loaded {
             handles: AtomicUsize::new(0),
             compared: AtomicU64::new(0),
             is_quiet: AtomicBool::new(true),
+            is_draft: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
             tracked: Mutex::default(),
             at_stop: OnceLock::new(),

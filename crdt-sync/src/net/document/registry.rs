@@ -1,7 +1,7 @@
 //! The named documents of a host: in memory, or at rest in its store.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Deref, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,6 +34,8 @@ pub(in crate::net) struct Documents {
 struct Table {
     loaded: BTreeMap<Key, Entry>,
     evicted: BTreeMap<Key, Evicted>,
+    /// The loaded documents that are drafts. Neither the store nor the peers know of them.
+    drafts: BTreeSet<Key>,
     /// The figures of all engines that have left memory.
     past: Totals,
     /// About the size of the conflict records of evicted documents.
@@ -167,7 +169,34 @@ impl Documents {
         if let Some(records) = share.and_then(|share| table.subtract(*share)) {
             entry.typed.resume_conflicts(records);
         }
+        if entry.loaded.is_draft.load(Ordering::Acquire) {
+            table.drafts.insert(key);
+        }
         table.loaded.insert(key, entry);
+    }
+
+    /// Makes a draft an ordinary document. Returns whether it was one.
+    pub(in crate::net) fn keep(&self, key: &Key, document: &Loaded) -> bool {
+        let mut table = self.table();
+        table.drafts.remove(key);
+        document.is_draft.swap(false, Ordering::AcqRel)
+    }
+
+    /// Returns the names of all drafts.
+    pub(in crate::net) fn drafts(&self) -> Vec<String> {
+        let table = self.table();
+        table.drafts.iter().filter_map(|key| Some(table.loaded.get(key)?.loaded.name.clone())).collect()
+    }
+
+    /// Removes a draft that nobody uses.
+    pub(in crate::net) fn discard(&self, key: &Key) {
+        let mut table = self.table();
+        let is_unused = table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used());
+        if is_unused && table.drafts.remove(key) {
+            let entry = table.loaded.remove(key);
+            drop(table);
+            drop(entry);
+        }
     }
 
     /// Takes the right to write of an evicted document.
@@ -208,7 +237,10 @@ impl Documents {
         let table = self.table();
         let evicted = table.evicted.range(keys.clone()).filter(|(_, evicted)| is_visible(&evicted.name));
         let mut digests: Vec<Digest> = evicted.map(|(key, evicted)| (*key, evicted.info.state)).collect();
-        let loaded = table.loaded.range(keys).filter(|(_, entry)| is_visible(&entry.loaded.name));
+        let loaded = table
+            .loaded
+            .range(keys)
+            .filter(|(key, entry)| !table.drafts.contains(*key) && is_visible(&entry.loaded.name));
         let loaded: Vec<_> =
             loaded.map(|(key, entry)| (*key, DocumentGuard::new(entry.loaded.clone()))).collect();
         drop(table);
@@ -227,6 +259,7 @@ impl Documents {
     pub(in crate::net) fn terms(&self, key: &Key) -> Option<Terms> {
         let table = self.table();
         let (is_used, is_struct) = match table.loaded.get(key) {
+            Some(_) if table.drafts.contains(key) => return None,
             Some(entry) => (entry.loaded.has_handles(), entry.loaded.is_struct),
             None => (false, table.evicted.get(key)?.info.is_struct),
         };
@@ -235,12 +268,12 @@ impl Documents {
 
     pub(in crate::net) fn contains(&self, key: &Key) -> bool {
         let table = self.table();
-        table.loaded.contains_key(key) || table.evicted.contains_key(key)
+        table.loaded.contains_key(key) && !table.drafts.contains(key) || table.evicted.contains_key(key)
     }
 
     pub(in crate::net) fn len(&self) -> usize {
         let table = self.table();
-        table.loaded.len() + table.evicted.len()
+        table.loaded.len() - table.drafts.len() + table.evicted.len()
     }
 
     /// Returns all documents in memory.
@@ -271,7 +304,8 @@ impl Documents {
     /// Returns the names of all documents.
     pub(in crate::net) fn names(&self) -> Vec<String> {
         let table = self.table();
-        let loaded = table.loaded.values().map(|entry| entry.loaded.name.clone());
+        let loaded = table.loaded.iter().filter(|(key, _)| !table.drafts.contains(*key));
+        let loaded = loaded.map(|(_, entry)| entry.loaded.name.clone());
         let mut names: Vec<String> =
             loaded.chain(table.evicted.values().map(|evict| evict.name.to_string())).collect();
         names.sort_unstable();
@@ -285,7 +319,7 @@ impl Documents {
             return None;
         }
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
-        let was_held = loaded.is_some() || evicted.is_some();
+        let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         let share = loaded.as_ref().map(|entry| table.add_past(entry));
         if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {
             table.subtract(share);

@@ -38,6 +38,14 @@ impl Loaded {
         }
     }
 
+    /// Makes a draft an ordinary document, which the store and the peers get.
+    pub(in crate::net) fn keep(&self, hub: &Hub) {
+        if self.is_draft.load(Ordering::Acquire) && hub.documents.keep(&hub.key_of(&self.name), self) {
+            hub.dirty.add(self, false);
+            hub.offer(&self.name);
+        }
+    }
+
     /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
     /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
     /// [`input`](Loaded::input).
@@ -116,7 +124,10 @@ impl Loaded {
             }
         }
         self.set_timer(hub, effects.due);
-        if let Some(is_urgent) = effects.store {
+        if effects.is_changed {
+            self.keep(hub);
+        }
+        if let Some(is_urgent) = effects.store.filter(|_| !self.is_draft.load(Ordering::Acquire)) {
             hub.dirty.add(self, is_urgent);
         }
         let lacks_members = !effects.missing.is_empty() && !self.is_root();

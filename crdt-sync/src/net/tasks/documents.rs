@@ -18,12 +18,13 @@ use crate::proto::residence::{Room, admit, named_config};
 use crate::proto::{CloseReason, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
 use crate::store::{Store, StoreError, StoreFault, inherit};
 
-/// Opens a document, or returns the open one.
+/// Opens a document, or returns the open one. If `as_draft` is set, a new document is a draft.
 #[inline(never)]
 pub(in crate::net) fn open<'a>(
     hub: &'a Arc<Hub>,
     name: &'a str,
     make: Make,
+    as_draft: bool,
 ) -> Boxed<'a, Result<Opened, OpenError>> {
     Box::pin(async move {
         if name.is_empty() || name.len() > MAX_NAME {
@@ -41,7 +42,8 @@ pub(in crate::net) fn open<'a>(
             return Ok(document);
         }
         unload_untyped(hub, name).await?;
-        load(hub, name, make).await?;
+        let is_draft = as_draft && !hub.documents.contains(&hub.key_of(name));
+        let _in_use = load(hub, name, make, is_draft).await?;
         let document = opened(hub, name).ok_or(OpenError::Host(NodeError::Stopped))?;
         drop(loading);
         Ok(document)
@@ -101,14 +103,14 @@ pub(in crate::net) async fn find_or_load(
     let room = Room { keeps_all: hub.keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
     admit(evicted.is_some(), room)?;
     let make = evicted.unwrap_or(make_untyped(theirs.is_struct));
-    if let Err(error) = load(hub, name, make).await {
+    load(hub, name, make, false).await.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
-    }
-    hub.find(name).ok_or(CloseReason::Absent)
+        CloseReason::Absent
+    })
 }
 
 /// Loads a document that is not in memory. It is empty if the store does not have it.
-async fn load(hub: &Arc<Hub>, name: &str, make: Make) -> Result<(), OpenError> {
+async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<DocumentGuard, OpenError> {
     let key = hub.key_of(name);
     let config = hub.read(|engine| named_config(engine.config()));
     let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
@@ -118,13 +120,14 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make) -> Result<(), OpenError> {
     let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
     *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
+    entry.loaded.is_draft.store(is_draft, Ordering::Release);
     let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);
     if hub.reclaims_rights.load(Ordering::SeqCst) {
         document.input(hub, Machine::reclaim_rights);
     }
     hub.documents_changed.notify_one();
-    Ok(())
+    Ok(document)
 }
 
 /// Removes a document without handles. Returns whether the host had it.

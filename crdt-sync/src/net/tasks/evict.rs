@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -61,9 +62,11 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
             document.compared(state);
         }
     });
-    let key = hub.key_of(name);
+    let (key, is_draft) = (hub.key_of(name), document.is_draft.load(Ordering::Acquire));
     drop(document);
-    if usage.evicts() {
+    if is_draft {
+        hub.documents.discard(&key);
+    } else if usage.evicts() {
         hub.documents.evict(&key);
     }
 }

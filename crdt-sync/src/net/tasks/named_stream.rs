@@ -188,6 +188,7 @@ async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) 
 
 /// Connects the engine of a document to the peer.
 fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
+    document.keep(hub);
     let Some(ours) = hub.terms(&link.name, &document.name) else {
         link.substreams.close(&document.name, CloseReason::Absent);
         return;
