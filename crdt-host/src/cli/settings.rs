@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
+use crdt_core::Json;
 use crdt_host::access::{Tokens, User};
 use crdt_host::http::{Commit, Limits, Users, revoked_in};
 use crdt_host::tls::Tls;
@@ -132,6 +133,7 @@ impl Settings {
         let mut config = self.config.clone();
         identity.cluster().clone_into(&mut config.cluster);
         let builder = Host::builder().identity(identity).config(config).net(self.net.clone()).keep_all();
+        let builder = builder.count_conflicts::<Json>();
         let builder = if self.must_join { builder.must_join() } else { builder };
         Ok(builder
             .allow_from(&self.allowed)

@@ -11,6 +11,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, until};
 
+type Prices = LwwMap<String, u32>;
+
 /// More than one range of a comparison holds.
 const COUNT: usize = 40;
 
@@ -160,7 +162,6 @@ async fn a_stop_counts_no_copy_that_a_peer_has_in_memory_only() {
 
 #[tokio::test(start_paused = true)]
 async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
-    type Prices = LwwMap<String, u32>;
     async fn set(host: &Host, price: u32) {
         for name in ["a", "b", "c"] {
             let prices = host.open::<Prices>(name).await.unwrap();
@@ -205,6 +206,38 @@ async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
     prices.update(|prices| prices.insert("tea".to_owned(), 5)).unwrap();
     until("one is settled", || a.status().conflicts.settled == 1).await;
     assert_eq!(a.status().conflicts.open, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_conflicts_count_after_a_restart_and_in_documents_that_nobody_has_opened() {
+    async fn set(host: &Host, name: &str, price: u32) {
+        let prices = host.open::<Prices>(name).await.unwrap();
+        prices.update(|prices| prices.insert("tea".to_owned(), price)).unwrap();
+    }
+    pace();
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let a = server(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
+    let b = server(&ca, "b", &[]).start().await.unwrap();
+    for (name, host, price) in [("x", &a, 1), ("x", &b, 2), ("y", &a, 1), ("y", &b, 2), ("calm", &a, 1)] {
+        set(host, name, price).await;
+    }
+    add(&a.open::<Set>("another type").await.unwrap(), "x");
+    let relay = server(&ca, "relay", &[&a, &b]).count_conflicts::<Prices>().start().await.unwrap();
+    let has = |host: &Host, open| host.status().conflicts.open == open && host.resting() == 4;
+    until("all count two", || has(&relay, 2) && has(&a, 2)).await;
+    a.shutdown().await;
+    set(&b, "y", 3).await;
+    until("one is settled", || has(&relay, 1)).await;
+
+    let a = server(&ca, "a", &[]).store(disk).count_conflicts::<Prices>();
+    let mut net = eager();
+    net.dial_members = false;
+    let a = a.net(net).start().await.unwrap();
+    until("the store is counted", || has(&a, 2)).await;
+    let x = a.open::<Prices>("x").await.unwrap();
+    until("the conflict is listed", || x.conflicts().len() == 1 && a.status().conflicts.open == 2).await;
+    set(&a, "x", 3).await;
+    until("it is settled", || a.status().conflicts.open == 1).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
-use crate::net::document::typed::Document;
+use crate::net::document::typed::{Document, Make};
 use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::StartError;
@@ -22,6 +22,7 @@ use crate::net::hub::{Hub, Running, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::status::join::Join;
+use crate::net::tasks::count_conflicts::count_conflicts;
 use crate::net::tasks::dial::dial_too;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
@@ -64,6 +65,7 @@ pub(in crate::net) struct Settings {
     few_links: bool,
     pub(in crate::net) keeps_all: bool,
     pub(in crate::net) must_join: bool,
+    pub(in crate::net) assumed_type: Option<Make>,
     pub(in crate::net) access: Option<Rule>,
 }
 
@@ -266,7 +268,10 @@ impl Settings {
         ));
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         *hub.join.lock() = Join::new(is_empty, self.must_join);
-        hub.documents.found(&hub.cluster, documents);
+        hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
+        if let Some(make) = self.assumed_type {
+            spawn(&hub, count_conflicts(hub.clone(), make));
+        }
         hub.shows(identity.validity());
         if self.frozen {
             hub.input(Machine::freeze);

@@ -7,10 +7,11 @@ use super::builder::Builder;
 use super::host::Host;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Access;
+use crate::net::document::typed::make;
 use crate::net::env;
 use crate::net::error::StartError;
 use crate::net::hub::Running;
-use crate::net::replicated::SharedMachine;
+use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::timers;
 use crate::net::tls::certs::Identity;
 use crate::proto::{Config, Machine, Now};
@@ -89,6 +90,15 @@ impl HostBuilder {
     #[doc(alias("relay", "hub", "server"))]
     pub fn keep_all(mut self) -> Self {
         self.node.settings.keeps_all = true;
+        self
+    }
+
+    /// Also counts the open conflicts of documents that no program has opened since the start, if they have this type.
+    ///
+    /// The host reads each stored document once after the start, and again when it has left memory. This takes up to a
+    /// tenth of one core, and loads no document. The result is part of [`ConflictCounts::open`](crate::ConflictCounts::open).
+    pub fn count_conflicts<T: Replicated>(mut self) -> Self {
+        self.node.settings.assumed_type = Some(make::<T>);
         self
     }
 

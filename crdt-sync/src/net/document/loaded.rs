@@ -220,7 +220,8 @@ impl Loaded {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
         let is_tracked = self.tracked.try_lock().is_some_and(|tracked| *tracked == engine.vector().len());
-        (is_tracked && engine.can_evict()).then(|| (engine.state_hash(), engine.park_writer()))
+        (is_tracked && !self.conflicts.is_behind() && engine.can_evict())
+            .then(|| (engine.state_hash(), engine.park_writer()))
     }
 
     /// Refuses writes from now on.

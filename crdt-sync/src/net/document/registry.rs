@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use super::loaded::Loaded;
 use super::typed::{AnyDocument, Entry, Make, make_untyped};
@@ -23,6 +24,8 @@ const CONFLICT_BYTES: usize = 16 << 20;
 #[derive(Default)]
 pub(in crate::net) struct Documents {
     table: Mutex<Table>,
+    /// Tells that a document waits for the count of its conflicts.
+    pub(in crate::net) has_uncounted: Notify,
     /// One document is loaded at a time, because there is one store.
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
     /// About how much memory the documents take, in bytes.
@@ -36,6 +39,11 @@ struct Table {
     evicted: BTreeMap<Key, Evicted>,
     /// The loaded documents that are drafts. Neither the store nor the peers know of them.
     drafts: BTreeSet<Key>,
+    /// The open conflicts of documents without a type, as of their last count. Most documents have none, and no entry.
+    counted: BTreeMap<Key, usize>,
+    /// The documents that wait for this count, and whether the host counts at all.
+    uncounted: BTreeSet<Key>,
+    counts_conflicts: bool,
     /// The figures of all engines that have left memory.
     past: Totals,
     /// About the size of the conflict records of evicted documents.
@@ -50,6 +58,7 @@ struct Evicted {
     parked: Option<Box<ParkedWriter>>,
     /// `None` until the program has opened the document with its type.
     make: Option<Make>,
+    is_typed: bool,
     /// `None` if the document was not loaded since the start.
     share: Option<Box<Share>>,
 }
@@ -67,13 +76,10 @@ struct Share {
 impl Table {
     /// Adds the figures of a document that leaves memory.
     fn add_past(&mut self, entry: &Entry) -> Share {
-        let (mut totals, _) = entry.loaded.survey(Duration::ZERO, Duration::ZERO);
+        let (totals, _) = entry.loaded.survey(Duration::ZERO, Duration::ZERO);
         let conflicts =
             entry.typed.park_conflicts().filter(|(_, bytes)| self.conflict_bytes + bytes <= CONFLICT_BYTES);
-        match &conflicts {
-            Some((_, bytes)) => self.conflict_bytes += bytes,
-            None => totals.conflicts.open = 0,
-        }
+        self.conflict_bytes += conflicts.as_ref().map_or(0, |(_, bytes)| *bytes);
         self.past.add(&totals);
         Share {
             updates: totals.updates,
@@ -81,6 +87,16 @@ impl Table {
             stranded_rights: totals.stranded_rights,
             open_conflicts: totals.conflicts.open,
             conflicts,
+        }
+    }
+
+    /// Replaces the number of open conflicts of a document without a type.
+    fn set_counted(&mut self, key: Key, open: usize) {
+        self.uncounted.remove(&key);
+        self.past.conflicts.open -= self.counted.remove(&key).unwrap_or(0);
+        if open > 0 {
+            self.counted.insert(key, open);
+            self.past.conflicts.open += open;
         }
     }
 
@@ -140,16 +156,53 @@ impl Documents {
     }
 
     /// Notes the documents in the store.
-    pub(in crate::net) fn found(&self, cluster: &str, documents: BTreeMap<String, DocumentInfo>) {
+    pub(in crate::net) fn found(
+        &self,
+        cluster: &str,
+        documents: BTreeMap<String, DocumentInfo>,
+        counts_conflicts: bool,
+    ) {
         let evicted = documents.into_iter().map(|(name, mut info)| {
             if info.state == 0 {
                 // Not known, so it must differ from that of every peer.
                 info.state = u64::from_le_bytes(env::random());
             }
-            let evicted = Evicted { name: name.as_str().into(), info, parked: None, make: None, share: None };
+            let evicted = Evicted {
+                name: name.as_str().into(),
+                info,
+                parked: None,
+                make: None,
+                is_typed: false,
+                share: None,
+            };
             (key_of(cluster, &name), evicted)
         });
-        self.table().evicted = evicted.collect();
+        let mut table = self.table();
+        table.evicted = evicted.collect();
+        table.counts_conflicts = counts_conflicts;
+        if counts_conflicts {
+            table.uncounted = table.evicted.keys().copied().collect();
+        }
+    }
+
+    /// Returns the next evicted document whose conflicts need a count, with its description.
+    pub(in crate::net) fn next_uncounted(&self) -> Option<(Key, String, DocumentInfo)> {
+        let mut table = self.table();
+        // A loaded document returns to the list when it is evicted.
+        while let Some(key) = table.uncounted.pop_first() {
+            if let Some(evicted) = table.evicted.get(&key) {
+                return Some((key, evicted.name.to_string(), evicted.info));
+            }
+        }
+        None
+    }
+
+    /// Notes the result of a count, unless the document has changed or got a type meanwhile.
+    pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, open: usize) {
+        let mut table = self.table();
+        if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
+            table.set_counted(key, open);
+        }
     }
 
     pub(in crate::net) fn bytes(&self) -> usize {
@@ -168,6 +221,9 @@ impl Documents {
         let share = table.evicted.remove(&key).and_then(|evicted| evicted.share);
         if let Some(records) = share.and_then(|share| table.subtract(*share)) {
             entry.typed.resume_conflicts(records);
+        }
+        if !entry.is_untyped {
+            table.set_counted(key, 0);
         }
         if entry.loaded.is_draft.load(Ordering::Acquire) {
             table.drafts.insert(key);
@@ -319,6 +375,7 @@ impl Documents {
             return None;
         }
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
+        table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         let share = loaded.as_ref().map(|entry| table.add_past(entry));
         if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {
@@ -335,9 +392,16 @@ impl Documents {
         let Some((state, parked)) = entry.loaded.evict() else { return false };
         let info = DocumentInfo::new(state, entry.loaded.is_struct);
         let (name, make) = (entry.loaded.name.as_str().into(), Some(entry.make));
+        let is_typed = !entry.is_untyped;
+        if !is_typed && table.counts_conflicts {
+            table.uncounted.insert(*key);
+            self.has_uncounted.notify_one();
+        }
         let entry = table.loaded.remove(key);
         let share = entry.as_ref().map(|entry| Box::new(table.add_past(entry)));
-        table.evicted.insert(*key, Evicted { name, info, parked: parked.map(Box::new), make, share });
+        table
+            .evicted
+            .insert(*key, Evicted { name, info, parked: parked.map(Box::new), make, is_typed, share });
         drop(table);
         // This frees the document without the lock.
         drop(entry);

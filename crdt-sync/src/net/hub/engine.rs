@@ -10,7 +10,7 @@ use super::Hub;
 use crate::net::document::loaded::{Loaded, PeerSink, Unlock};
 use crate::net::status::notice::Notice;
 use crate::proto::residence::Reach;
-use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId};
+use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document.
 type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
@@ -239,6 +239,9 @@ impl Loaded {
                 tracing::info!(document, link = peer.0, ?role, "state transfer started");
             }
             Event::WalkFinished { peer, role, outcome } => {
+                if *role == WalkRole::Receiver {
+                    self.conflicts.search();
+                }
                 tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
             }
             _ => tracing::trace!(document, ?event, "event"),

@@ -1,7 +1,7 @@
 //! Conflicts that a node saw: counted by kind, and the last ones in full.
 
 use std::any::Any;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, SystemTime};
 
 use crdt_core::codec::Writer;
@@ -47,7 +47,7 @@ pub enum ConflictKind {
 pub struct ConflictRecord<E> {
     /// When it was noticed, by the clock of this machine.
     pub at: SystemTime,
-    /// The update that brought the write.
+    /// The update that brought the write. If the write came from the store or with a state transfer, this is `dot`.
     pub update: Dot,
     /// The write that arrived.
     pub dot: Dot,
@@ -73,7 +73,9 @@ pub struct ConflictCounts {
     pub all_shown: u64,
     /// They were settled before the node looked, or too many came at once.
     pub unseen: u64,
-    /// The number of unsettled conflicts in [`Node::conflicts`](crate::Node::conflicts).
+    /// The number of unsettled conflicts in [`Node::conflicts`](crate::Node::conflicts). It includes those from before
+    /// the start. For documents that no program has opened, see
+    /// [`HostBuilder::count_conflicts`](crate::HostBuilder::count_conflicts).
     pub open: usize,
     /// How many listed ones were settled by a later write.
     pub settled: u64,
@@ -94,6 +96,8 @@ pub(in crate::net) struct ConflictWatch {
 struct Waiting {
     /// The update and the write of each conflict that was not looked at yet.
     found: VecDeque<(Dot, Dot)>,
+    /// Whether the document has entries that did not come as updates, and that were not searched yet.
+    needs_search: bool,
     counts: ConflictCounts,
 }
 
@@ -111,6 +115,18 @@ impl ConflictWatch {
         }
         drop(state);
         self.news.notify_one();
+    }
+
+    /// Requests a search of the whole document. Stores and state transfers bring conflicts without an event.
+    pub(in crate::net) fn search(&self) {
+        self.state().needs_search = true;
+        self.news.notify_one();
+    }
+
+    /// Returns whether the counts lack conflicts that wait.
+    pub(in crate::net) fn is_behind(&self) -> bool {
+        let state = self.state();
+        state.needs_search || !state.found.is_empty()
     }
 
     /// Wakes the task that looks at conflicts. It ends if the document is gone.
@@ -180,6 +196,19 @@ impl<T: Replicated> Journal<T> {
         }
     }
 
+    /// Adds the conflicts of the document that are not listed, up to the length of the list.
+    fn add_unlisted(&self, doc: &Doc<T>) {
+        let listed: BTreeSet<Dot> = self.entries().iter().map(|entry| entry.record.dot).collect();
+        let conflicts = doc.find_conflicts();
+        let is_listed = |conflict: &Conflict<T::Entry>| {
+            std::iter::once(&conflict.shown).chain(&conflict.others).any(|(dot, _)| listed.contains(dot))
+        };
+        let unlisted = conflicts.iter().filter(|conflict| !is_listed(conflict));
+        for (dot, _) in unlisted.flat_map(|conflict| &conflict.others).take(KEPT) {
+            self.add(look(doc, (*dot, *dot)));
+        }
+    }
+
     /// Notes which conflicts are settled, given whether a write still takes part in one.
     fn resolve_duplicates(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
         (counts.open, counts.most_siblings) = (0, 0);
@@ -224,9 +253,18 @@ pub(in crate::net) fn look_at_some<T: Replicated>(
         counts.count(entry.record.kind);
         journal.add(entry);
     }
+    // No conflict is reported while the engine is locked, so the search lists none that an event lists too.
+    let searches = {
+        let state = watch.state();
+        state.needs_search && state.found.is_empty()
+    };
+    if searches {
+        journal.add_unlisted(engine.doc());
+    }
     journal.resolve_duplicates(&mut counts, |dot| engine.doc().is_contested(dot));
-    drop(engine);
     let mut state = watch.state();
+    state.needs_search &= !searches;
+    drop(engine);
     // Conflicts without room in the queue were only counted.
     counts.unseen += state.counts.unseen - before;
     state.counts = counts;

@@ -11,6 +11,7 @@
 //! - `admin`: the actions of operators
 //! - `persist`: writes to the store
 //! - `evict`: ends idle substreams and evicts documents
+//! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `shutdown`: the orderly stop
 //! - `collect_status`: builds the status
 //! - `readiness`: finds problems
@@ -20,6 +21,7 @@
 pub(super) mod accept;
 pub(super) mod admin;
 pub(super) mod collect_status;
+pub(super) mod count_conflicts;
 pub(super) mod dial;
 pub(super) mod documents;
 pub(super) mod evict;

@@ -13,6 +13,9 @@ use crate::net::status::conflicts::ConflictWatch;
 /// Starts the tasks of a document that is in memory from now on.
 pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<dyn AnyDocument>) {
     start_timer(hub, document);
+    if !document.read(|engine| engine.vector().is_empty()) {
+        document.conflicts.search();
+    }
     spawn(hub, watch_conflicts(document.conflicts.clone(), typed));
 }
 
