@@ -127,6 +127,8 @@ pub(crate) use machine::{Machine, ParkedWriter};
 pub(crate) use membership::dial_plan::{Calls, Plan, spare_link_ends};
 pub use membership::list::{Member, MemberState};
 #[cfg(feature = "quic")]
+pub(crate) use membership::roster::lags::StoredLag;
+#[cfg(feature = "quic")]
 pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::digest::{Digest, Key, key_of};

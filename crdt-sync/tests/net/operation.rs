@@ -241,6 +241,32 @@ async fn open_conflicts_count_after_a_restart_and_in_documents_that_nobody_has_o
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restarted_host_knows_the_lag_of_an_absent_peer() {
+    pace();
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let b = server(&ca, "b", &[]).start().await.unwrap();
+    let start = || server(&ca, "a", &[&b]).store(disk.clone()).start();
+    let a = start().await.unwrap();
+    fill(&a, "x").await;
+    until("it has confirmed all", || a.status().links.len() == 1 && peer(&a, "b").lag_documents == Some(0))
+        .await;
+    b.cut(None);
+    until("the link is gone", || a.status().links.is_empty()).await;
+    for name in ["d/0", "d/1"] {
+        add(&a.open::<Set>(name).await.unwrap(), "y");
+    }
+    a.shutdown().await;
+
+    let a = start().await.unwrap();
+    let lag = peer(&a, "b");
+    assert_eq!((a.status().peers.len(), lag.lag_documents, lag.lag.is_some()), (1, Some(2), true));
+    fill(&a, "z").await;
+    assert_eq!(peer(&a, "b").lag_documents, Some(COUNT));
+    b.heal();
+    until("it has caught up", || peer(&a, "b").lag_documents == Some(0) && peer(&a, "b").lag.is_none()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_draft_reaches_no_store_and_no_peer_until_somebody_writes() {
     pace();
     let (ca, mut disk) = (Ca::generate("test").unwrap(), FaultyStore::default());

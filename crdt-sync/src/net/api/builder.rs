@@ -272,6 +272,7 @@ impl Settings {
         if let Some(make) = self.assumed_type {
             spawn(&hub, count_conflicts(hub.clone(), make));
         }
+        hub.recall_lags();
         hub.shows(identity.validity());
         if self.frozen {
             hub.input(Machine::freeze);

@@ -3,13 +3,15 @@
 //! No write touches a backlog. The search for idle documents counts the new updates of each loaded document.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::MutexGuard;
 
 use super::Hub;
 use crate::net::document::loaded::Loaded;
+use crate::net::env;
 use crate::net::link::connection::Link;
-use crate::proto::{Backlog, CloseReason, Machine, PeerId, TotalLag, policy};
+use crate::proto::{Backlog, CloseReason, Machine, PeerId, StoredLag, TotalLag, policy};
 
 /// The largest number of absent peers with a backlog. Each can have one entry for each document.
 const MAX_ABSENT: usize = 16;
@@ -87,7 +89,9 @@ impl Hub {
 
     /// Keeps the backlog of a lost peer that keeps all documents. With few links, links to running peers end all the time.
     pub(super) fn keep_backlog(&self, link: &Link) {
-        let keeps_all = link.substreams.mux().peer_keeps_all() == Some(true);
+        // A link can end before the hello. The backlog is then that of an earlier link.
+        let has_lag = link.substreams.backlog.lock().total(Duration::ZERO).documents > 0;
+        let keeps_all = link.substreams.mux().peer_keeps_all().unwrap_or(has_lag);
         if !keeps_all || self.few_links || self.is_linked(Some(&link.name), None) {
             return;
         }
@@ -97,6 +101,46 @@ impl Hub {
             absent.pop_first();
         }
         absent.insert(link.name.clone(), backlog);
+    }
+
+    /// Continues with the lag that the store has for each peer.
+    pub(in crate::net) fn recall_lags(&self) {
+        if self.few_links {
+            return;
+        }
+        let (stored, now_ms) = (self.read(Machine::stored_lags), env::wall_ms());
+        let backlogs = stored.into_iter().take(MAX_ABSENT).map(|(name, lag)| {
+            let documents = usize::try_from(lag.documents).unwrap_or(usize::MAX);
+            let age = (documents > 0).then(|| Duration::from_millis(now_ms.saturating_sub(lag.since_ms)));
+            (name, Backlog::recalled(TotalLag { documents, updates: lag.documents, age }))
+        });
+        *self.absent.lock() = backlogs.collect();
+    }
+
+    /// Lets the store keep the lag of each peer that keeps all documents. A linked peer is about to catch up, so its lag
+    /// counts only at the stop.
+    pub(in crate::net) fn store_lags(&self) {
+        if self.few_links || !self.store_handle.is_given {
+            return;
+        }
+        let mut lags = self.lags();
+        self.each_link(|link| {
+            if link.substreams.mux().peer_keeps_all() != Some(true) {
+                lags.remove(&link.name);
+            } else if !self.is_stopped() {
+                lags.insert(link.name.clone(), TotalLag::default());
+            }
+        });
+        if lags.is_empty() {
+            return;
+        }
+        self.input(|engine, now| {
+            for (name, lag) in lags {
+                let age_ms = u64::try_from(lag.age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+                let since_ms = now.wall_ms.saturating_sub(age_ms);
+                engine.note_lag(&name, StoredLag { documents: lag.documents as u64, since_ms });
+            }
+        });
     }
 
     /// Returns the lag of each peer in named documents, by name.

@@ -133,7 +133,8 @@ pub struct KnownPeer {
     /// It continues to grow while there is no link.
     pub lag_updates: Option<u64>,
     /// The number of named documents with data that the peer has not confirmed. It continues to grow while there is no
-    /// link, if the peer keeps all documents. `None` if the peer was not linked since the start.
+    /// link, if the peer keeps all documents. The store keeps the number for such a peer: after a restart, it is a lower
+    /// bound until the next link. `None` for other peers that were not linked since the start.
     pub lag_documents: Option<usize>,
     /// The age of the oldest data that the peer has not confirmed, or `None` if there is none.
     pub lag: Option<Duration>,

@@ -11,7 +11,7 @@ use crate::net::link::table::Links;
 use crate::net::status::conflicts::ConflictCounts;
 use crate::net::status::report::{Connections, DocumentCounts, KnownPeer, LinkState, NodeStatus};
 use crate::net::status::totals::{Totals, add_loaded};
-use crate::proto::{Machine, PeerId, Status};
+use crate::proto::{AbsentPeer, Machine, Member, PeerId, Status};
 
 /// How long a status waits for the lock of one named document.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
@@ -22,6 +22,9 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
     let (lags, documents) = (hub.lags(), count_documents(hub));
     let links = hub.links();
     let mut peers = links.peers(&revoked, &engine);
+    for member in members.iter().filter(|member| lags.contains_key(&member.name)) {
+        links.add_recalled(&mut peers, member, &engine, revoked.contains(&member.name));
+    }
     for peer in &mut peers {
         peer.lag_documents = peer.name.as_ref().and_then(|name| lags.get(name)).map(|lag| lag.documents);
     }
@@ -61,6 +64,31 @@ impl Links {
             |peer: &&mut KnownPeer| peer.name.as_ref().is_some_and(|name| revoked.contains(name));
         peers.iter_mut().filter(is_revoked).for_each(|peer| peer.state = LinkState::Revoked);
         peers
+    }
+
+    /// Adds a member from the store that was not linked since the start. A target with its address gets its name.
+    fn add_recalled(&self, peers: &mut Vec<KnownPeer>, member: &Member, engine: &Status, is_revoked: bool) {
+        let name = Some(member.name.as_str());
+        if peers.iter().any(|peer| peer.name.as_deref() == name) {
+            return;
+        }
+        let has_address = |peer: &KnownPeer| {
+            peer.name.is_none()
+                && peer.configured.as_ref().is_some_and(|host| member.addresses.contains(host))
+        };
+        let at = peers.iter().position(has_address).unwrap_or_else(|| {
+            peers.push(KnownPeer {
+                state: self.state(name, None, Phase::Idle),
+                ..self.known(None, None, engine)
+            });
+            peers.len() - 1
+        });
+        let peer = &mut peers[at];
+        peer.name = Some(member.name.clone());
+        (peer.lag_updates, peer.lag) = lag(engine, name, None).unwrap_or_default();
+        if is_revoked {
+            peer.state = LinkState::Revoked;
+        }
     }
 
     fn known(&self, target: Option<&DialTarget>, met: Option<(&str, &Met)>, engine: &Status) -> KnownPeer {
@@ -132,8 +160,11 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
         } else if let Some(peer) = engine.absent.iter_mut().find(|peer| peer.name == name) {
             peer.lag_updates += lag.updates;
             peer.lag = peer.lag.max(lag.age);
+        } else if !hub.is_linked(Some(&name), None) {
+            engine.absent.push(AbsentPeer { name, lag_updates: lag.updates, lag_bytes: None, lag: lag.age });
         }
     }
+    engine.absent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     collect_status(hub, engine, conflicts)
 }
 

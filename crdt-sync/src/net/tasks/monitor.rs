@@ -57,6 +57,7 @@ async fn look_after(hub: &Hub) {
             // This call notices steps of the clock.
             hub.now();
             hub.each_link(|link| policy::tick(&mut hub.port(link)));
+            hub.store_lags();
         }
     }
 }

@@ -35,6 +35,8 @@ pub(in crate::net) fn drain(hub: &Hub) -> Boxed<'_, DrainReport> {
         }
         let flushed = within(hub.net.drain_timeout, flush_all(hub)).await.is_some();
         let report = report(hub, flushed);
+        hub.store_lags();
+        within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
         // The peers are notified, and the store is closed. If they did not finish in time, they may hang.
         let limit = if flushed { hub.net.drain_timeout } else { MIN_SHUTDOWN_TIME };
@@ -78,6 +80,12 @@ async fn flush_all(hub: &Hub) {
         checks += 1;
         sleep(HAND_OVER_POLL).await;
     }
+}
+
+async fn roster_stored(hub: &Hub) {
+    let mut progress = hub.root.progress();
+    let is_waiting = || hub.store_handle.is_given && !hub.read(Machine::is_roster_stored);
+    while is_waiting() && progress.changed().await.is_ok() {}
 }
 
 /// Returns the documents that a peer may have in memory only.

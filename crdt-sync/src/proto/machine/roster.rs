@@ -6,6 +6,7 @@ use crate::proto::event::Event;
 use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
 use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::roster::Roster;
+use crate::proto::membership::roster::lags::StoredLag;
 use crate::proto::membership::stability::PAUSE;
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
@@ -76,6 +77,17 @@ impl Machine {
     /// Returns whether the store has the roster.
     pub(crate) fn is_roster_stored(&self) -> bool {
         self.roster.is_saved()
+    }
+
+    /// Returns the members that keep all documents, with their lag at the last note.
+    pub(crate) fn stored_lags(&self) -> Vec<(String, StoredLag)> {
+        let lags = self.roster.lags().iter().filter(|(name, _)| !self.roster.is_retired(name));
+        lags.map(|(name, lag)| (name.clone(), *lag)).collect()
+    }
+
+    /// Lets the store keep the lag of a member.
+    pub(crate) fn note_lag(&mut self, name: &str, lag: StoredLag) {
+        self.roster.note_lag(name, lag);
     }
 
     /// Returns all retired members.

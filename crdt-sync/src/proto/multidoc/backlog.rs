@@ -24,6 +24,8 @@ pub(crate) struct Backlog {
     unconfirmed: BTreeMap<Key, Lag>,
     /// The same from before the running comparison.
     earlier: BTreeMap<Key, Lag>,
+    /// The lag from before the start of this host, until the first comparison. Its documents are not known.
+    recalled: TotalLag,
     /// Documents of which the peer's store lacked data when their engines were last connected.
     unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
@@ -60,13 +62,24 @@ pub(crate) struct TotalLag {
 }
 
 impl Backlog {
+    /// Returns the backlog of a peer that had this lag when the host started.
+    pub(crate) fn recalled(lag: TotalLag) -> Self {
+        Self { recalled: lag, ..Self::default() }
+    }
+
     /// Forgets the last comparison. The ages of unconfirmed changes stay.
     pub(crate) fn restart(&mut self) {
         let mut earlier = std::mem::take(&mut self.earlier);
         earlier.append(&mut self.unconfirmed);
         let unstored = std::mem::take(&mut self.unstored);
-        *self =
-            Self { earlier, unstored, found_new: self.found_new, is_final: self.is_final, ..Self::default() };
+        *self = Self {
+            earlier,
+            unstored,
+            recalled: self.recalled,
+            found_new: self.found_new,
+            is_final: self.is_final,
+            ..Self::default()
+        };
     }
 
     /// Returns whether to ask for the peer's digests of a range. The answer is `true` at most once.
@@ -82,7 +95,7 @@ impl Backlog {
     pub(super) fn fence_answered(&mut self) {
         self.fences = self.fences.map(|fences| fences.saturating_sub(1));
         if self.is_compared() {
-            (self.earlier, self.asked) = Default::default();
+            (self.earlier, self.asked, self.recalled) = Default::default();
         }
     }
 
@@ -201,10 +214,12 @@ impl Backlog {
 
     pub(crate) fn total(&self, now: Duration) -> TotalLag {
         let lags = || self.unconfirmed.values().chain(self.earlier.values());
+        // A recalled document may have changed again, so the number of documents is a lower bound.
+        let recalled_age = self.recalled.age.map(|age| age.saturating_add(now));
         TotalLag {
-            documents: lags().count(),
-            updates: lags().map(|lag| lag.updates).sum(),
-            age: lags().map(|lag| now.saturating_sub(lag.since)).max(),
+            documents: lags().count().max(self.recalled.documents),
+            updates: lags().map(|lag| lag.updates).fold(self.recalled.updates, u64::saturating_add),
+            age: lags().map(|lag| now.saturating_sub(lag.since)).max().max(recalled_age),
         }
     }
 

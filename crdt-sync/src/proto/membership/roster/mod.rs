@@ -6,6 +6,7 @@
 
 mod addresses;
 pub(in crate::proto) mod clones;
+pub(in crate::proto) mod lags;
 mod sets;
 mod stored;
 
@@ -16,6 +17,7 @@ use crdt_core::ReplicaId;
 use siphasher::sip::SipHasher24;
 
 use self::addresses::Addresses;
+use self::lags::StoredLag;
 use self::sets::{read_ids, read_names, write_ids, write_names};
 use super::roster::clones::Clones;
 use super::table_sync::Comparison;
@@ -93,6 +95,7 @@ pub(in crate::proto) struct Roster {
     former: BTreeSet<String>,
     pub(in crate::proto) clones: Clones,
     addresses: Addresses,
+    lags: BTreeMap<String, StoredLag>,
     links: ByPeer<Link>,
     /// The sum of the hashes of all lines.
     sum: u64,

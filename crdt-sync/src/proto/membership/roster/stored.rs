@@ -1,9 +1,10 @@
 //! The roster in the store.
 //!
-//! A stored line has the form of a line in a frame, followed by the addresses of the member if any are known.
+//! A stored line has the form of a line in a frame, followed by the addresses of the member and its lag, if known.
 //! Version 0.1.1 ignores these bytes.
 
 use super::clones::Clones;
+use super::lags::StoredLag;
 use super::sets::{read_ids, read_names, write_ids, write_names};
 use super::{IS_OLD, Roster, Row};
 use crate::proto::config::Config;
@@ -41,8 +42,12 @@ impl Roster {
         for (name, row) in &self.rows {
             let mut line = Writer::default();
             line.raw(&row.encode(name));
-            if let Some(addresses) = self.addresses.by_name.get(name) {
-                write_names(addresses.iter(), &mut line);
+            let (addresses, lag) = (self.addresses.by_name.get(name), self.lags.get(name));
+            if addresses.is_some() || lag.is_some() {
+                write_names(addresses.map_or(&[][..], Vec::as_slice).iter(), &mut line);
+            }
+            if let Some(lag) = lag {
+                lag.write(&mut line);
             }
             to.bytes(&line.finish());
         }
@@ -97,8 +102,12 @@ impl Roster {
             let mut line = Reader::new(from.bytes()?);
             let Some((name, row)) = Row::decode(&mut line)? else { continue };
             self.join(&name, row, None, config);
+            let addresses = if line.is_empty() { Vec::new() } else { read_names(&mut line)? };
             if !line.is_empty() {
-                self.addresses.by_name.insert(name, read_names(&mut line)?);
+                self.lags.insert(name.clone(), StoredLag::read(&mut line)?);
+            }
+            if !addresses.is_empty() {
+                self.addresses.by_name.insert(name, addresses);
             }
         }
         if !from.is_empty() {

@@ -1,0 +1,41 @@
+//! The lag of members in named documents, for the next start.
+
+use std::collections::BTreeMap;
+
+use super::Roster;
+use crate::proto::error::FrameError;
+use crate::proto::wire::{Reader, Writer};
+
+/// The named documents that a member lacks. It is stored with the roster, and is not sent to peers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StoredLag {
+    pub(crate) documents: u64,
+    /// The time of the oldest change that it lacks, in milliseconds since 1970.
+    pub(crate) since_ms: u64,
+}
+
+impl StoredLag {
+    pub(super) fn write(&self, to: &mut Writer) {
+        to.number(self.documents);
+        to.number(self.since_ms);
+    }
+
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, FrameError> {
+        Ok(Self { documents: from.number()?, since_ms: from.number()? })
+    }
+}
+
+impl Roster {
+    /// Returns the members that keep all documents, with their lag.
+    pub(in crate::proto) fn lags(&self) -> &BTreeMap<String, StoredLag> {
+        &self.lags
+    }
+
+    /// Notes the lag of a member. Only another number of documents causes a write.
+    pub(in crate::proto) fn note_lag(&mut self, name: &str, lag: StoredLag) {
+        if self.has(name) {
+            let old = self.lags.insert(name.to_owned(), lag);
+            self.is_unsaved |= old.is_none_or(|old| old.documents != lag.documents);
+        }
+    }
+}
