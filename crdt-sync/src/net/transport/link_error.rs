@@ -152,7 +152,14 @@ impl LinkError {
 
 /// Returns a message of a peer, escaped so that it cannot forge a log line.
 pub(in crate::net) fn readable(words: &[u8]) -> String {
-    String::from_utf8_lossy(words).escape_debug().take(WORDS).collect()
+    let mut text = String::new();
+    for c in String::from_utf8_lossy(words).chars().take(WORDS) {
+        match c {
+            '"' | '\'' => text.push(c),
+            _ => text.extend(c.escape_debug()),
+        }
+    }
+    text.chars().take(WORDS).collect()
 }
 
 /// The reason for closing a connection, sent as its error code.
