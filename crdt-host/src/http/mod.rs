@@ -22,7 +22,6 @@ mod site;
 mod traffic;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -176,8 +175,6 @@ pub struct App {
     connections: Arc<()>,
     /// One command of an administrator runs at a time.
     commands: tokio::sync::Mutex<()>,
-    /// Whether `/ready` announces the stop.
-    is_leaving: AtomicBool,
     values: events::Values,
     /// Signals that the tokens were read again.
     reloads: watch::Sender<()>,
@@ -212,7 +209,6 @@ impl App {
             followers: Arc::new(followers),
             connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
-            is_leaving: AtomicBool::new(false),
             values: events::Values::default(),
             reloads: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
@@ -252,7 +248,7 @@ impl App {
 
     /// Makes `/ready` answer 503, so that load balancers choose other hosts. All other routes continue.
     pub fn announce_stop(&self) {
-        self.is_leaving.store(true, Ordering::Relaxed);
+        self.documents.host().announce_stop();
     }
 
     /// Ends all event streams and sockets, when the host stops.

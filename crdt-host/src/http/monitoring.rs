@@ -1,12 +1,10 @@
 //! Health, status and metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use crdt_sync::{Readiness, Reason};
 
 use super::followers::Kind;
 use super::problem::json_response;
@@ -36,7 +34,7 @@ POST    /admin/cut               block all links for a drill, or one with /admin
 
 /// Answers a load balancer. Operators also get the reasons.
 pub(super) async fn ready(State(app): State<Arc<App>>, request: Request) -> Response {
-    let readiness = readiness(&app);
+    let readiness = app.documents.host().readiness();
     let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut text = health::ready(&readiness);
     let (mut parts, _) = request.into_parts();
@@ -56,15 +54,6 @@ pub(super) async fn live(State(app): State<Arc<App>>) -> (StatusCode, &'static s
     (StatusCode::OK, "live\n")
 }
 
-/// Returns the readiness of the host, which ends with the announcement of the stop.
-fn readiness(app: &App) -> Readiness {
-    let mut readiness = app.documents.host().readiness();
-    if app.is_leaving.load(Ordering::Relaxed) && !readiness.reasons.contains(&Reason::Stopped) {
-        readiness.reasons.insert(0, Reason::Stopped);
-    }
-    readiness
-}
-
 /// Lists the documents that the user may read.
 pub(super) async fn documents(State(app): State<Arc<App>>, caller: Caller) -> Response {
     let mut names = app.documents.host().documents();
@@ -75,7 +64,7 @@ pub(super) async fn documents(State(app): State<Arc<App>>, caller: Caller) -> Re
 pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
     let host = app.documents.host();
-    let mut status = health::status(&host.status(), &readiness(&app));
+    let mut status = health::status(&host.status(), &host.readiness());
     status["version"] = env!("CARGO_PKG_VERSION").into();
     status["store_file_bytes"] = traffic::store_file_bytes(&app).await.into();
     status["pages"] = app.followers.count(Kind::Page).into();

@@ -76,7 +76,10 @@ pub(super) async fn measure(app: &App) {
         ("max-followers", streams + pages, app.limits.followers),
         ("max-documents", host.document_count(), app.documents.limit()),
     ];
+    let is_ready = host.readiness().is_ready();
     with_local_recorder(&app.metrics, || {
+        // The node exports this only once a second, which is as long as the notice of a stop.
+        gauge!("crdt_sync_ready", "node" => host.name().to_owned()).set(u8::from(is_ready));
         for (name, count) in counts {
             gauge!(name, "node" => host.name().to_owned()).set(count as f64);
         }

@@ -20,7 +20,8 @@ fn a_host_announces_its_stop_and_does_not_wait_for_a_slow_client() {
     until("the notice", || host.ask("GET /ready", "").0 == 503);
     assert_eq!(host.ask("GET /live", "").0, 200);
     host.change("PUT /documents/a", "1");
-    expect(&["status", "--url", &host.url()], 1, "error stopped");
+    expect(&["status", "--url", &host.url()], 1, "error stopping: the node is about to stop");
+    assert!(host.exchange("GET /metrics", "", "").1.contains("crdt_sync_ready{node=\"host\"} 0\n"));
     host.signal("-TERM");
     assert_eq!(closed(&mut page), 1012, "the page connects to another host");
     assert!(host.process.wait().unwrap().success());

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::node::Node;
 use crate::net::document::typed::make;
@@ -248,6 +249,11 @@ impl Host {
     #[must_use]
     pub fn readiness(&self) -> Readiness {
         readiness::readiness(self.hub())
+    }
+
+    /// Makes the host not ready, so that load balancers choose other hosts before it stops. Everything else continues.
+    pub fn announce_stop(&self) {
+        self.hub().is_stop_announced.store(true, Ordering::Relaxed);
     }
 
     /// Stops the host and all its documents: see [`Node::shutdown`].

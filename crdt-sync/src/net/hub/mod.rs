@@ -97,6 +97,7 @@ pub(super) struct Hub {
     pub(super) is_called_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier starts of this node have ended.
     pub(super) reclaims_rights: AtomicBool,
+    pub(super) is_stop_announced: AtomicBool,
     pub(super) join: Mutex<Join>,
     links: Mutex<Links>,
     /// The backlogs of former peers, by name.
@@ -156,6 +157,7 @@ impl Hub {
             retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
+            is_stop_announced: AtomicBool::new(false),
             join: Mutex::default(),
             links: Mutex::default(),
             absent: Mutex::default(),

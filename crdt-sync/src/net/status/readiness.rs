@@ -165,6 +165,8 @@ pub enum Reason {
         /// Their sum over all counters. A named document counts after the program has opened it.
         rights: u64,
     },
+    /// The program has [announced](crate::Host::announce_stop) its stop. The node still works. **Not ready.**
+    Stopping,
 }
 
 impl Reason {
@@ -173,7 +175,12 @@ impl Reason {
     pub fn blocks(&self) -> bool {
         let refuses = matches!(
             self,
-            Self::Stopped | Self::NoRuntime | Self::Busy | Self::Frozen { .. } | Self::Retired
+            Self::Stopped
+                | Self::Stopping
+                | Self::NoRuntime
+                | Self::Busy
+                | Self::Frozen { .. }
+                | Self::Retired
         );
         refuses
             || matches!(
@@ -188,6 +195,7 @@ impl Reason {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Stopped => "stopped",
+            Self::Stopping => "stopping",
             Self::NoRuntime => "no_runtime",
             Self::Busy => "busy",
             Self::Frozen { .. } => "frozen",
@@ -216,6 +224,7 @@ impl Reason {
         matches!(
             self,
             Self::Busy
+                | Self::Stopping
                 | Self::Joining
                 | Self::Behind { .. }
                 | Self::StoreBlocked { .. }
@@ -262,6 +271,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stopped => f.write_str("the node was shut down"),
+            Self::Stopping => f.write_str("the node is about to stop, and still serves requests"),
             Self::NoRuntime => f.write_str("the tokio runtime of the node is gone"),
             Self::Busy => {
                 f.write_str("a closure of update or read has run for too long and blocks the document")

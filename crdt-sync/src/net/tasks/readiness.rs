@@ -42,6 +42,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         return Readiness::new(vec![Reason::NoRuntime]);
     }
     let mut reasons = connectivity(hub);
+    reasons.extend(hub.is_stop_announced.load(Ordering::Relaxed).then_some(Reason::Stopping));
     reasons.extend(hub.is_retired().then_some(Reason::Retired));
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
