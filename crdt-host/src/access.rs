@@ -47,7 +47,7 @@ pub struct User {
 }
 
 /// The document names to which a right applies.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Pattern {
     Prefix(String),
     Exact(String),
@@ -140,6 +140,9 @@ impl Tokens {
                     _ => rights.push(parse_right(word).ok_or_else(|| fault(RIGHTS))?),
                 }
             }
+            if has_contradiction(&rights) {
+                tracing::warn!(user = name, line = number, "one pattern has two rights; the last one counts");
+            }
             let user = Arc::new(User { name: name.into(), hash, rights, role });
             if tokens.insert(hash, user).is_some() {
                 return Err(fault("the token is in another line too"));
@@ -159,6 +162,12 @@ impl Tokens {
     #[must_use]
     pub fn renewed(&self, user: &User) -> Option<Arc<User>> {
         self.0.get(&user.hash).cloned()
+    }
+
+    /// Returns the number of tokens of the user with this name.
+    #[must_use]
+    pub fn count_of(&self, name: &str) -> usize {
+        self.0.values().filter(|user| &*user.name == name).count()
     }
 
     /// Returns the number of tokens.
@@ -190,6 +199,12 @@ fn parse_right(word: &str) -> Option<(Pattern, Right)> {
     (!start.contains('*')).then(|| (Pattern::Prefix(start.to_owned()), right))
 }
 
+/// Returns whether one pattern has two different rights.
+fn has_contradiction(rights: &[(Pattern, Right)]) -> bool {
+    let mut seen = HashMap::new();
+    rights.iter().any(|(pattern, right)| seen.insert(pattern, right).is_some_and(|other| other != right))
+}
+
 /// Reads a hash in hexadecimal digits.
 fn bytes(text: &str) -> Option<[u8; 32]> {
     if text.len() != 64 || !text.is_ascii() {
@@ -215,6 +230,14 @@ fn hexadecimal(bytes: &[u8]) -> String {
 /// # Errors
 /// If a name or a right cannot be written in a line, or the operating system has no random numbers.
 pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), String> {
+    if name.is_empty() || name.starts_with('#') || name.contains(char::is_whitespace) {
+        return Err(format!(
+            "{name:?} cannot be the name of a user: a name is one word, and does not begin with `#`"
+        ));
+    }
+    if has_contradiction(&rights.iter().filter_map(|right| parse_right(right)).collect::<Vec<_>>()) {
+        return Err("one pattern has two different rights; `write` includes `read`".to_owned());
+    }
     if rights.iter().any(|right| right.starts_with('#') || right.contains(char::is_whitespace)) {
         return Err("a right has no spaces, and does not begin with `#`".to_owned());
     }
@@ -348,7 +371,7 @@ mod tests {
         let twice = format!("a {hash} *=read\nb {hash} *=write");
         assert!(Tokens::parse(&twice).unwrap_err().starts_with("line 2"));
         for name in ["", "two words", "#x", "two\nlines"] {
-            assert!(make_token(name, &[]).is_err(), "{name:?}");
+            assert!(make_token(name, &[]).unwrap_err().contains("the name of a user"), "{name:?}");
         }
     }
 }

@@ -2,12 +2,13 @@
 
 mod cli;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use cli::args::{self, Invocation, Task};
 use cli::settings::Settings;
 use cli::{backup, certs, doctor, log, print, remote, run, status};
-use crdt_host::access;
+use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
 fn main() -> ExitCode {
@@ -55,7 +56,7 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         }
         Task::Token { name, rights } => {
             let file = settings.tokens.as_ref().ok_or(Failure::Usage("token needs --tokens FILE"))?;
-            access::add_token(file, &name, &rights).and_then(|token| print(&format!("{token}\n")))
+            add_token(file, &name, &rights)
         }
         Task::Backup { to } => backup::copy(settings, to.as_ref()),
         Task::Download { to } => backup::download(settings, to.as_ref()),
@@ -70,6 +71,20 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         Task::Admin { command, argument } => remote::command(settings, &command, argument.as_deref()),
     };
     done.map_err(Failure::Task)
+}
+
+/// Prints a new token. A second token of one user is allowed, because the first one must work until its clients have changed.
+fn add_token(file: &Path, name: &str, rights: &[String]) -> Result<(), String> {
+    let token = access::add_token(file, name, rights)?;
+    if Tokens::load(file).is_ok_and(|tokens| tokens.count_of(name) > 1) {
+        let file = file.display().to_string();
+        eprintln!(
+            "crdt-host: warning: older tokens of {} stay valid until you delete their lines in {}",
+            one_line(name),
+            one_line(&file)
+        );
+    }
+    print(&format!("{token}\n"))
 }
 
 fn fail(error: &str, status: u8) -> ExitCode {

@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 
 use crdt_sync::Identity;
 
-use crate::{Dir, Host, expect, finish, program, until};
+use crate::{Dir, Host, expect, finish, program, token, until};
 
 #[test]
 fn a_wrong_argument_is_named() {
@@ -55,6 +55,35 @@ fn variables_set_options_and_the_command_line_wins() {
     assert!(dir.0.join("data/documents.redb").exists() && host.log().contains("CRDT_HOST_NAEM"));
     let (code, text) = finish(program(&["check"]).envs(variables).env("CRDT_HOST_MAX_RATE", "fast"));
     assert!(code == 2 && text.contains("CRDT_HOST_MAX_RATE"), "{text}");
+}
+
+#[test]
+fn a_second_token_gives_a_warning_and_contradicting_rights_give_an_error() {
+    let dir = Dir::new();
+    let file = dir.join("tokens");
+    assert!(!expect(&["token", "--tokens", &file, "ann", "a=read"], 0, "").contains("warning"));
+    expect(&["token", "--tokens", &file, "ann", "a=read"], 0, "older tokens of ann stay valid");
+    expect(&["token", "--tokens", &file, "bob", "a=read", "a*=write"], 1, "two different rights");
+    assert_eq!(fs::read_to_string(file).unwrap().lines().count(), 2);
+}
+
+#[test]
+fn a_token_on_the_command_line_replaces_both_variables() {
+    let dir = Dir::new();
+    let (tokens, right, wrong) = (dir.join("tokens"), dir.join("right"), dir.join("wrong"));
+    let secret = token(&tokens, "ann", &["operator"]);
+    fs::write(&right, &secret).unwrap();
+    fs::write(&wrong, "wrong").unwrap();
+    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    for variable in ["CRDT_HOST_TOKEN", "CRDT_HOST_TOKEN_FILE"] {
+        let status = |more: &[&str]| {
+            finish(program(&[&["status", "--url", &host.url()], more].concat()).env(variable, &wrong)).0
+        };
+        assert_eq!(
+            [status(&[]), status(&["--token", &secret]), status(&["--token-file", &right])],
+            [1, 0, 0]
+        );
+    }
 }
 
 #[test]
