@@ -33,6 +33,7 @@ For a running host, with --url URL and a token:
 A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
 and exact:NAME matches one. The right `operator` permits status and metrics, and `admin` also the other commands.
 SIGTERM and Ctrl-C stop a host in order. SIGHUP makes it read its tokens and certificates again.
+The exit code is 2 for a wrong command, option or limit, and 1 if the command was tried and failed.
 
 Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`
 can be repeated, and its variable takes a list with commas. The variable of a flag is true or false.
@@ -164,6 +165,9 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         .read_environment(|name| is_given(name) || has_token && matches!(name, "token" | "token-file"))?;
     for (option, value) in &given {
         invocation.read_option(words.first().map_or("a host", String::as_str), option, value)?;
+    }
+    if matches!(invocation.task, Task::Serve) {
+        invocation.settings.check_limits()?;
     }
     Ok(invocation)
 }

@@ -86,6 +86,7 @@ fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, Strin
 /// Starts a host without peers and store on a free port of this machine. It checks the limits, the networks and the
 /// signature of the certificate.
 fn options(settings: &Settings) -> Result<String, String> {
+    settings.check_limits()?;
     let stand_in = || Ca::generate(settings.cluster.as_deref().unwrap_or(CLUSTER))?.issue(&settings.name);
     let identity = settings.identity().or_else(|_| stand_in()).map_err(text)?;
     let builder = settings.builder(identity)?.listen((Ipv4Addr::LOCALHOST, 0).into());

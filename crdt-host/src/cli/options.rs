@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crdt_host::http::{Commit, parse_origin};
+use crdt_sync::proto::ConfigError;
 
 use super::settings::Settings;
 
@@ -88,12 +89,12 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
     (
         "Limits for clients",
         options! {
-            "max-request" "BYTES", limits.request_bytes = count, "the largest request; default 1048576";
+            "max-request" "BYTES", limits.request_bytes = positive, "the largest request; default 1048576";
             "max-rate" "NUMBER", limits.rate = rate, "requests per second and user; default 200";
             "max-connections" "NUMBER", limits.connections = places, "connections, with event streams and pages; default 2048";
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
-            "max-documents" "NUMBER", documents = count, "documents; default 10000";
+            "max-documents" "NUMBER", documents = positive, "documents; default 10000";
         },
     ),
     (
@@ -138,6 +139,28 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Opt> {
     HOST.into_iter().chain([COMMANDS]).flat_map(|(_, options)| options)
 }
 
+/// Returns the error of a setting of the library, with the names of the options.
+pub(crate) fn explain(error: ConfigError) -> String {
+    let rule = match error.field {
+        "max_frame" if error.rule.starts_with("must hold") => {
+            "is too small for max_update_bytes, max_replicas and max_runs; raise it, or lower them"
+        }
+        "log_bytes" => "must be at least max_update_bytes",
+        _ => error.rule,
+    };
+    let text = format!("{} {rule}", error.field);
+    let word = |word: &str| {
+        let name = word.replace('_', "-");
+        let is_option = all().any(|option| option.name == name.trim_end_matches([',', ';']));
+        if is_option && (word.contains('_') || word == error.field) {
+            format!("--{name}")
+        } else {
+            word.to_owned()
+        }
+    };
+    text.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
 fn path(value: &OsStr) -> Result<std::path::PathBuf, String> {
     if value.is_empty() { Err("the path is empty".to_owned()) } else { Ok(value.into()) }
 }
@@ -155,11 +178,16 @@ fn address(value: &OsStr) -> Result<std::net::SocketAddr, String> {
 }
 
 fn count(value: &OsStr) -> Result<usize, String> {
-    parsed(value)
+    parsed(value).map_err(|_| "use a whole number without a unit".to_owned())
+}
+
+fn positive(value: &OsStr) -> Result<usize, String> {
+    let count = count(value)?;
+    if count > 0 { Ok(count) } else { Err("use at least 1".to_owned()) }
 }
 
 fn rate(value: &OsStr) -> Result<u32, String> {
-    parsed(value)
+    u32::try_from(positive(value)?).map_err(|_| format!("use at most {}", u32::MAX))
 }
 
 fn places(value: &OsStr) -> Result<usize, String> {

@@ -11,6 +11,8 @@ use crdt_host::http::{Commit, Limits, Users, revoked_in};
 use crdt_host::tls::Tls;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
+use super::options;
+
 /// The cluster in new certificates.
 pub(crate) const CLUSTER: &str = "crdt-host";
 
@@ -146,6 +148,11 @@ impl Settings {
         self.peers.iter().map(|peer| {
             peer.split_once('@').map_or((peer.as_str(), None), |(name, address)| (address, Some(name)))
         })
+    }
+
+    /// Checks the limits for replication against their ranges and each other.
+    pub(crate) fn check_limits(&self) -> Result<(), String> {
+        self.config.validate().and_then(|()| self.net.validate()).map_err(options::explain)
     }
 
     /// Returns the certificate for HTTPS, if there is one.

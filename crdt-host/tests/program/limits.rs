@@ -3,8 +3,10 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
+use tungstenite::Message;
+
 use crate::replicas::{closed, connect};
-use crate::{Dir, Host, token};
+use crate::{Dir, Host, token, until};
 
 #[test]
 fn a_request_beyond_a_limit_is_refused_with_the_limit() {
@@ -46,11 +48,15 @@ fn a_request_beyond_a_limit_is_refused_with_the_limit() {
 #[test]
 fn a_user_beyond_the_rate_is_refused_on_every_route() {
     let dir = Dir::new();
-    // With this rate, the result does not depend on the speed of the test.
-    let host = Host::start(&dir.0, &["--max-rate", "0"]);
-    assert_eq!(host.ask("GET /documents", "").0, 429);
-    assert_eq!(closed(&mut connect(&host, "a", "")), 1013);
-    assert_eq!([host.ask("GET /ready", "").0, host.ask("GET /live", "").0], [200; 2]);
+    let host = Host::start(&dir.0, &["--max-rate", "1"]);
+    until("a refused request", || host.ask("GET /documents", "").0 == 429);
+    until("a refused page", || {
+        let first = connect(&host, "a", "").read().unwrap();
+        matches!(first, Message::Close(Some(frame)) if u16::from(frame.code) == 1013)
+    });
+    for _ in 0..20 {
+        assert_eq!([host.ask("GET /ready", "").0, host.ask("GET /live", "").0], [200; 2]);
+    }
 }
 
 #[test]
