@@ -72,6 +72,7 @@ fn certificate(settings: &Settings) -> Result<String, String> {
 }
 
 fn data(settings: &Settings) -> Result<String, String> {
+    settings.check_store_file()?;
     let file = settings.store_file();
     if !file.exists() {
         return Ok(format!("{} will be made", file.display()));

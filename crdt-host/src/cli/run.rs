@@ -25,6 +25,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let users = settings.users()?;
     settings.check_pages()?;
     let tls = settings.tls()?.map(Arc::new);
+    settings.check_store_file()?;
     settings.make_data_dir()?;
     if settings.lacks_certificate() {
         let dir = settings.certs_dir();

@@ -97,6 +97,20 @@ impl Settings {
         self.data.join("documents.redb")
     }
 
+    /// Refuses a store file without content, such as the rest of a failed copy. The store would take it for a new one.
+    pub(crate) fn check_store_file(&self) -> Result<(), String> {
+        let file = self.store_file();
+        // A first start that is interrupted leaves both files.
+        let is_being_made = self.data.join("documents.redb.making").exists();
+        if !is_being_made && file.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
+            let file = file.display();
+            return Err(format!(
+                "{file} has 0 bytes; delete it, and then restore a backup or start without documents"
+            ));
+        }
+        Ok(())
+    }
+
     pub(crate) fn revoked_file(&self) -> PathBuf {
         self.data.join("revoked.txt")
     }

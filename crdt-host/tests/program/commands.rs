@@ -92,6 +92,15 @@ fn a_token_on_the_command_line_replaces_both_variables() {
 }
 
 #[test]
+fn a_store_file_without_content_stops_the_start() {
+    let dir = Dir::new();
+    fs::write(dir.join("documents.redb"), "").unwrap();
+    let options = ["--data", &dir.join(""), "--http", "127.0.0.1:0"];
+    expect(&options, 1, "documents.redb has 0 bytes");
+    expect(&[&["doctor"], &options[..]].concat(), 1, "documents.redb has 0 bytes");
+}
+
+#[test]
 fn certificates_are_added_and_renewed_in_the_cluster_of_their_directory() {
     let dir = Dir::new();
     let certs = dir.join("certs");
