@@ -46,6 +46,7 @@ impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Name => f.write_str("a document name has no control characters"),
+            Self::Full(1) => f.write_str("this host has one document, which is its limit"),
             Self::Full(most) => write!(f, "this host has {most} documents, which is its limit"),
             Self::Host(error) => error.fmt(f),
         }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::progress::Progress;
 use super::settings::Settings;
-use super::{block_on, megabytes, print, remote, text};
+use super::{block_on, counted, megabytes, print, remote, text};
 
 /// Copies the documents of a host that does not run. Changes no byte of its store, and overwrites no file.
 pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
@@ -98,15 +98,13 @@ pub(crate) fn describe(file: &Path) -> Result<String, String> {
         documents.iter().filter_map(|document| Some((&document.name, document.damage.as_ref()?)));
     if let Some((name, damage)) = damaged.next() {
         return Err(format!(
-            "the document {name:?} and {} others in {} are damaged: {damage}",
-            damaged.count(),
-            file.display()
+            "{} has {}, such as {name:?}: {damage}",
+            file.display(),
+            counted(1 + damaged.count(), "damaged document")
         ));
     }
-    Ok(format!(
-        "{} documents, all readable",
-        documents.iter().filter(|document| !document.name.is_empty()).count()
-    ))
+    let named = documents.iter().filter(|document| !document.name.is_empty()).count();
+    Ok(format!("{}, all readable", counted(named, "document")))
 }
 
 fn existing_store(settings: &Settings) -> Result<PathBuf, String> {

@@ -12,6 +12,7 @@ pub(crate) mod run;
 pub(crate) mod settings;
 pub(crate) mod status;
 
+use std::fmt::Display;
 use std::io::{Write, stdout};
 
 /// Writes to the standard output. A closed pipe is an error, and no panic.
@@ -31,4 +32,9 @@ fn block_on<T>(task: impl Future<Output = Result<T, String>>) -> Result<T, Strin
 /// Returns a size for people.
 fn megabytes(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / 1e6)
+}
+
+/// Returns a number with its noun, such as `1 page` or `2 pages`.
+fn counted<N: Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == N::from(1) { "" } else { "s" })
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::settings::Settings;
-use super::{certs, print, text};
+use super::{certs, counted, print, text};
 
 /// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
@@ -134,9 +134,10 @@ async fn hand_over(host: &Host) -> Result<(), String> {
     }
     match report.unsaved {
         0 => Ok(()),
-        lost => {
-            Err(format!("accepted writes to {lost} documents are lost: neither the disk nor a peer has them"))
-        }
+        lost => Err(format!(
+            "accepted writes to {} are lost: neither the disk nor a peer has them",
+            counted(lost, "document")
+        )),
     }
 }
 
@@ -148,6 +149,7 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
         ("certificate for links", renewed),
         ("certificate for HTTPS", tls.map_or(Ok(()), Tls::reload)),
     ] {
+        app.note_reload(files, &reloaded);
         match reloaded {
             Ok(()) => tracing::info!(files, "files read again"),
             Err(error) => tracing::warn!(files, error, "invalid files, kept the old content"),

@@ -5,13 +5,14 @@ use crdt_host::health::one_line;
 use serde_json::Value;
 
 use super::settings::Settings;
-use super::{megabytes, print, remote};
+use super::{counted, megabytes, print, remote};
 
 /// Prints the state of the host. Fails if the host is not ready.
 pub(crate) fn show(settings: &Settings) -> Result<(), String> {
     let status = remote::ask(settings, Method::GET, "/status")?;
     let is_ready = status["ready"].as_bool().ok_or("the answer is not from crdt-host")?;
     let field = |name: &str| cell(&status[name]);
+    let count = |name: &str, noun| counted(status[name].as_u64().unwrap_or(0), noun);
     let file = status["store_file_bytes"].as_u64().map_or("-".to_owned(), megabytes);
     let summary = [
         [
@@ -22,7 +23,15 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
         ["documents".to_owned(), format!("{}, in a file of {file}", field("documents"))],
         [
             "followers".to_owned(),
-            format!("{} pages, {} event streams", field("pages"), field("event_streams")),
+            format!("{}, {}", count("pages", "page"), count("event_streams", "event stream")),
+        ],
+        [
+            "conflicts".to_owned(),
+            format!(
+                "{} open, {} seen since the start",
+                cell(&status["conflicts"]["open"]),
+                cell(&status["conflicts"]["total"])
+            ),
         ],
     ];
     let members = members(&status);
@@ -33,8 +42,9 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
             .filter(|row| row[1] == "missing")
             .map(|row| format!("warning: no host reaches {}", row[0])),
     );
-    let strangers = members.iter().filter(|row| row[0] == "-");
-    problems.extend(strangers.map(|row| format!("warning: the peer at {} has not answered yet", row[2])));
+    let strangers = members.iter().filter(|row| row[0] == "-" && row[5] != "-");
+    problems
+        .extend(strangers.map(|row| format!("warning: the peer at {} is not linked: {}", row[2], row[5])));
     if problems.is_empty() {
         problems.push("no problems".to_owned());
     }
@@ -54,10 +64,8 @@ fn members(status: &Value) -> Vec<[String; 6]> {
     let mut rows =
         vec![["MEMBER", "STATE", "ADDRESS", "DOCUMENTS BEHIND", "LAG", "LAST ERROR"].map(str::to_owned)];
     for member in members {
-        let peer = peers
-            .iter()
-            .filter(|peer| peer["name"] == member["name"])
-            .max_by_key(|peer| peer["linked"] == true);
+        let peer = peers.iter().filter(|peer| is_same(member, peer));
+        let peer = peer.max_by_key(|peer| (peer["linked"] == true, peer["name"].is_string()));
         let peer = peer.unwrap_or(&Value::Null);
         let states = [
             (list(&status["revoked"]).contains(&member["name"]), "revoked"),
@@ -72,17 +80,18 @@ fn members(status: &Value) -> Vec<[String; 6]> {
     }
     for peer in peers {
         let is_wanted = peer["linked"] == true || peer["configured"].is_string() && peer["state"] != "own";
-        // A configured peer has no name until it answers, but a member may have its address.
-        let is_it = |member: &Value| {
-            member["name"] == peer["name"]
-                || peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
-        };
-        if is_wanted && !members.iter().any(is_it) {
+        if is_wanted && !members.iter().any(|member| is_same(member, peer)) {
             let state = if peer["linked"] == true { "linked" } else { "no link" };
             rows.push(row(&peer["name"], state, &peer["configured"], peer));
         }
     }
     rows
+}
+
+/// A configured peer has no name until it answers, but a member may have its address.
+fn is_same(member: &Value, peer: &Value) -> bool {
+    member["name"] == peer["name"]
+        || peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
 }
 
 fn row(name: &Value, state: &str, address: &Value, peer: &Value) -> [String; 6] {

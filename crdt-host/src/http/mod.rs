@@ -21,8 +21,9 @@ mod replica;
 mod site;
 mod traffic;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use axum::Router;
@@ -175,6 +176,8 @@ pub struct App {
     connections: Arc<()>,
     /// One command of an administrator runs at a time.
     commands: tokio::sync::Mutex<()>,
+    /// The errors of the last reload, by the kind of file.
+    reload_errors: Mutex<BTreeMap<&'static str, String>>,
     values: events::Values,
     /// Signals that the tokens were read again.
     reloads: watch::Sender<()>,
@@ -209,6 +212,7 @@ impl App {
             followers: Arc::new(followers),
             connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
+            reload_errors: Mutex::default(),
             values: events::Values::default(),
             reloads: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
@@ -229,6 +233,15 @@ impl App {
         self.users.reload()?;
         self.reloads.send_replace(());
         Ok(())
+    }
+
+    /// Notes the result of reading files again. `/status` shows an error until a later reload succeeds.
+    pub fn note_reload(&self, files: &'static str, result: &Result<(), String>) {
+        let mut errors = self.reload_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        match result {
+            Ok(()) => errors.remove(files),
+            Err(error) => errors.insert(files, error.clone()),
+        };
     }
 
     /// Waits until the user has another right to a document. Rights above `most` are equal.

@@ -1,10 +1,11 @@
 //! Health, status and metrics.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
 
 use super::followers::Kind;
 use super::problem::json_response;
@@ -65,6 +66,9 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     caller.check_operator()?;
     let host = app.documents.host();
     let mut status = health::status(&host.status(), &host.readiness());
+    if let Some(reasons) = status["reasons"].as_array_mut() {
+        reasons.extend(reload_warnings(&app));
+    }
     status["version"] = env!("CARGO_PKG_VERSION").into();
     status["store_file_bytes"] = traffic::store_file_bytes(&app).await.into();
     status["pages"] = app.followers.count(Kind::Page).into();
@@ -72,6 +76,15 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     status["documents"] = host.document_count().into();
     status["documents_resting"] = host.resting().into();
     Ok(json_response(StatusCode::OK, &status))
+}
+
+fn reload_warnings(app: &App) -> Vec<Value> {
+    let errors = app.reload_errors.lock().unwrap_or_else(PoisonError::into_inner);
+    let warning = |(files, error)| {
+        let text = format!("the host still uses the old {files}: {error}");
+        json!({ "name": "reload_failed", "blocks": false, "text": text })
+    };
+    errors.iter().map(warning).collect()
 }
 
 pub(super) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {

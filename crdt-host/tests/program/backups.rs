@@ -19,7 +19,7 @@ fn backups_show_their_progress_change_no_store_and_are_restored() {
     let host = Host::start(data.as_ref(), &[]);
     host.change("PUT /documents/a", "1");
     let text = expect(&["backup", "--url", &host.url(), &live], 0, "(100 %)");
-    assert!(text.contains("1 documents"), "{text}");
+    assert!(text.contains("1 document,"), "{text}");
     expect(&["backup", "--url", &host.url(), &live], 1, "overwrites no file");
     expect(&["compact", "--data", &data], 1, "the host runs");
     host.change("PUT /documents/a", "2");
@@ -28,7 +28,7 @@ fn backups_show_their_progress_change_no_store_and_are_restored() {
     let store = || fs::read(dir.join("data/documents.redb")).unwrap();
     let before = store();
     expect(&["backup", "--data", &data, &closed], 0, "(100 %)");
-    expect(&["doctor", "--data", &data, "--http", "127.0.0.1:0"], 0, "1 documents");
+    expect(&["doctor", "--data", &data, "--http", "127.0.0.1:0"], 0, "1 document,");
     expect(&["restore", "--data", &data, &live], 1, "exists");
     assert!(store() == before, "a command has changed the store");
     expect(&["compact", "--data", &data], 0, "before");

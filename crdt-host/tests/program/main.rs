@@ -9,6 +9,7 @@ mod hosts;
 mod limits;
 mod monitoring;
 mod replicas;
+mod status;
 mod stop;
 
 use std::fs;

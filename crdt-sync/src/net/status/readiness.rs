@@ -303,6 +303,7 @@ impl fmt::Display for Reason {
             Self::Behind { documents: 0 } => {
                 f.write_str("the host has not compared its documents with its peers yet")
             }
+            Self::Behind { documents: 1 } => f.write_str("the host lacks changes of one document"),
             Self::Behind { documents } => write!(f, "the host lacks changes of {documents} documents"),
             Self::ClockStepped { forward, by, ago } => {
                 let way = if *forward { "forward" } else { "back" };

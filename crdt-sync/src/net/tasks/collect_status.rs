@@ -51,10 +51,9 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
 impl Links {
     /// Returns one entry for each target, and for each other peer.
     fn peers(&self, revoked: &BTreeSet<String>, engine: &Status) -> Vec<KnownPeer> {
-        let named = |name: &str| self.peers.targets().any(|target| target.name.as_deref() == Some(name));
+        let named = |name: &str| self.peers.targets().any(|target| self.name_at(target) == Some(name));
         let targets = self.peers.targets().map(|target| {
-            let met =
-                target.name.as_ref().and_then(|name| Some((name.as_str(), self.peers.met().get(name)?)));
+            let met = self.name_at(target).and_then(|name| Some((name, self.peers.met().get(name)?)));
             self.known(Some(target), met, engine)
         });
         let others = self.peers.met().iter().filter(|(name, _)| !named(name));
@@ -64,6 +63,12 @@ impl Links {
             |peer: &&mut KnownPeer| peer.name.as_ref().is_some_and(|name| revoked.contains(name));
         peers.iter_mut().filter(is_revoked).for_each(|peer| peer.state = LinkState::Revoked);
         peers
+    }
+
+    /// Returns the name of the peer at a target. If that peer has dialled first, only its link has the name.
+    fn name_at<'a>(&'a self, target: &'a DialTarget) -> Option<&'a str> {
+        let linked = || self.live.values().find(|link| Some(link.address()) == target.address);
+        target.name.as_deref().or_else(|| linked().map(|link| link.name.as_str()))
     }
 
     /// Adds a member from the store that was not linked since the start. A target with its address gets its name.

@@ -1,0 +1,66 @@
+//! The command `status`.
+
+use std::fs;
+
+use crate::{Dir, Host, expect, finish, program, token, until};
+
+fn status(host: &Host) -> String {
+    finish(&mut program(&["status", "--url", &host.url()])).1
+}
+
+/// Returns the name, the state and the lag in documents of each row of the table of members.
+fn rows(host: &Host) -> Vec<String> {
+    let text = status(host).replace("no link", "unlinked").replace("missing", "unlinked");
+    let rows = text.lines().skip_while(|line| !line.starts_with("MEMBER")).skip(1);
+    let words =
+        rows.take_while(|line| !line.is_empty()).map(|line| line.split_whitespace().collect::<Vec<_>>());
+    words.map(|words| format!("{} {} {}", words[0], words[1], words[3])).collect()
+}
+
+#[test]
+fn each_member_has_one_row_and_lag_and_conflicts_survive_a_restart() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    expect(&["certs", "--dir", &certs, "tokyo", "oslo"], 0, "");
+    let start = |name: &str, more: &[&str]| {
+        Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name], more].concat())
+    };
+    let (tokyo, oslo) = (start("tokyo", &[]), start("oslo", &[]));
+    tokyo.change("PUT /documents/a", "1");
+    oslo.change("PUT /documents/a", "2");
+    oslo.change(&format!("POST /admin/add-peer/{}", tokyo.links), "");
+    until("the conflict", || status(&tokyo).contains("conflicts  1 open"));
+    // The member has dialled first, and under another spelling of its address.
+    tokyo.change(
+        &format!("POST /admin/add-peer/{}", oslo.links.replace("127.0.0.1", "[::ffff:127.0.0.1]")),
+        "",
+    );
+    until("one row", || rows(&tokyo) == ["oslo linked 0"]);
+    assert!(status(&tokyo).ends_with("no problems\n"), "{}", status(&tokyo));
+
+    let address = oslo.links.clone();
+    assert!(oslo.stop());
+    tokyo.change("PUT /documents/b", "1");
+    assert!(tokyo.stop());
+    let tokyo = start("tokyo", &["--peer", &address]);
+    assert_eq!(rows(&tokyo), ["oslo unlinked 1"]);
+    until("the conflict in the store", || status(&tokyo).contains("conflicts  1 open, 0 seen"));
+}
+
+#[test]
+fn a_failed_reload_is_a_problem_until_the_next_one_succeeds() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let secret = token(&tokens, "ann", &["operator"]);
+    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    let right = fs::read_to_string(&tokens).unwrap();
+    for (text, problem) in
+        [("ann", "warning reload_failed: the host still uses the old tokens"), (&right, "no problems")]
+    {
+        fs::write(&tokens, text).unwrap();
+        host.signal("-HUP");
+        until(problem, || {
+            expect(&["status", "--url", &host.url(), "--token", &secret], 0, "").contains(problem)
+        });
+    }
+}
