@@ -62,7 +62,7 @@ class Host:
             text = self.ask("GET", "/metrics")
         except OSError:
             return {'up{job="crdt-host"}': 0}
-        samples = {series: float(value) for series, value in re.findall(r"^(\w+\{.*\}) (\S+)$", text, re.M)}
+        samples = {series: float(value) for series, value in re.findall(r"^(\w+\{.*\}) (\S+)$", text, re.MULTILINE)}
         # The clock of promtool starts at zero.
         for series in samples:
             if "_timestamp_seconds" in series:
