@@ -42,8 +42,10 @@ impl Machine {
         }
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
-                // The rights of a retired member need two agreements.
-                return if self.roster.retirements().is_empty() { self.stability_pause() } else { RETRY };
+                // The rights of a retired member need two agreements. Stranded rights may have waited for the store.
+                let moves_rights =
+                    !self.roster.retirements().is_empty() || self.rights.stranded.transfer_id.is_some();
+                return if moves_rights { RETRY } else { self.stability_pause() };
             }
             self.stability.stable = Some(stable);
             return NEXT;
