@@ -82,7 +82,9 @@ impl Told {
         // Events report each limit separately.
         let is_event =
             |reason: &&Reason| matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. });
-        let others = readiness.reasons.iter().filter(|reason| !is_event(reason));
+        // An orderly stop needs no attention.
+        let others =
+            readiness.reasons.iter().filter(|reason| !is_event(reason) && **reason != Reason::Stopped);
         for reason in others {
             let (since, told) = self.reasons.entry(reason.name()).or_insert((now, None));
             let lasted = !reason.may_pass() || now - *since >= PATIENCE;
