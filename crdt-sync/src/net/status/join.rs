@@ -26,6 +26,8 @@ pub(in crate::net) struct Sight {
     pub(in crate::net) missing: usize,
     /// Whether one of them had a document that this host did not have at all.
     pub(in crate::net) found_new: bool,
+    /// Whether a document of one of them is missing because of a fault.
+    pub(in crate::net) has_failed: bool,
     /// Whether known peers are neither linked nor found to be down.
     pub(in crate::net) awaits_peers: bool,
     /// Whether a configured peer runs, and one side does not accept the other.
@@ -50,7 +52,9 @@ impl Join {
         let awaits_peers = sight.awaits_peers && (self.started_empty || sight.hosts == 0);
         // A new host without a link to its cluster has only a part of the documents, or none.
         let is_outside = self.started_empty && self.has_cluster && sight.hosts == 0;
-        if !awaits_peers && !is_outside && sight.comparing == 0 && sight.missing == 0 {
+        // One bad document must not keep a host with data out of service. But a new one cannot replace its peers.
+        let is_incomplete = self.started_empty && sight.has_failed;
+        if !awaits_peers && !is_outside && !is_incomplete && sight.comparing == 0 && sight.missing == 0 {
             self.was_alone |= sight.hosts == 0;
             self.is_over = match sight.hosts {
                 0 => !self.started_empty && !self.was_behind,
@@ -76,6 +80,7 @@ mod tests {
         comparing: 0,
         missing: 0,
         found_new: false,
+        has_failed: false,
         awaits_peers: false,
         is_rejected: false,
         is_empty: false,

@@ -165,6 +165,7 @@ fn sight(hub: &Hub, members: &[Member]) -> Sight {
             sight.comparing += usize::from(!backlog.is_compared());
             sight.missing = sight.missing.max(backlog.missing());
             sight.found_new |= backlog.found_new();
+            sight.has_failed |= backlog.has_failed();
         }
     });
     // A dead member gives no answer, so the wait has an end. With few links, the host never dials most peers.

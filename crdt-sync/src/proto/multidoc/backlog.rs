@@ -30,6 +30,8 @@ pub(crate) struct Backlog {
     unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
     missing: BTreeSet<Key>,
+    /// Documents that were missing when their exchange ended with a fault.
+    failed: BTreeSet<Key>,
     /// Whether the comparison found a document that this host did not have at all.
     found_new: bool,
     /// The time at which `missing` last changed.
@@ -171,6 +173,15 @@ impl Backlog {
         }
     }
 
+    /// Notes that the exchange of a document has ended with a fault. The hosts try it again later.
+    pub(super) fn failed(&mut self, key: &Key, now: Duration) {
+        let is_missing = self.missing.contains(key) || self.failed.contains(key);
+        self.refused(key, now);
+        if is_missing {
+            self.failed.insert(*key);
+        }
+    }
+
     /// Ignores later changes. A host that stops hands over its present data only.
     pub(crate) fn finish(&mut self) {
         self.is_final = true;
@@ -190,6 +201,11 @@ impl Backlog {
     /// Returns the number of documents of which the peer had more at the start of the link.
     pub(crate) fn missing(&self) -> usize {
         self.missing.len()
+    }
+
+    /// Returns whether a document is missing because of a fault.
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.failed.is_empty()
     }
 
     /// Returns whether the peer had a document that this host did not have at all.
@@ -234,6 +250,7 @@ impl Backlog {
     }
 
     fn received(&mut self, key: &Key, now: Duration) {
+        self.failed.remove(key);
         if self.missing.remove(key) {
             self.progressed = now;
         }

@@ -21,6 +21,9 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The same if one of them had no memory for the document, and no other substream has ended.
 pub(crate) const RESUME_AFTER: Duration = Duration::from_secs(1);
 
+/// The text with which version 0.1.1 ends a substream whose hello is late.
+const OLD_HELLO_TIMEOUT: &str = "timed out waiting for the peer's hello";
+
 /// One link of a host, and the documents of the host as the peer may see them.
 pub(crate) trait Port {
     /// The connection of an engine to the peer.
@@ -300,6 +303,11 @@ fn handle_close<'a, H: Port>(
     is_restricted: bool,
 ) -> Action<'a, H::Peer> {
     let (key, now, state) = (port.key_of(&name), port.now(), port.state_of(&name));
+    let reason = match reason {
+        // Version 0.1.1 gives a hello only ten seconds, also on a busy link.
+        CloseReason::Fault(OLD_HELLO_TIMEOUT) => CloseReason::Later,
+        reason => reason,
+    };
     port.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
     let Some(state) = state else {
         if reason == CloseReason::Later {
@@ -326,7 +334,7 @@ fn handle_close<'a, H: Port>(
             return Action::Resume;
         }
         CloseReason::Fault(text) => {
-            port.backlog(|backlog| backlog.refused(&key, now));
+            port.backlog(|backlog| backlog.failed(&key, now));
             // The refused side tries again.
             return if text.is_empty() { Action::Nothing } else { Action::Retry(name, text) };
         }

@@ -13,6 +13,9 @@ pub(crate) const SWEEP: Duration = Duration::from_millis(200);
 const COMPARED_IDLE: Duration = Duration::from_secs(1);
 /// A substream stays open for this long until both stores have the document. Its end then confirms a stored copy.
 const STORE_PATIENCE: Duration = Duration::from_secs(10);
+/// The time for the hello of a substream. It can wait behind the data of thousands of other documents, and the link
+/// notices a dead peer by itself.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The number of documents from which on peers cannot add more.
 const MAX_DOCUMENTS: usize = 1_000_000;
 
@@ -116,6 +119,7 @@ pub(crate) fn named_config(config: &Config) -> Config {
         few_links: false,
         // Substreams lose no frames, and their ends compare the documents too. Thousands of them are open at once.
         exchange_every: config.exchange_every.saturating_mul(4).min(config.exchange_every_idle),
+        hello_timeout: HELLO_TIMEOUT,
         log_bytes,
         store_log_bytes: config.store_log_bytes.min(STORE_LOG_BYTES),
         ..config
