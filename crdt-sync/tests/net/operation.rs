@@ -5,11 +5,10 @@ use std::time::Duration;
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{DiskFault, FaultyStore, Store};
-use crdt_sync::{Config, Health, Host, HostBuilder, KnownPeer, NetConfig, Notice, Reason};
+use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice, Reason};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::net::documents::builder;
-use crate::net::proxy::{FAIR, Proxy, Weather};
 use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, until};
 
 type Prices = LwwMap<String, u32>;
@@ -96,22 +95,6 @@ async fn an_empty_host_is_the_first_one_only_if_no_peer_answers() {
     }
     waiting.add_peer(old.local_addr()).unwrap();
     until("it has joined", || waiting.readiness().is_ready()).await;
-}
-
-/// The link needs longer for the documents than a new connection may take for its hello.
-#[tokio::test(start_paused = true)]
-async fn a_join_over_a_slow_link_leaves_no_document_out() {
-    pace();
-    let (ca, large) = (Ca::generate("test").unwrap(), "x".repeat(20_000));
-    let old = server(&ca, "old", &[]).start().await.unwrap();
-    fill(&old, &large).await;
-    let proxy = Proxy::before(old.local_addr(), 1).await;
-    let (mut config, mut net) = (Config::new("test"), with_limit(LIMIT));
-    (config.hello_timeout, net.dial_members) = (Duration::from_secs(1), false);
-    proxy.weather(Weather { bytes_per_second: 100_000.0, ..FAIR });
-    let new = server(&ca, "new", &[]).config(config).net(net).peers([proxy.address]).start().await.unwrap();
-    until("it has joined", || new.readiness().is_ready()).await;
-    assert_eq!(count(&new, &large).await, COUNT);
 }
 
 #[tokio::test(start_paused = true)]

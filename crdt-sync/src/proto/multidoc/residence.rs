@@ -125,3 +125,24 @@ pub(crate) fn named_config(config: &Config) -> Config {
         ..config
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::OrSet;
+
+    use super::*;
+    use crate::proto::{Engine, Now, PeerError, PeerId};
+
+    #[test]
+    fn only_the_hello_of_a_named_document_may_wait_for_minutes() {
+        let refused = |config| {
+            let mut engine = Engine::<OrSet<u8>>::new(config, [1; 32], Now::default()).unwrap();
+            engine.connected(PeerId(0), "busy", Now::default());
+            engine.handle_timeout(Now { mono: Duration::from_secs(600), ..Now::default() });
+            engine.poll_refused()
+        };
+        let config = Config::new("c");
+        assert_eq!(refused(named_config(&config)), None);
+        assert_eq!(refused(config), Some((PeerId(0), PeerError::HelloTimeout)));
+    }
+}
