@@ -54,7 +54,6 @@ impl<T> Carrier<T> for Infallible {
 
 impl<T, C: Carrier<T>> Few<T, C> {
     /// Creates an empty list with capacity for this many items.
-    #[cfg(feature = "codec")]
     pub(crate) fn with_capacity(items: usize) -> Self {
         if items < 2 { Self::default() } else { Self::Many(Vec::with_capacity(items)) }
     }
@@ -151,6 +150,14 @@ impl<T, C: Carrier<T>> Few<T, C> {
 }
 
 impl<T> Few<T> {
+    /// Returns a list of copies, without spare room.
+    pub(crate) fn from_slice(items: &[T]) -> Self
+    where
+        T: Clone,
+    {
+        if let [one] = items { Self::One(Some(one.clone())) } else { Self::Many(items.to_vec()) }
+    }
+
     /// Removes the item at `at`, which must exist. If the list has shrunk a lot, it also frees memory.
     pub(crate) fn remove(&mut self, at: usize) -> T {
         let items = match self {

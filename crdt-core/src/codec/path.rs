@@ -14,19 +14,20 @@
 //!
 //! The content of an entry follows its path. So neighbours begin with the same bytes.
 
-use alloc::vec::Vec;
+use core::mem;
 
 use super::{DecodeError, Reader, Writer};
 use crate::dot::Dot;
-use crate::sequence::{END, OWN, Path, START, Step};
+use crate::few::Few;
+use crate::sequence::{END, OWN, Path, SEGMENT, START, Step};
 
 const MORE: u128 = 1;
 const FLAG: u128 = 8;
 
-pub(crate) fn encode_path(path: &[Step], is_back: bool, out: &mut Writer) {
+pub(crate) fn encode_path(path: &Path, is_back: bool, out: &mut Writer) {
     let mut last_key = 0;
-    for (place, step) in path.iter().enumerate() {
-        let more = place + 1 < path.len();
+    for (place, step) in path.steps().enumerate() {
+        let more = place + 1 < path.depth();
         let (kind, distance) = match step.after {
             END => (2, 0),
             START => (3, 0),
@@ -54,9 +55,12 @@ pub(crate) fn encode_path(path: &[Step], is_back: bool, out: &mut Writer) {
 
 /// Reads a path from [`encode_path`].
 pub(crate) fn decode_path(input: &mut Reader<'_>) -> Result<(Path, bool), DecodeError> {
-    let mut steps = Vec::with_capacity(1);
+    let (mut before, mut steps) = (None, Few::default());
     let mut last_key = 0;
     loop {
+        if steps.len() == SEGMENT {
+            before = Some(Path::new(before, mem::take(&mut steps)));
+        }
         let head = input.wide()?;
         let flag = head & FLAG != 0;
         let (mut kind, mut rank) = ((head >> 1 & 3) as u64, 0);
@@ -74,7 +78,7 @@ pub(crate) fn decode_path(input: &mut Reader<'_>) -> Result<(Path, bool), Decode
         let after = after(kind, head >> 4, &mut last_key)?;
         if head & MORE == 0 {
             steps.push(Step { after, rank, owner: OWN });
-            return Ok((steps.into(), flag));
+            return Ok((Path::new(before, steps), flag));
         }
         let owner = if flag { u32::from_be_bytes(input.array()?) } else { OWN };
         if flag && owner == OWN {
@@ -130,10 +134,10 @@ mod tests {
             ];
             for (path, is_back) in [(&path[..], false), (&path[..], true), (&path[1..], true)] {
                 let mut out = Writer::default();
-                encode_path(path, is_back, &mut out);
+                encode_path(&Path::of(path).expect("a step"), is_back, &mut out);
                 let bytes = out.into_bytes();
                 let (decoded, back) = decode(&bytes).expect("what was written is read");
-                assert_eq!((&*decoded, back), (path, is_back));
+                assert_eq!((&*decoded.steps().collect::<Vec<_>>(), back), (path, is_back));
                 for (place, change) in
                     (0..bytes.len()).flat_map(|place| (1..=255u8).map(move |change| (place, change)))
                 {

@@ -31,11 +31,14 @@ use order::Around;
 #[cfg(feature = "codec")]
 pub(crate) use order::Builder;
 pub(crate) use order::Order;
+#[cfg(feature = "codec")]
+pub(crate) use path::SEGMENT;
 #[cfg(any(feature = "codec", test))]
 pub(crate) use path::tag_of;
 pub(crate) use path::{OWN, Path, Step};
 
 use crate::dot::{Dot, ReplicaId};
+use crate::few::Few;
 use crate::view::LocalDot;
 
 /// The number of removals that are kept as hints.
@@ -71,14 +74,14 @@ impl Sequence {
     }
 
     /// Returns the branch at the end of a path for elements of this writer. The caller releases it.
-    pub(crate) fn follow(&mut self, path: &[Step], writer: Writer) -> u32 {
+    pub(crate) fn follow(&mut self, path: &Path, writer: Writer) -> u32 {
         self.branches.follow(path, writer, self.order.last_branch())
     }
 
     /// Inserts an element at the end. The position depends only on its dot, so it is the same on every
     /// replica.
     pub(crate) fn insert_at_end(&mut self, dot: Dot) -> Spot {
-        let path = [Step { after: END, rank: 0, owner: OWN }];
+        let path = Path::new(None, Few::One(Some(Step { after: END, rank: 0, owner: OWN })));
         let branch = self.follow(&path, Writer::elsewhere(dot.replica));
         let spot = Spot { branch, key: dot.seq as i64 };
         self.insert(spot, &[]);

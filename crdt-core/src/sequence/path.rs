@@ -1,11 +1,36 @@
 //! Paths: the form of positions in entries.
 
-use alloc::sync::Arc;
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+use core::iter::successors;
 
 use crate::dot::ReplicaId;
+use crate::few::Few;
 
-/// The steps from the root to a branch. The elements of one insertion share them.
-pub(crate) type Path = Arc<[Step]>;
+/// The number of steps in a full segment of a path.
+pub(crate) const SEGMENT: usize = 32;
+
+/// The steps from the root to a branch.
+///
+/// A path is a chain of segments, and deep paths share their full segments. So a path takes constant time and memory
+/// beside another one that begins alike.
+#[derive(Clone)]
+pub(crate) struct Path(Arc<Segment>);
+
+struct Segment {
+    /// The full segments before this one.
+    before: Option<Path>,
+    /// The number of steps in them and in this one.
+    depth: usize,
+    /// From one step to [`SEGMENT`].
+    steps: Few<Step>,
+}
+
+/// Keeps the address of a path from being used again, but not its steps.
+#[derive(Clone)]
+pub(super) struct Pinned(#[expect(dead_code, reason = "only its allocation counts")] Weak<Segment>);
 
 /// The owner of a branch if it is the writer of the entry.
 pub(crate) const OWN: u32 = 0;
@@ -19,6 +44,85 @@ pub(crate) struct Step {
     pub(crate) rank: i32,
     /// The [tag](tag_of) of the replica that owns the branch, or [`OWN`].
     pub(crate) owner: u32,
+}
+
+impl Path {
+    /// Appends up to [`SEGMENT`] steps, at least one, to full segments.
+    pub(crate) fn new(before: Option<Self>, steps: Few<Step>) -> Self {
+        let depth = before.as_ref().map_or(0, Self::depth) + steps.len();
+        Self(Arc::new(Segment { before, depth, steps }))
+    }
+
+    /// Returns the path of these steps, or `None` if there are none.
+    pub(crate) fn of(steps: &[Step]) -> Option<Self> {
+        steps.chunks(SEGMENT).fold(None, |before, steps| Some(Self::new(before, Few::from_slice(steps))))
+    }
+
+    pub(crate) fn depth(&self) -> usize {
+        self.0.depth
+    }
+
+    /// Returns the steps from the root on. All branches of the entry's writer have the owner [`OWN`].
+    pub(crate) fn steps(&self) -> impl Iterator<Item = Step> + '_ {
+        let own = self.own();
+        let before: Vec<&Self> = successors(self.before(), |path| path.before()).collect();
+        let steps = before.into_iter().rev().chain([self]).flat_map(Self::last_segment);
+        steps.map(move |step| Step { owner: if step.owner == own { OWN } else { step.owner }, ..*step })
+    }
+
+    /// Returns the owner that stands for the entry's writer: its tag, or [`OWN`]. Only paths with tags mean the same
+    /// for all writers.
+    pub(super) fn own(&self) -> u32 {
+        self.0.steps.last().map_or(OWN, |step| step.owner)
+    }
+
+    pub(super) fn before(&self) -> Option<&Self> {
+        self.0.before.as_ref()
+    }
+
+    pub(super) fn last_segment(&self) -> &[Step] {
+        &self.0.steps
+    }
+
+    /// Returns a number that no other path has, as long as this one exists or is pinned.
+    pub(super) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    pub(super) fn pin(&self) -> Pinned {
+        Pinned(Arc::downgrade(&self.0))
+    }
+}
+
+impl PartialEq for Path {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.depth() == other.depth() && self.steps().eq(other.steps())
+    }
+}
+
+impl Eq for Path {}
+
+impl Hash for Path {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.depth().hash(state);
+        self.steps().for_each(|step| step.hash(state));
+    }
+}
+
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.steps()).finish()
+    }
+}
+
+/// A loop, because a long chain would overflow the stack.
+impl Drop for Segment {
+    fn drop(&mut self) {
+        while let Some(mut last) = self.before.take().and_then(|path| Arc::into_inner(path.0)) {
+            self.before = last.before.take();
+        }
+    }
 }
 
 /// Returns a short name for a replica id in paths, with 4 bytes instead of 16. It is the FNV-1a hash of the

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Text, check};
 use crate::dot::{Dot, ReplicaId};
-use crate::sequence::{Element, Nodes, Spot, Step};
+use crate::sequence::{Element, Nodes, Path, Spot, Step};
 
 /// Which neighbour an [`Anchor`] stays with.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -98,9 +98,9 @@ type Plain = (Side, Option<(ReplicaId, i64, Vec<(i64, i32, u32)>)>);
 
 impl Serialize for Anchor {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let step = |step: &Step| (step.after, step.rank, step.owner);
+        let step = |step: Step| (step.after, step.rank, step.owner);
         let element = self.element.as_ref();
-        let element = element.map(|at| (at.replica, at.key, at.path.iter().map(step).collect()));
+        let element = element.map(|at| (at.replica, at.key, at.path.steps().map(step).collect()));
         let plain: Plain = (self.side, element);
         plain.serialize(to)
     }
@@ -110,11 +110,14 @@ impl<'de> Deserialize<'de> for Anchor {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let (side, element) = Plain::deserialize(from)?;
         let element = element.map(|(replica, key, steps)| {
-            if steps.is_empty() || key == 0 || key.unsigned_abs() > Dot::MAX_SEQ {
-                return Err(D::Error::custom("an anchor has a path, and a key that is the number of a dot"));
+            let steps: Vec<_> =
+                steps.into_iter().map(|(after, rank, owner)| Step { after, rank, owner }).collect();
+            match Path::of(&steps) {
+                Some(path) if (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs()) => {
+                    Ok(Element { path, replica, key })
+                }
+                _ => Err(D::Error::custom("an anchor has a path, and a key that is the number of a dot")),
             }
-            let steps = steps.into_iter().map(|(after, rank, owner)| Step { after, rank, owner });
-            Ok(Element { path: steps.collect(), replica, key })
         });
         Ok(Self { element: element.transpose()?, side })
     }

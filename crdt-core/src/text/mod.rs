@@ -11,7 +11,6 @@ mod wire;
 
 use alloc::boxed::Box;
 use alloc::string::String;
-use alloc::sync::Arc;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::{Bound, RangeBounds};
@@ -323,7 +322,7 @@ impl Crdt for Text {
 
     #[inline]
     fn joins(one: &TextEntry, next: &TextEntry) -> bool {
-        one.is_back == next.is_back && (Arc::ptr_eq(&one.path, &next.path) || one.path == next.path)
+        one.is_back == next.is_back && one.path == next.path
     }
 
     fn take_in_run(

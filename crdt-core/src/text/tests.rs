@@ -25,8 +25,10 @@ type Plain = (Vec<(i64, i32, u32)>, i64, ReplicaId);
 
 fn plain(dot: Dot, entry: &TextEntry) -> Plain {
     let own = tag_of(dot.replica);
-    let steps =
-        entry.path.iter().map(|step| (step.after, step.rank, if step.owner == 0 { own } else { step.owner }));
+    let steps = entry
+        .path
+        .steps()
+        .map(|step| (step.after, step.rank, if step.owner == 0 { own } else { step.owner }));
     let key = i64::try_from(dot.seq).unwrap();
     (steps.collect(), if entry.is_back { -key } else { key }, dot.replica)
 }

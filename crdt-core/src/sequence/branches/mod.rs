@@ -1,7 +1,8 @@
 //! Branches, and the order of positions. A position is a key on a branch.
 
+mod paths;
+
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::hash::BuildHasher;
@@ -10,7 +11,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use super::key_of;
-use super::path::{OWN, Path, Step, tag_of};
+use super::path::{Path, SEGMENT};
 use crate::dot::ReplicaId;
 use crate::view::LocalDot;
 
@@ -41,7 +42,7 @@ pub(crate) struct Link {
     pub(crate) parent: u32,
     pub(crate) after: i64,
     pub(crate) rank: i32,
-    /// The [tag](tag_of) of the replica that writes on the branch.
+    /// The [tag](super::path::tag_of) of the replica that writes on the branch.
     pub(crate) owner: u32,
 }
 
@@ -60,7 +61,7 @@ impl Writer {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Branch {
     pub(crate) link: Link,
     pub(crate) depth: u32,
@@ -73,6 +74,8 @@ pub(crate) struct Branch {
     main: u32,
     /// `None` until the branch gets its first element.
     pub(crate) writer: Option<Writer>,
+    /// Its path, if that ends with a full segment.
+    path: Option<Path>,
 }
 
 impl Branch {
@@ -91,6 +94,7 @@ static JUST_ROOT: [Branch; 1] = [Branch {
     users: 1,
     main: ROOT,
     writer: None,
+    path: None,
 }];
 
 /// The place of a position relative to a piece.
@@ -206,6 +210,12 @@ impl Nodes<'_> {
         if let Some(step) = self.step(a, b) {
             return if self.link(step).after < two.key { Ordering::Less } else { Ordering::Greater };
         }
+        let (a, b) = self.fork(a, b);
+        Self::compare_links(self.link(a), self.link(b))
+    }
+
+    /// Returns the branches at which the paths to two branches part. Neither is a twin, or on the path to the other.
+    pub(super) fn fork(&self, a: u32, b: u32) -> (u32, u32) {
         let depth = self.depth(a).min(self.depth(b));
         let mut a = self.ancestor(a, depth).unwrap_or(ROOT);
         let mut b = self.ancestor(b, depth).unwrap_or(ROOT);
@@ -216,7 +226,7 @@ impl Nodes<'_> {
                 (a, b) = (self.get(a).jump, self.get(b).jump);
             }
         }
-        Self::compare_links(self.link(a), self.link(b))
+        (a, b)
     }
 
     /// Returns whether a position is before, in or after a piece.
@@ -250,22 +260,6 @@ impl Nodes<'_> {
             Side::Inside(count as u32)
         }
     }
-
-    /// Returns the steps from the root to a branch, as its elements carry them.
-    pub(crate) fn path(&self, branch: u32) -> Path {
-        let own = self.link(branch).owner;
-        // The compiler knows the length of this list, so that it has one allocation.
-        let empty = Step { after: 0, rank: 0, owner: OWN };
-        let mut path: Path = (0..self.depth(branch)).map(|_| empty).collect();
-        let steps = Arc::get_mut(&mut path).expect("a new path has one owner");
-        let mut at = branch;
-        for step in steps.iter_mut().rev() {
-            let Link { parent, after, rank, owner } = self.link(at);
-            *step = Step { after, rank, owner: if owner == own { OWN } else { owner } };
-            at = parent;
-        }
-        path
-    }
 }
 
 /// The branches of a sequence, or those that an edit adds to them.
@@ -284,6 +278,7 @@ pub(crate) struct Branches {
 struct Table {
     branches: HashTable<u32>,
     hasher: RandomState,
+    followed: paths::Followed,
 }
 
 impl Branches {
@@ -353,7 +348,8 @@ impl Branches {
         let jump = if is_even { near.jump } else { link.parent };
         let depth = parent.depth + 1;
         let at = self.free.unwrap_or(self.first + self.list.len() as u32);
-        let branch = Branch { link, depth, jump, users: 1, main: main.unwrap_or(at), writer };
+        let path = (depth as usize).is_multiple_of(SEGMENT).then(|| nodes.path_to(link));
+        let branch = Branch { link, depth, jump, users: 1, main: main.unwrap_or(at), writer, path };
         self.hold(main.unwrap_or(link.parent));
         if self.free.is_some() {
             let old = core::mem::replace(&mut self.list[(at - self.first) as usize], branch);
@@ -373,7 +369,7 @@ impl Branches {
         if fresh && list.len() <= FEW {
             return;
         }
-        let Table { branches, hasher } = &mut **table.get_or_insert_default();
+        let Table { branches, hasher, .. } = &mut **table.get_or_insert_default();
         let hash = |at: &u32| hasher.hash_one(link(*at));
         if fresh {
             for at in (*first..).take(list.len()).skip(usize::from(*first == 0)) {
@@ -412,6 +408,7 @@ impl Branches {
                 return;
             }
             let Branch { link, main, .. } = *at;
+            at.path = None;
             at.link.parent = self.free.unwrap_or(NONE);
             self.free = Some(branch);
             if let Some(table) = &mut self.table {
@@ -424,59 +421,10 @@ impl Branches {
         }
     }
 
-    /// Returns the branch at the end of a path for the elements of a writer. The caller releases it.
-    ///
-    /// `near` is a branch that is probably the one.
-    pub(crate) fn follow(&mut self, path: &[Step], writer: Writer, near: Option<u32>) -> u32 {
-        if let Some(near) = near.filter(|near| self.is_at(*near, path, writer)) {
-            self.list[near as usize].name_writer(Some(writer));
-            self.hold(near);
-            return near;
-        }
-        let own = tag_of(writer.id);
-        let mut at = ROOT;
-        for (place, step) in path.iter().enumerate() {
-            let owner = if step.owner == OWN { own } else { step.owner };
-            let link = Link { parent: at, after: step.after, rank: step.rank, owner };
-            let is_last = place + 1 == path.len();
-            let next = self.intern(None, link, is_last.then_some(writer));
-            if at != ROOT {
-                self.release(at);
-            }
-            at = next;
-        }
-        at
-    }
-
-    /// Returns the branch at the end of a path. Searches the branches of `base` and these.
-    /// Missing ones are made.
-    pub(crate) fn reach(&mut self, base: &Self, path: &[Step], writer: Writer) -> u32 {
-        let own = tag_of(writer.id);
-        path.iter().enumerate().fold(ROOT, |parent, (place, step)| {
-            let owner = if step.owner == OWN { own } else { step.owner };
-            let link = Link { parent, after: step.after, rank: step.rank, owner };
-            let writer = (place + 1 == path.len()).then_some(writer);
-            base.find_for_edit(link, writer).unwrap_or_else(|| self.intern(Some(base), link, writer))
-        })
-    }
-
-    /// Returns whether a branch is at the end of this path and has this writer.
-    fn is_at(&self, branch: u32, path: &[Step], writer: Writer) -> bool {
-        let last = &self.list[branch as usize];
-        if last.depth as usize != path.len() || last.writer.is_none_or(|other| other.id != writer.id) {
-            return false;
-        }
-        let mut at = branch;
-        path.iter().rev().all(|step| {
-            let link = self.list[at as usize].link;
-            at = link.parent;
-            let owner = if step.owner == OWN { last.link.owner } else { step.owner };
-            (step.after, step.rank, owner) == (link.after, link.rank, link.owner)
-        })
-    }
-
     pub(crate) fn heap_bytes(&self) -> usize {
-        let table = |table: &Table| size_of::<Table>() + table.branches.allocation_size();
+        let table = |table: &Table| {
+            size_of::<Table>() + table.branches.allocation_size() + table.followed.heap_bytes()
+        };
         self.list.capacity() * size_of::<Branch>() + self.table.as_deref().map_or(0, table)
     }
 }
