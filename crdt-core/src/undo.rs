@@ -1,17 +1,16 @@
 //! Undo and redo of a user's own changes.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::convert::Infallible;
 use core::{fmt, mem};
 
 use crate::clock::CausalContext;
-use crate::doc::{Delta, Doc};
+use crate::doc::{Delta, Doc, sort_entries};
 use crate::dot::Dot;
 use crate::replica::Replica;
-use crate::sort;
-use crate::view::{Change, Crdt, Names, Renames, Renewed};
+use crate::view::{Change, Crdt, Names, Renames, Renewal, Renewed, runs};
 
 /// The number of steps that a log keeps by default.
 const STEPS: usize = 100;
@@ -82,7 +81,7 @@ impl<T: Crdt> UndoStep<T> {
     /// Returns the undo step of a change. `before` is the document without the change.
     #[must_use]
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
-        let added = Delta { entries: change.entries().to_vec().into(), ..Delta::default() };
+        let added = Delta::new(change.entries.to_vec(), CausalContext::default());
         Self { added, removed: before.entries_of(change.dead()) }
     }
 
@@ -109,57 +108,62 @@ impl<T: Crdt> UndoStep<T> {
         write: impl FnOnce(&dyn Fn(T::Editor<'_>)) -> Result<Self, E>,
     ) -> Result<(Self, Renewed), E> {
         let [added, removed] =
-            [&self.added, &self.removed].map(|part| view_of::<T>(part.entries().iter(), renamed));
+            [&self.added, &self.removed].map(|part| view_of::<T>(part.entries.iter(), renamed));
         let renewed = RefCell::default();
         let names = Names { added: added.ids(), removed: removed.ids(), renamed, renewed };
         let made = write(&|editor| T::take_back(&editor, &Change::new([&added, &removed, waiting], &names)))?;
         Ok((made, names.renewed.into_inner()))
     }
 
-    /// Returns the entries of this change that restore older ones, by the old dots.
-    fn written_again(&self, dots: &[(Dot, Dot)]) -> BTreeMap<Dot, (Dot, T::Entry)> {
-        let entries = self.added.entries();
-        let entry = |dot: &Dot| {
-            let at = entries.binary_search_by_key(dot, |(dot, _)| *dot).ok()?;
-            Some(entries[at].clone())
-        };
-        dots.iter().filter_map(|(old, new)| Some((*old, entry(new)?))).collect()
-    }
-
-    /// Replaces entries that an undo has written again.
-    fn renew(&mut self, again: &BTreeMap<Dot, (Dot, T::Entry)>) {
-        if !self.added.entries().iter().any(|(dot, _)| again.contains_key(dot)) {
-            return;
+    /// Replaces entries that an undo has written again. `made` are the entries of the undo, and `renewals` name some of them.
+    fn renew(&mut self, renewals: &[Renewal], made: &Delta<T>) {
+        let live = self.added.live();
+        let (mut old, mut new) = (CausalContext::default(), CausalContext::default());
+        for run in renewals {
+            let (begin, end) = (run.old.seq, run.old.seq + run.len - 1);
+            for (first, last) in
+                live.get(run.old.replica).into_iter().flat_map(|seqs| seqs.overlapping(begin, end))
+            {
+                let (first, last) = (first.max(begin), last.min(end));
+                let from = run.new.seq + if run.is_reversed { end - last } else { first - begin };
+                old.insert_range(run.old.replica, first, last);
+                new.insert_range(run.new.replica, from, from + (last - first));
+            }
         }
-        let renewed = mem::take(&mut self.added.entries).into_iter();
-        let renewed = renewed.map(|entry| again.get(&entry.0).cloned().unwrap_or(entry));
-        let renewed: BTreeMap<_, _> = sort::map_of(renewed);
-        self.added.entries = renewed.into_iter().collect::<Vec<_>>().into();
+        if !old.is_empty() {
+            self.added = without(mem::take(&mut self.added), &old);
+            self.added.merge(without(made.clone(), &made.live().difference(&new)));
+        }
     }
 }
 
 /// Returns a document with these entries, of which each dot has one.
 fn view_of<'a, T: Crdt>(entries: impl Iterator<Item = &'a (Dot, T::Entry)>, renamed: &Renames) -> Doc<T> {
-    let entries: BTreeMap<Dot, &T::Entry> = sort::map_of(entries.map(|(dot, entry)| (*dot, entry)));
-    let entries = entries.into_iter().map(|(dot, entry)| {
-        let mut entry = entry.clone();
+    let mut entries: Vec<_> = entries.cloned().collect();
+    sort_entries(&mut entries);
+    let mut view = Doc::<T>::default();
+    for (dot, mut entry) in entries {
         if !renamed.is_empty() {
             T::rename_items(&mut entry, dot, renamed);
         }
-        (dot, entry)
-    });
-    Doc::from(Delta { entries: entries.collect::<Vec<_>>().into(), ..Delta::default() })
+        view.join_owned((dot, entry));
+    }
+    view
 }
 
 /// Returns the entries that further undos will bring back, after the last step.
 fn waiting<T: Crdt>(steps: &VecDeque<UndoStep<T>>, renamed: &Renames) -> Doc<T> {
-    view_of(steps.iter().rev().skip(1).flat_map(|step| step.removed.entries()), renamed)
+    view_of(steps.iter().rev().skip(1).flat_map(|step| step.removed.entries.iter()), renamed)
 }
 
 /// Returns the entries whose dots are not among these.
 fn without<T: Crdt>(delta: Delta<T>, dots: &CausalContext) -> Delta<T> {
-    let left: Vec<_> = delta.entries.into_iter().filter(|(dot, _)| !dots.contains(*dot)).collect();
-    Delta { entries: left.into(), ..Delta::default() }
+    let mut left = Vec::new();
+    for entry in delta.entries {
+        let seqs = dots.get(entry.0.replica);
+        runs::cut_out::<T>(entry, seqs, &mut |part| left.push(part));
+    }
+    Delta::new(left, CausalContext::default())
 }
 
 impl<T: Crdt> UndoLog<T> {
@@ -297,13 +301,10 @@ impl<T: Crdt> UndoLog<T> {
             let steps = if is_undo { &self.past } else { &self.future };
             let (made, renewed) =
                 step.take_back(&waiting(steps, &self.renamed), &self.renamed, &mut write)?;
-            let (from, to) =
-                if is_undo { (&mut self.past, &mut self.future) } else { (&mut self.future, &mut self.past) };
-            from.pop_back();
+            (if is_undo { &mut self.past } else { &mut self.future }).pop_back();
             if !made.is_empty() {
-                let again = made.written_again(&renewed.entries);
-                to.push_back(made);
-                self.rename(&renewed.names, &again);
+                self.rename(renewed, &made.added);
+                (if is_undo { &mut self.future } else { &mut self.past }).push_back(made);
                 return Ok(true);
             }
         }
@@ -325,10 +326,14 @@ impl<T: Crdt> UndoLog<T> {
         (!sent.is_empty()).then_some(sent)
     }
 
-    /// Uses new names in all steps.
-    fn rename(&mut self, names: &[(Dot, Dot)], entries: &BTreeMap<Dot, (Dot, T::Entry)>) {
-        names.iter().for_each(|(old, new)| self.renamed.add(*old, *new));
-        self.past.iter_mut().chain(&mut self.future).for_each(|step| step.renew(entries));
+    /// Uses the new names of an undo with these entries in all steps.
+    fn rename(&mut self, Renewed { mut entries, names }: Renewed, made: &Delta<T>) {
+        self.renamed.extend(&names);
+        let live = made.live();
+        entries.retain(|run| live.contains(run.new));
+        if !entries.is_empty() {
+            self.past.iter_mut().chain(&mut self.future).for_each(|step| step.renew(&entries, made));
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 
 use crate::parse::{Member, Struct, shown};
-use crate::wire;
+use crate::{runs, wire};
 
 /// Returns the companion types and the implementations.
 pub(crate) fn expand(of: &Struct) -> TokenStream {
@@ -198,7 +198,7 @@ fn crdt(of: &Struct) -> TokenStream {
     let (impls, types, bounds) = generics.split_for_impl();
     let arguments = generics.params.iter().map(argument);
     let [entry, slot, scratch, editor] = names(of);
-    let methods = [storing(of), running(of), finding(of), asking(of), editing(of), sharing(of)];
+    let methods = [storing(of), runs::runs(of), finding(of), asking(of), editing(of), sharing(of)];
     let (.., calls) = parts(of);
     quote! {
         #[automatically_derived]
@@ -311,77 +311,6 @@ fn storing(of: &Struct) -> TokenStream {
     }
 }
 
-/// Generates the methods for several entries at once.
-fn running(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, calls)) = (names(of), parts(of));
-    quote! {
-        fn is_same_slot(one: Self::Slot, other: Self::Slot) -> bool {
-            match (one, other) {
-                #((#slot::#variants(one), #slot::#variants(other)) => #calls::is_same_slot(one, other),)*
-                _ => false,
-            }
-        }
-
-        fn joins(one: &Self::Entry, next: &Self::Entry) -> bool {
-            match (one, next) {
-                #((#entry::#variants(one), #entry::#variants(next)) => #calls::joins(one, next),)*
-                _ => false,
-            }
-        }
-
-        fn take_in_run(
-            &mut self,
-            at: &mut #krate::view::At<'_>,
-            first: #krate::view::LocalDot,
-            run: &mut dyn ::core::iter::Iterator<Item = &Self::Entry>,
-        ) -> Self::Slot {
-            let mut run = ::core::iter::Iterator::peekable(run);
-            match run.peek() {
-                #(::core::option::Option::Some(#entry::#variants(_)) => {
-                    let entries = ::core::iter::Iterator::filter_map(run, |entry| match entry {
-                        #entry::#variants(entry) => ::core::option::Option::Some(entry),
-                        _ => ::core::option::Option::None,
-                    });
-                    let mut entries = entries;
-                    #slot::#variants(#calls::take_in_run(&mut self.#names, at, first, &mut entries))
-                })*
-                _ => ::core::unreachable!("entries of unknown fields are added one by one"),
-            }
-        }
-
-        fn take_out_run(
-            &mut self,
-            at: &mut #krate::view::At<'_>,
-            first: #krate::view::LocalDot,
-            count: ::core::primitive::u64,
-            slot: Self::Slot,
-        ) {
-            match slot {
-                #(#slot::#variants(slot) => #calls::take_out_run(&mut self.#names, at, first, count, slot),)*
-                #slot::Unknown => at.release(first),
-            }
-        }
-
-        fn run_at(
-            &self,
-            at: #krate::view::Look<'_>,
-            first: #krate::view::LocalDot,
-            count: ::core::primitive::u64,
-            slot: Self::Slot,
-            each: &mut dyn ::core::ops::FnMut(Self::Entry),
-        ) {
-            match slot {
-                #(#slot::#variants(slot) => {
-                    let each = &mut |entry| each(#entry::#variants(entry));
-                    #calls::run_at(&self.#names, at, first, count, slot, each);
-                })*
-                #slot::Unknown => each(#entry::Unknown(at.kept(first))),
-            }
-        }
-    }
-}
-
 /// Generates the methods that find entries by their slots.
 fn finding(of: &Struct) -> TokenStream {
     let krate = &of.krate;
@@ -472,8 +401,12 @@ fn editing(of: &Struct) -> TokenStream {
             #(#calls::tombstones(&self.#names, each);)*
         }
 
-        fn drain(scratch: &mut Self::Scratch, mut out: impl ::core::ops::FnMut(u64, Self::Entry)) {
-            #(#calls::drain(&mut scratch.#names, |seq, entry| out(seq, #entry::#variants(entry)));)*
+        fn drain(scratch: &mut Self::Scratch, out: impl ::core::ops::FnMut(u64, Self::Entry)) {
+            <Self as #krate::view::Crdt>::drain_as(scratch, false, out);
+        }
+
+        fn drain_as(scratch: &mut Self::Scratch, in_runs: bool, mut out: impl ::core::ops::FnMut(u64, Self::Entry)) {
+            #(#calls::drain_as(&mut scratch.#names, in_runs, |seq, entry| out(seq, #entry::#variants(entry)));)*
         }
 
         fn take_back(editor: &Self::Editor<'_>, change: &#krate::view::Change<'_, Self>) {

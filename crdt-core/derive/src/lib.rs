@@ -2,6 +2,7 @@
 
 mod expand;
 mod parse;
+mod runs;
 mod wire;
 
 use proc_macro::TokenStream;

@@ -141,9 +141,9 @@ impl<T: Wire> Delta<T> {
             sort::by_key(&mut unread, |(dot, _)| *dot);
         }
         if unread.is_empty() {
-            Ok(Self { entries, dead })
+            Ok(Self::new(entries, dead))
         } else {
-            Ok(Self { entries, dead }.with_unread(unread))
+            Ok(Self::new(entries, dead).with_unread(unread))
         }
     }
 }

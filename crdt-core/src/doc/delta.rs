@@ -4,12 +4,14 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
+use once_cell::race::OnceBox;
+
 use super::unread::Mixed;
-use crate::clock::{CausalContext, Stamp};
+use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::dot::Dot;
 use crate::few::Few;
 use crate::sort;
-use crate::view::Crdt;
+use crate::view::{Crdt, runs};
 
 /// A part of a state: entries in the order of their dots, and the dots that are gone.
 ///
@@ -32,13 +34,21 @@ use crate::view::Crdt;
 /// ```
 #[must_use = "a delta that reaches nobody leaves the other replicas behind"]
 pub struct Delta<T: Crdt> {
-    /// Ascending by dot, without duplicates. The carrier holds the entries that this build cannot read.
+    /// Ascending by dot, without duplicates. An entry can stand for a [run](runs) of characters. The carrier holds the
+    /// entries that this build cannot read.
     pub(crate) entries: Few<(Dot, T::Entry), Box<Mixed<T>>>,
     /// Dots that were seen and are not live. It contains no dot of an entry.
     pub(crate) dead: CausalContext,
+    /// One entry for each dot, once a caller has asked for that. The list is empty if there is no run.
+    singles: OnceBox<Vec<(Dot, T::Entry)>>,
 }
 
 impl<T: Crdt> Delta<T> {
+    #[inline]
+    pub(crate) fn new(entries: impl Into<Few<(Dot, T::Entry), Box<Mixed<T>>>>, dead: CausalContext) -> Self {
+        Self { entries: entries.into(), dead, singles: OnceBox::new() }
+    }
+
     /// Returns whether merging the delta changes nothing in any state.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -47,9 +57,30 @@ impl<T: Crdt> Delta<T> {
 
     /// Returns the live entries in the order of their dots, without those that this build [cannot
     /// read](Delta::unreadable_len).
+    ///
+    /// Each character of a text is an entry. A delta keeps them as runs, so the first call takes time and memory for each.
     #[must_use]
     pub fn entries(&self) -> &[(Dot, T::Entry)] {
-        &self.entries
+        if !T::HAS_RUNS {
+            return &self.entries;
+        }
+        let singles = self.singles.get_or_init(|| {
+            let mut singles = Vec::new();
+            if self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1) {
+                for entry in self.entries.iter() {
+                    let mut seqs = (entry.0.seq..=runs::last_seq::<T>(entry)).map(|seq| (seq, seq));
+                    runs::cut::<T>(entry, &mut seqs, &mut |single| singles.push(single));
+                }
+            }
+            Box::new(singles)
+        });
+        if singles.is_empty() { &self.entries } else { singles }
+    }
+
+    /// Returns the dots of the readable entries, ascending. Of a run of characters, it returns only the first dot.
+    #[doc(hidden)]
+    pub fn first_dots(&self) -> impl ExactSizeIterator<Item = Dot> + '_ {
+        self.entries.iter().map(|(dot, _)| *dot)
     }
 
     /// Returns the dots of removed entries.
@@ -68,7 +99,10 @@ impl<T: Crdt> Delta<T> {
 
     /// Returns the dots of the live entries.
     pub(crate) fn live(&self) -> CausalContext {
-        let mut live: CausalContext = self.entries.iter().map(|(dot, _)| *dot).collect();
+        let mut live: CausalContext = self.first_dots().collect();
+        for entry in self.entries.iter().filter(|(_, entry)| runs::span::<T>(entry) > 1) {
+            live.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+        }
         if self.entries.carrier().is_some() {
             live.union_with(&self.unread().iter().map(|(dot, _)| *dot).collect());
         }
@@ -95,18 +129,17 @@ impl<T: Crdt> Delta<T> {
         }
         let first_touched = self.first_touched_by(&other);
         let mut entries = mem::take(&mut self.entries).into_vec();
-        let mut tail = entries.split_off(first_touched);
-        let theirs = other.entries.into_iter().filter(|(dot, _)| !self.dead.contains(*dot));
-        if tail.is_empty() {
-            entries.extend(theirs);
-        } else {
-            tail.retain(|(dot, _)| !other.dead.contains(*dot));
-            tail.extend(theirs);
-            sort(&mut tail);
-            tail.dedup_by_key(|(dot, _)| *dot);
-            entries.append(&mut tail);
+        let old = entries.split_off(first_touched);
+        let mut tail = Vec::with_capacity(old.len() + other.entries.len());
+        for (from, dead) in [(old, &other.dead), (other.entries.into_vec(), &self.dead)] {
+            for entry in from {
+                let dead = dead.get(entry.0.replica);
+                runs::cut_out::<T>(entry, dead, &mut |part| tail.push(part));
+            }
         }
-        self.entries = entries.into();
+        sort(&mut tail);
+        tail.into_iter().for_each(|entry| append::<T>(&mut entries, entry));
+        (self.entries, self.singles) = (entries.into(), OnceBox::new());
         self.dead.union_with(&other.dead);
         self.put_unread(unread);
     }
@@ -117,7 +150,9 @@ impl<T: Crdt> Delta<T> {
 
     /// Returns the position of the first entry that a merge of `other` removes, duplicates or moves.
     fn first_touched_by(&self, other: &Self) -> usize {
-        let place = |dot| self.entries.partition_point(|(mine, _)| *mine < dot);
+        let place = |dot| {
+            self.entries.partition_point(|mine| Dot::new(mine.0.replica, runs::last_seq::<T>(mine)) < dot)
+        };
         let first_added = other.entries.first().map(|(dot, _)| place(*dot));
         let runs = other.dead.iter().flat_map(|(id, dead)| dead.iter().map(move |run| (id, run)));
         let mut removed = runs.filter_map(|(id, (first, last))| {
@@ -129,30 +164,40 @@ impl<T: Crdt> Delta<T> {
     }
 }
 
+/// Appends the part of an entry that the last one does not have. No entry of the list begins after it.
+fn append<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::Entry)) {
+    let last = entries.last().filter(|last| last.0.replica == entry.0.replica).map(runs::last_seq::<T>);
+    match last.filter(|last| *last >= entry.0.seq) {
+        Some(last) => {
+            runs::cut_out::<T>(entry, Some(&Intervals::from_run(1, last)), &mut |part| entries.push(part))
+        }
+        None => entries.push(entry),
+    }
+}
+
 /// Sorts entries by dot. The code of a sort is large, so this function keeps it to one copy per type. The
 /// sort is stable because stable sorts are faster on mostly sorted lists.
-pub(super) fn sort<E>(entries: &mut [(Dot, E)]) {
+pub(crate) fn sort<E>(entries: &mut [(Dot, E)]) {
     sort::stable_by(entries, |one, two| one.0.cmp(&two.0));
 }
 
 impl<T: Crdt> Default for Delta<T> {
     fn default() -> Self {
-        Self { entries: Few::default(), dead: CausalContext::default() }
+        Self::new(Few::default(), CausalContext::default())
     }
 }
 
 impl<T: Crdt> Clone for Delta<T> {
     fn clone(&self) -> Self {
-        Self { entries: self.entries.clone(), dead: self.dead.clone() }
+        Self::new(self.entries.clone(), self.dead.clone())
     }
 }
 
 /// Deltas are equal if they have the same live and dead dots, because a dot never has two meanings.
 impl<T: Crdt> PartialEq for Delta<T> {
     fn eq(&self, other: &Self) -> bool {
-        let dots = |delta: &Self| delta.entries.iter().map(|(dot, _)| *dot).collect::<Vec<_>>();
         let unread = |delta: &Self| delta.unread().iter().map(|(dot, _)| *dot).collect::<Vec<_>>();
-        self.dead == other.dead && dots(self) == dots(other) && unread(self) == unread(other)
+        self.dead == other.dead && self.live() == other.live() && unread(self) == unread(other)
     }
 }
 
@@ -160,7 +205,7 @@ impl<T: Crdt> Eq for Delta<T> {}
 
 impl<T: Crdt> fmt::Debug for Delta<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let live: Vec<_> = self.entries.iter().map(|(dot, _)| dot).collect();
+        let live: Vec<_> = self.entries().iter().map(|(dot, _)| dot).collect();
         let mut out = f.debug_struct("Delta");
         out.field("live", &live).field("dead", &self.dead);
         if !self.unread().is_empty() {

@@ -235,8 +235,12 @@ impl<T: Crdt> Doc<T> {
             return;
         }
         tx.advance(me);
-        delta.entries.reserve(tx.minted().min(AT_ONCE) as usize);
-        T::drain(&mut scratch, |seq, entry| delta.entries.push_with(|| (Dot::new(id, seq), entry)));
+        if !T::HAS_RUNS {
+            delta.entries.reserve(tx.minted().min(AT_ONCE) as usize);
+        }
+        T::drain_as(&mut scratch, T::HAS_RUNS, |seq, entry| {
+            delta.entries.push_with(|| (Dot::new(id, seq), entry))
+        });
         if !delta.entries.is_sorted_by_key(|(dot, _)| *dot) {
             sort(&mut delta.entries);
         }

@@ -113,7 +113,7 @@ impl<S: Copy> Index<S> {
         self.peak = self.peak.max(self.live);
     }
 
-    /// Adds consecutive live dots from `first` on, with one slot. They must come after all dots of their replica.
+    /// Adds consecutive live dots from `first` on, with one slot. They must not be in the index yet.
     pub(super) fn add_run(
         &mut self,
         place: u32,
@@ -473,7 +473,7 @@ impl<S: Copy> ReplicaIndex<S> {
 
     /// Returns the live dots from `first` to `last` by block, each with the first sequence number of the
     /// block.
-    fn bits_in(&self, first: u64, last: u64) -> impl DoubleEndedIterator<Item = (u64, Bits)> + '_ {
+    pub(super) fn bits_in(&self, first: u64, last: u64) -> impl DoubleEndedIterator<Item = (u64, Bits)> + '_ {
         let blocks = self.range(first / BLOCK..=last / BLOCK);
         blocks.map(move |(number, block)| {
             let base = number * BLOCK;

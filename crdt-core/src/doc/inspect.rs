@@ -261,6 +261,6 @@ impl<T: Crdt> Doc<T> {
             }
         });
         sort::ascending(&mut dots);
-        Delta { dead: dots.into_iter().collect(), ..Delta::default() }
+        Delta::new(Vec::new(), dots.into_iter().collect())
     }
 }

@@ -9,10 +9,11 @@ use super::news::{Knows, News};
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
+use crate::few::Few;
 use crate::sort;
 #[cfg(feature = "codec")]
 use crate::view::Look;
-use crate::view::{At, Crdt, LocalDot};
+use crate::view::{At, Crdt, LocalDot, runs};
 
 impl<T: Crdt> Doc<T> {
     /// Merges a delta into the document and returns whether anything changed. Use
@@ -26,16 +27,14 @@ impl<T: Crdt> Doc<T> {
         if T::HAS_RUNS && delta.entries.windows(2).any(|pair| is_run::<T>(&pair[0], &pair[1])) {
             return self.merge_ref(&delta) | changed;
         }
-        delta.entries.drain(|(dot, entry)| {
-            changed |= self.join_entry(dot, |root, at, dot| root.take_in(at, dot, entry));
-        });
+        delta.entries.drain(|entry| changed |= self.join_owned(entry));
         self.join_dead(&delta.dead) | changed
     }
 
     /// Merges the delta of an edit, which is sent afterwards. It therefore copies the new entries.
     pub(super) fn merge_ref(&mut self, delta: &Delta<T>) -> bool {
         // An edit writes no entry that its own build cannot read.
-        let changed = self.join_entries(delta.entries());
+        let changed = self.join_entries(&delta.entries);
         self.join_dead(&delta.dead) | changed
     }
 
@@ -47,11 +46,45 @@ impl<T: Crdt> Doc<T> {
                 changed = true;
                 continue;
             }
-            for (dot, entry) in run {
-                changed |= self.join_entry(*dot, |root, at, dot| root.take_in_copy(at, dot, entry));
+            for entry in run {
+                changed |= if runs::span::<T>(&entry.1) > 1 {
+                    self.join_characters(entry)
+                } else {
+                    self.join_entry(entry.0, |root, at, dot| root.take_in_copy(at, dot, &entry.1))
+                };
             }
         }
         changed
+    }
+
+    /// Adds an entry, as far as its dots have not been seen.
+    #[inline]
+    pub(crate) fn join_owned(&mut self, entry: (Dot, T::Entry)) -> bool {
+        if runs::span::<T>(&entry.1) > 1 {
+            return self.join_characters(&entry);
+        }
+        self.join_entry(entry.0, |root, at, dot| root.take_in(at, dot, entry.1))
+    }
+
+    /// Adds the parts of a run of characters whose dots have not been seen.
+    fn join_characters(&mut self, run: &(Dot, T::Entry)) -> bool {
+        let (place, mut unseen) = (self.place(run.0.replica), <Few<_>>::default());
+        let (first, last) = (run.0.seq, runs::last_seq::<T>(run));
+        if let Some(replica) = self.index.replica(place) {
+            replica.context.for_each_gap(first, last, |first, last| unseen.push((first, last)));
+        }
+        self.index.see(place, first, last);
+        let mut add = |(dot, entry): &(Dot, T::Entry)| {
+            let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+            let slot = self.root.take_in_copy(&mut at, LocalDot::new(place, dot.seq), entry);
+            self.index.add_run(place, (dot.seq, runs::span::<T>(entry)), slot, T::is_same_slot);
+        };
+        if *unseen == [(first, last)] {
+            add(run);
+        } else {
+            runs::cut::<T>(run, &mut unseen.iter().copied(), &mut |part| add(&part));
+        }
+        !unseen.is_empty()
     }
 
     /// Adds entries at once, if their dots come after all others of their replica.
@@ -259,16 +292,17 @@ impl<T: Crdt> Doc<T> {
     /// Builds the delta with these differences.
     fn copy_of(&self, News { live, dead }: News) -> Delta<T> {
         let unread = self.unread_of(&live);
-        let mut entries = Vec::with_capacity(live.iter().map(|(.., dots)| dots.len()).sum());
+        let room = if T::HAS_RUNS { 0 } else { live.iter().map(|(.., dots)| dots.len()).sum() };
+        let mut entries = Vec::with_capacity(room);
         for (place, number, dots) in live {
             let Some(replica) = self.index.replica(place) else { continue };
             self.copy_entries((place, replica), number, dots, &mut entries);
         }
-        Delta { entries: entries.into(), dead }.with_unread(unread)
+        Delta::new(entries, dead).with_unread(unread)
     }
 
     /// Appends copies of the readable live entries among some dots of one block.
-    fn copy_entries(
+    pub(super) fn copy_entries(
         &self,
         (place, replica): (u32, &ReplicaIndex<T::Slot>),
         number: u64,
@@ -282,8 +316,17 @@ impl<T: Crdt> Doc<T> {
             return;
         }
         for (first, count, slot) in replica.runs(number, dots) {
+            let dot = LocalDot::new(place, first);
+            let one = match count {
+                1 => Some(self.root.entry_at(self.look(), dot, slot)),
+                _ => self.root.run_entry(self.look(), dot, count, slot),
+            };
+            if let Some(entry) = one {
+                to.push((Dot::new(replica.id, first), entry));
+                continue;
+            }
             let mut seqs = first..;
-            self.root.run_at(self.look(), LocalDot::new(place, first), count, slot, &mut |entry| {
+            self.root.run_at(self.look(), dot, count, slot, &mut |entry| {
                 to.extend(seqs.next().map(|seq| (Dot::new(replica.id, seq), entry)));
             });
         }

@@ -23,6 +23,7 @@ use core::ops::Deref;
 
 pub use compare::{Past, Span};
 pub use delta::Delta;
+pub(crate) use delta::sort as sort_entries;
 pub use digest::Digest;
 #[cfg(feature = "codec")]
 pub(crate) use fill::Filling;
@@ -31,7 +32,7 @@ pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
 pub(crate) use unread::{Mixed, UnreadEntries};
 pub use walk::{Walk, WalkOverflow};
 
-use crate::clock::{CausalContext, Intervals};
+use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::replica::Replica;
@@ -201,16 +202,26 @@ impl<T: Crdt> Doc<T> {
         Some(self.root.entry_at(self.look(), LocalDot::new(place, dot.seq), slot))
     }
 
+    /// Returns the run of several characters from a live dot on, as far as their dots are among these of its block.
+    fn run_from(&self, dot: Dot, among: Bits) -> Option<T::Entry> {
+        let place = self.ids.place(dot.replica)?;
+        let dots = among & Bits::range(dot.seq % BLOCK, BLOCK - 1);
+        let (first, count, slot) = self.index.replica(place)?.runs(dot.seq / BLOCK, dots).next()?;
+        let is_run = first == dot.seq && count > 1;
+        is_run.then(|| self.root.run_entry(self.look(), LocalDot::new(place, first), count, slot)).flatten()
+    }
+
     /// Returns the readable live entries among these dots as a delta.
     pub(crate) fn entries_of(&self, dots: &CausalContext) -> Delta<T> {
         let mut entries = Vec::new();
         for (id, runs) in dots.iter() {
-            let live = runs.iter().flat_map(|(first, last)| {
-                self.replica_index(id).into_iter().flat_map(move |replica| replica.live_in(first, last))
-            });
-            entries.extend(live.filter_map(|seq| Some((Dot::new(id, seq), self.entry(Dot::new(id, seq))?))));
+            let Some(place) = self.ids.place(id) else { continue };
+            let Some(replica) = self.index.replica(place) else { continue };
+            for (base, dots) in runs.iter().flat_map(|(first, last)| replica.bits_in(first, last)) {
+                self.copy_entries((place, replica), base / BLOCK, dots, &mut entries);
+            }
         }
-        Delta { entries: entries.into(), ..Delta::default() }
+        Delta::new(entries, CausalContext::default())
     }
 
     /// Returns the replica ids of the document.

@@ -27,6 +27,9 @@ impl<T: Crdt> Doc<T> {
             if count == 1 {
                 return root.take_in(&mut at, moved(first), self.root.entry_at(look, first, slot));
             }
+            if let Some(entry) = self.root.run_entry(look, first, count, slot) {
+                return root.take_in(&mut at, moved(first), entry);
+            }
             run.clear();
             self.root.run_at(look, first, count, slot, &mut |entry| run.push(entry));
             root.take_in_run(&mut at, moved(first), &mut run.iter())

@@ -12,8 +12,16 @@ pub(super) struct Todo(BTreeMap<ReplicaId, BTreeMap<u64, Bits>>);
 
 impl Todo {
     pub(super) fn contains(&self, dot: Dot) -> bool {
-        let bits = self.0.get(&dot.replica).and_then(|blocks| blocks.get(&(dot.seq / BLOCK)));
-        bits.is_some_and(|bits| bits.contains(dot.seq % BLOCK))
+        self.block(dot).contains(dot.seq % BLOCK)
+    }
+
+    /// Returns the dots in the block of this one.
+    pub(super) fn block(&self, dot: Dot) -> Bits {
+        self.0
+            .get(&dot.replica)
+            .and_then(|blocks| blocks.get(&(dot.seq / BLOCK)))
+            .copied()
+            .unwrap_or_default()
     }
 
     pub(super) fn first(&self) -> Option<Dot> {
@@ -28,10 +36,15 @@ impl Todo {
 
     /// Removes a dot and returns whether it was in the set.
     pub(super) fn remove(&mut self, dot: Dot) -> bool {
+        self.remove_run(dot, 1)
+    }
+
+    /// Removes `count` dots of one block, and returns whether the first one was in the set.
+    pub(super) fn remove_run(&mut self, dot: Dot, count: u64) -> bool {
         let Some(blocks) = self.0.get_mut(&dot.replica) else { return false };
         let Some(bits) = blocks.get_mut(&(dot.seq / BLOCK)) else { return false };
         let was_in = bits.contains(dot.seq % BLOCK);
-        bits.clear(dot.seq % BLOCK);
+        *bits = *bits & !Bits::range(dot.seq % BLOCK, dot.seq % BLOCK + count - 1);
         if bits.is_empty() {
             blocks.remove(&(dot.seq / BLOCK));
         }

@@ -14,7 +14,7 @@ use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sort;
-use crate::view::{At, Crdt, Kept, LocalDot, Unknown};
+use crate::view::{At, Crdt, Kept, LocalDot, Unknown, runs};
 
 /// The largest number of runs of dots known to the receiver in one chunk.
 ///
@@ -69,6 +69,8 @@ pub struct Walk<T: Crdt> {
     hiding: Part<T::Entry>,
     /// Entries that this build cannot read. They go first, because the receiver may show them.
     unread: UnreadPart,
+    /// Whether a run of characters counts as one entry.
+    in_runs: bool,
     /// The number of entries kept because they died.
     kept: usize,
     keep_at_most: usize,
@@ -139,6 +141,7 @@ impl<T: Crdt> Doc<T> {
             showing: Part { todo, kept: VecDeque::new() },
             hiding: Part { todo: Todo::default(), kept: VecDeque::new() },
             unread: UnreadPart { todo: unread, kept: Vec::new() },
+            in_runs: false,
             kept: 0,
             keep_at_most,
             start,
@@ -164,6 +167,13 @@ fn unseen_of(known: &Known, receiver: &CausalContext, id: ReplicaId) -> BTreeMap
 }
 
 impl<T: Crdt> Walk<T> {
+    /// Lets up to 256 characters with consecutive dots count as one entry, as they do in version 6 of the format.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_runs(self) -> Self {
+        Self { in_runs: T::HAS_RUNS, ..self }
+    }
+
     /// Keeps the entries that a merge of `delta` into `doc` will remove.
     ///
     /// Call it before every merge during the walk. Otherwise an entry can die before its turn and is not
@@ -179,6 +189,9 @@ impl<T: Crdt> Walk<T> {
             for (first, last) in dead.iter() {
                 for seq in replica.live_in(first, last) {
                     self.keep(doc, Dot::new(id, seq));
+                    if self.kept > self.keep_at_most {
+                        return Err(WalkOverflow);
+                    }
                 }
             }
         }
@@ -254,7 +267,7 @@ impl<T: Crdt> Walk<T> {
             return self.next_dead(max_entries.max(1));
         }
         sort(&mut entries);
-        Some(Delta { entries: entries.into(), dead: CausalContext::default() })
+        Some(Delta::new(entries, CausalContext::default()))
     }
 
     /// Returns up to `max_entries` unreadable entries. It stops when they reach `max_weight` bytes.
@@ -278,9 +291,9 @@ impl<T: Crdt> Walk<T> {
             return;
         }
         let group = if self.showing.todo.contains(dot) {
-            self.showing.take_group(doc, dot)
+            self.showing.take_group(doc, dot, self.in_runs)
         } else if self.hiding.todo.contains(dot) {
-            self.hiding.take_group(doc, dot)
+            self.hiding.take_group(doc, dot, self.in_runs)
         } else {
             return;
         };
@@ -292,18 +305,23 @@ impl<T: Crdt> Walk<T> {
     /// Returns the next entries of one path, and whether to send them now.
     fn next_group(&mut self, doc: &Doc<T>) -> Option<(Group<T::Entry>, bool)> {
         if let Some(dot) = self.showing.todo.first().filter(|_| self.showing.kept.is_empty()) {
-            let group = self.showing.take_group(doc, dot);
+            let group = self.showing.take_group(doc, dot, self.in_runs);
             let goes = self.shows(doc, &group);
             return Some((group, goes));
         }
         let kept = self.showing.kept.pop_front().or_else(|| self.hiding.kept.pop_front());
         self.kept -= kept.as_ref().map_or(0, |group| group.len());
-        let group = kept.or_else(|| Some(self.hiding.take_group(doc, self.hiding.todo.first()?)));
+        let group =
+            kept.or_else(|| Some(self.hiding.take_group(doc, self.hiding.todo.first()?, self.in_runs)));
         group.map(|group| (group, true))
     }
 
     /// Returns whether a view with only these entries shows anything.
     fn shows(&mut self, doc: &Doc<T>, group: &[(Dot, T::Entry)]) -> bool {
+        // The test below would follow the whole path.
+        if let Some(positioned) = group.first().and_then(|(_, entry)| T::positioned(entry)) {
+            return positioned.shows;
+        }
         let Self { scratch_view, unknown, .. } = self;
         let mut at = At { ids: &doc.ids, unknown, holder: ROOT };
         let mut slots = <Few<_>>::default();
@@ -324,7 +342,7 @@ impl<T: Crdt> Walk<T> {
         if dead.is_empty() && self.comparison.is_none() {
             dead = self.known.next(&self.start, AT_ONCE);
         }
-        (!dead.is_empty()).then(|| Delta { dead, ..Delta::default() })
+        (!dead.is_empty()).then(|| Delta::new(Vec::new(), dead))
     }
 }
 
@@ -368,7 +386,11 @@ impl UnreadPart {
 
 impl<E> Part<E> {
     /// Takes the entry of a dot and the unsent entries of its path. They count as sent.
-    fn take_group<T: Crdt<Entry = E>>(&mut self, doc: &Doc<T>, dot: Dot) -> Group<E> {
+    fn take_group<T: Crdt<Entry = E>>(&mut self, doc: &Doc<T>, dot: Dot, in_runs: bool) -> Group<E> {
+        if in_runs && let Some(run) = doc.run_from(dot, self.todo.block(dot)) {
+            self.todo.remove_run(dot, runs::span::<T>(&run));
+            return Few::One(Some((dot, run)));
+        }
         self.todo.remove(dot);
         let mut group: Group<E> = doc.entry(dot).map(|entry| (dot, entry)).into_iter().collect();
         for sibling in doc.siblings(dot) {

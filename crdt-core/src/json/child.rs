@@ -12,7 +12,8 @@ use crate::codec::{DecodeError, EncodeError, NewText, Reader, Texts, Trace, Wire
 use crate::dot::Dot;
 use crate::list::{ListPart, ListSlot};
 use crate::text::TextSlot;
-use crate::view::{At, Change, Crdt, LocalDot, Look, Renames, Reset, Tx};
+use crate::view::runs::span;
+use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Tx};
 
 /// A node in a map or a list of another node.
 ///
@@ -78,7 +79,7 @@ struct Route {
     step: Step,
     /// The route from there.
     next: u32,
-    /// The number of entries that use it.
+    /// The number of dots that use it.
     uses: u32,
 }
 
@@ -89,17 +90,17 @@ enum Step {
 }
 
 impl Routes {
-    /// Returns the number of a route for one more entry.
-    fn add(&mut self, step: Step, next: u32) -> u32 {
+    /// Returns the number of a route for this many more dots.
+    fn add(&mut self, step: Step, next: u32, dots: u32) -> u32 {
         let Table { routes, free, last } = &mut **self.0.get_or_insert_default();
         if let Some(route) = routes.get_mut(*last as usize)
             && (route.step, route.next) == (step, next)
             && route.uses > 0
         {
-            route.uses += 1;
+            route.uses += dots;
             return *last;
         }
-        let route = Route { step, next, uses: 1 };
+        let route = Route { step, next, uses: dots };
         *last = match free.pop() {
             Some(number) => {
                 routes[number as usize] = route;
@@ -118,11 +119,11 @@ impl Routes {
         table.routes[number as usize]
     }
 
-    /// Forgets that an entry uses a route.
-    fn release(&mut self, number: u32) {
+    /// Forgets that this many dots use a route.
+    fn release(&mut self, number: u32, dots: u32) {
         let table = self.0.as_deref_mut().expect("an entry has a route");
         let route = &mut table.routes[number as usize];
-        route.uses -= 1;
+        route.uses -= dots;
         if route.uses == 0 {
             table.free.push(number);
             if table.free.len() == table.routes.len() {
@@ -142,8 +143,8 @@ impl Routes {
 }
 
 impl Routes {
-    /// Returns the slot for a new entry at this position.
-    fn fold(&mut self, slot: JsonSlot) -> ChildSlot {
+    /// Returns the slot for this many new dots at this position.
+    fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
         let here = |leaf| ChildSlot { route: HERE, leaf };
         let (step, ChildSlot { route, leaf }) = match slot {
             JsonSlot::Value(()) => return here(Leaf::Value),
@@ -160,7 +161,8 @@ impl Routes {
             (Step::Item(_), Leaf::Text(slot)) => Leaf::TextInList(slot),
             (_, leaf) => leaf,
         };
-        ChildSlot { route: self.add(step, route), leaf }
+        // A text has less than 2^32 characters.
+        ChildSlot { route: self.add(step, route, dots as u32), leaf }
     }
 
     /// Returns the position of a slot.
@@ -209,13 +211,14 @@ impl Crdt for Child {
     const HAS_RUNS: bool = true;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): ChildEntry) -> ChildSlot {
+        let dots = span::<Json>(&entry);
         let slot = self.json.take_in(at, dot, *entry);
-        self.routes.fold(slot)
+        self.routes.fold(slot, dots)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): &ChildEntry) -> ChildSlot {
         let slot = self.json.take_in_copy(at, dot, entry);
-        self.routes.fold(slot)
+        self.routes.fold(slot, span::<Json>(entry))
     }
 
     fn take_in_from(
@@ -227,7 +230,7 @@ impl Crdt for Child {
         (there, slot): (LocalDot, ChildSlot),
     ) -> ChildSlot {
         let slot = self.json.take_in_from(at, dot, &other.json, look, (there, other.routes.unfold(slot)));
-        self.routes.fold(slot)
+        self.routes.fold(slot, 1)
     }
 
     fn look_ahead(&self, other: &Self, slot: ChildSlot) -> u32 {
@@ -237,7 +240,7 @@ impl Crdt for Child {
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: ChildSlot) {
         self.json.take_out(at, dot, self.routes.unfold(slot));
         if slot.route != HERE {
-            self.routes.release(slot.route);
+            self.routes.release(slot.route, 1);
         }
     }
 
@@ -262,15 +265,13 @@ impl Crdt for Child {
         let mut count = 0;
         let entries = run.map(|ChildEntry(entry)| &**entry).inspect(|_| count += 1);
         let slot = self.json.take_in_run(at, first, &mut { entries });
-        // Each entry uses the route.
-        (1..count).for_each(|_| _ = self.routes.fold(slot));
-        self.routes.fold(slot)
+        self.routes.fold(slot, count)
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: ChildSlot) {
         self.json.take_out_run(at, first, count, self.routes.unfold(slot));
         if slot.route != HERE {
-            (0..count).for_each(|_| self.routes.release(slot.route));
+            self.routes.release(slot.route, count as u32);
         }
     }
 
@@ -284,6 +285,19 @@ impl Crdt for Child {
     ) {
         let each = &mut |entry| each(ChildEntry(Box::new(entry)));
         self.json.run_at(at, first, count, self.routes.unfold(slot), each);
+    }
+
+    fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: ChildSlot) -> Option<ChildEntry> {
+        let entry = self.json.run_entry(at, first, count, self.routes.unfold(slot))?;
+        Some(ChildEntry(Box::new(entry)))
+    }
+
+    fn positioned(ChildEntry(entry): &ChildEntry) -> Option<Positioned<'_>> {
+        Json::positioned(entry)
+    }
+
+    fn characters_mut(ChildEntry(entry): &mut ChildEntry) -> Option<&mut Characters> {
+        Json::characters_mut(entry)
     }
 
     fn siblings(&self, dot: LocalDot, slot: ChildSlot, each: &mut dyn FnMut(LocalDot)) {
@@ -322,9 +336,13 @@ impl Crdt for Child {
         self.json.tombstones(each);
     }
 
-    fn drain(scratch: &mut ChildScratch, mut out: impl FnMut(u64, ChildEntry)) {
-        if let Some(scratch) = scratch.0.get_mut() {
-            drain(scratch, &mut |seq, entry| out(seq, ChildEntry(Box::new(entry))));
+    fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry)) {
+        Self::drain_as(scratch, false, out);
+    }
+
+    fn drain_as(scratch: &mut ChildScratch, in_runs: bool, mut out: impl FnMut(u64, ChildEntry)) {
+        if let Some(mut scratch) = scratch.0.take() {
+            drain(&mut scratch, in_runs, &mut |seq, entry| out(seq, ChildEntry(Box::new(entry))));
         }
     }
 
@@ -339,8 +357,8 @@ impl Crdt for Child {
 
 /// Drains a node. The callback is a trait object, because the compiler would otherwise generate this function
 /// for each depth.
-fn drain(scratch: &mut JsonScratch, out: &mut dyn FnMut(u64, JsonEntry)) {
-    Json::drain(scratch, out);
+fn drain(scratch: &mut JsonScratch, in_runs: bool, out: &mut dyn FnMut(u64, JsonEntry)) {
+    Json::drain_as(scratch, in_runs, out);
 }
 
 impl Reset for Child {
@@ -383,7 +401,7 @@ impl Wire for Child {
     ) -> Result<ChildSlot, DecodeError> {
         let before = before.map(|slot| self.routes.unfold(slot));
         let slot = input.nested(|input| self.json.decode_slot(at, dot, before, input))?;
-        Ok(self.routes.fold(slot))
+        Ok(self.routes.fold(slot, 1))
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
@@ -417,6 +435,6 @@ impl Wire for Child {
         each: &mut dyn FnMut(ChildSlot),
     ) -> bool {
         let Self { json, routes } = self;
-        text.nest() && json.put_text(at, text, &mut |slot| each(routes.fold(slot)))
+        text.nest() && json.put_text(at, text, &mut |slot| each(routes.fold(slot, 1)))
     }
 }

@@ -8,7 +8,7 @@ use crate::clock::Stamp;
 #[cfg(feature = "codec")]
 use crate::codec::{DecodeError, EncodeError, Group, NewText, Reader, Texts, Trace, Wire, Writer};
 use crate::dot::Dot;
-use crate::view::{At, Change, Crdt, LocalDot, Look, Renames, Reset, Tx};
+use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Tx};
 
 /// A value of another type in a box. There is no box while the value has no entries.
 #[derive(Clone)]
@@ -126,6 +126,18 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         self.full().run_at(at, first, count, slot, each);
     }
 
+    fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: T::Slot) -> Option<T::Entry> {
+        self.full().run_entry(at, first, count, slot)
+    }
+
+    fn positioned(entry: &T::Entry) -> Option<Positioned<'_>> {
+        T::positioned(entry)
+    }
+
+    fn characters_mut(entry: &mut T::Entry) -> Option<&mut Characters> {
+        T::characters_mut(entry)
+    }
+
     fn siblings(&self, dot: LocalDot, slot: T::Slot, each: &mut dyn FnMut(LocalDot)) {
         self.full().siblings(dot, slot, each);
     }
@@ -164,9 +176,13 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         }
     }
 
-    fn drain(scratch: &mut LazyScratch<T>, out: impl FnMut(u64, T::Entry)) {
+    fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry)) {
+        Self::drain_as(scratch, false, out);
+    }
+
+    fn drain_as(scratch: &mut LazyScratch<T>, in_runs: bool, out: impl FnMut(u64, T::Entry)) {
         if let Some(mut scratch) = scratch.inner.take() {
-            T::drain(&mut scratch, out);
+            T::drain_as(&mut scratch, in_runs, out);
         }
     }
 

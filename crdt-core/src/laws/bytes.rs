@@ -63,9 +63,8 @@ pub(super) fn view<S: Subject>(world: &mut World<'_, S>, history: &History) -> C
     world.play(history, &mut ())?;
     let full = world.full();
     let entries = world.updates.iter().flat_map(|update| update.delta.entries().iter().cloned());
-    let entries: Vec<_> = entries
-        .map(|entry| Delta { entries: Few::One(Some(entry)), dead: CausalContext::default() })
-        .collect();
+    let entries: Vec<_> =
+        entries.map(|entry| Delta::new(Few::One(Some(entry)), CausalContext::default())).collect();
     let deaths: Vec<Dot> = each(full.to_delta().dead()).collect();
     let mut dice = Dice::new(world.setting.seed);
     for _ in 0..4 {
@@ -90,7 +89,7 @@ pub(super) fn view<S: Subject>(world: &mut World<'_, S>, history: &History) -> C
 }
 
 fn death<T: Wire>(dot: Dot) -> Delta<T> {
-    Delta { dead: [dot].into_iter().collect(), ..Delta::default() }
+    Delta::new(Few::default(), [dot].into_iter().collect())
 }
 
 /// Collects the fingerprint, the bytes and a copy of each state.

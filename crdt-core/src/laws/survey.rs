@@ -14,7 +14,7 @@ impl<S: Subject> World<'_, S> {
         if delta.entries().is_empty() && !delta.is_empty() {
             self.coverage.reach(Case::RemovalOnly);
         }
-        self.paths.merge(Delta { entries: delta.entries.clone(), dead: CausalContext::default() });
+        self.paths.merge(Delta::new(delta.entries.clone(), CausalContext::default()));
         let context = before.context();
         for (dot, _) in delta.entries() {
             let path = self.paths.siblings(*dot);
@@ -64,7 +64,7 @@ impl<S: Subject> World<'_, S> {
     /// Counts the pairs of writes to one path with the same stamp.
     fn ties(&self, one: &Update<S>, other: &Update<S>) -> usize {
         let stamped = |update: &Update<S>| {
-            let entries = update.delta.entries.clone().into_iter();
+            let entries = Vec::from(update.delta.entries()).into_iter();
             entries.filter_map(|(dot, entry)| Some((dot, S::Crdt::stamp(&entry)?)))
         };
         let pairs = stamped(one).flat_map(|left| stamped(other).map(move |right| (left, right)));

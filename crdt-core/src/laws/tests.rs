@@ -53,8 +53,8 @@ fn reference<T: Crdt, const FAULT: u8>(doc: &mut Doc<T>, delta: Delta<T>) -> boo
         let up_to = is(VectorInPlaceOfIntervals) && dot.seq <= context.max(dot.replica);
         up_to || context.contains(dot)
     };
-    let left: BTreeMap<Dot, T::Entry> = here.entries.iter().cloned().collect();
-    let right: BTreeMap<Dot, T::Entry> = delta.entries.iter().cloned().collect();
+    let left: BTreeMap<Dot, T::Entry> = here.entries().iter().cloned().collect();
+    let right: BTreeMap<Dot, T::Entry> = delta.entries().iter().cloned().collect();
     let mut live = BTreeMap::new();
     for (dot, entry) in &left {
         if right.contains_key(dot) || !saw(&seen_there, *dot) || is(RemovalIsIgnored) {
@@ -82,7 +82,7 @@ fn reference<T: Crdt, const FAULT: u8>(doc: &mut Doc<T>, delta: Delta<T>) -> boo
         });
     }
     let dead = context.difference(&live.keys().copied().collect());
-    let joined = Doc::from(Delta { entries: live.into_iter().collect(), dead });
+    let joined = Doc::from(Delta::new(live.into_iter().collect::<Vec<_>>(), dead));
     let changed = joined != *doc;
     *doc = joined;
     changed

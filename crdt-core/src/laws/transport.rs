@@ -185,13 +185,13 @@ pub(super) fn difference<S: Subject>(world: &mut World<'_, S>, history: &History
 /// Checks that no part of a difference can be left out.
 fn minimal<S: Subject>(world: &World<'_, S>, x: &DocOf<S>, least: &DeltaOf<S>, joined: &DocOf<S>) -> Check {
     let without_an_entry = (0..least.entries().len()).map(|at| {
-        let mut entries = least.entries.clone().into_vec();
+        let mut entries = least.entries().to_vec();
         entries.remove(at);
-        Delta { entries: entries.into(), dead: least.dead.clone() }
+        Delta::new(entries, least.dead.clone())
     });
     let without_a_dot = each(least.dead()).map(|dot| {
         let dead = least.dead().difference(&CausalContext::from_iter([dot]));
-        Delta { entries: least.entries.clone(), dead }
+        Delta::new(least.entries.clone(), dead)
     });
     for less in without_an_entry.chain(without_a_dot) {
         let mut other = copy(x);

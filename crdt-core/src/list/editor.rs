@@ -45,7 +45,7 @@ impl<V: Crdt> Default for ListScratch<V> {
 }
 
 impl<V: Crdt> ListScratch<V> {
-    pub(super) fn drain(&mut self, mut out: impl FnMut(u64, ListEntry<V::Entry>)) {
+    pub(super) fn drain(&mut self, in_runs: bool, mut out: impl FnMut(u64, ListEntry<V::Entry>)) {
         let Places { draft, new, me, .. } = self.places.get_mut();
         let reference = |item: Dot| me.map_or(ItemRef::in_full(item), |me| ItemRef::new(item, me));
         draft.drain_all(|seq, path, is_back, number| {
@@ -60,7 +60,7 @@ impl<V: Crdt> ListScratch<V> {
             );
         });
         self.values.drain(|item, scratch| {
-            V::drain(scratch, |seq, entry| {
+            V::drain_as(scratch, in_runs, |seq, entry| {
                 out(seq, ListEntry(Kind::Content { item: reference(item), entry }));
             });
         });

@@ -22,7 +22,7 @@ pub use entry::{ListEntry, ListSlot};
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{Spot, Writer, key_of};
-use crate::view::{At, Change, Crdt, LocalDot, Look, Renames, Reset, Rights, Tx};
+use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Tx};
 use entry::{ItemRef, Kind, Part, Place};
 use items::{Item, Items};
 
@@ -191,6 +191,7 @@ impl<V: Crdt> Crdt for List<V> {
     type Editor<'a> = ListEditor<'a, V>;
 
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
+    const HAS_RUNS: bool = V::HAS_RUNS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ListEntry(entry): Self::Entry) -> Self::Slot {
         let own = at.ids().dot(dot);
@@ -256,6 +257,61 @@ impl<V: Crdt> Crdt for List<V> {
         })
     }
 
+    fn is_same_slot(one: Self::Slot, other: Self::Slot) -> bool {
+        let (Part::Content(inner), Part::Content(next)) = (one.part, other.part) else { return false };
+        one.item == other.item && V::is_same_slot(inner, next)
+    }
+
+    fn joins(ListEntry(one): &Self::Entry, ListEntry(next): &Self::Entry) -> bool {
+        match (one, next) {
+            (Kind::Content { item, entry }, Kind::Content { item: other, entry: next }) => {
+                item == other && V::joins(entry, next)
+            }
+            _ => false,
+        }
+    }
+
+    fn take_in_run(
+        &mut self,
+        at: &mut At<'_>,
+        first: LocalDot,
+        run: &mut dyn Iterator<Item = &Self::Entry>,
+    ) -> Self::Slot {
+        let mut run = run.peekable();
+        let item = run.peek().expect("a run has an entry").item(at.ids().dot(first));
+        let item = self.items.all.head_or_default(item);
+        let entries = &mut run.filter_map(ListEntry::content);
+        let slot = self.change(item, at, |value, at| value.take_in_run(at, first, entries));
+        self.items.settle(item);
+        ListSlot { item, part: Part::Content(slot) }
+    }
+
+    fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: Self::Slot) {
+        let Part::Content(inner) = slot.part else { return self.take_out(at, first, slot) };
+        self.change(slot.item, at, |value, at| value.take_out_run(at, first, count, inner));
+        self.items.settle(slot.item);
+    }
+
+    fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: Self::Slot) -> Option<Self::Entry> {
+        let Part::Content(inner) = slot.part else { return None };
+        let (item, Item { value, .. }) = self.items.all.get(slot.item);
+        let entry = value.run_entry(self.look(at, slot.item), first, count, inner)?;
+        Some(ListEntry(Kind::Content { item: ItemRef::new(*item, at.ids().id(first.replica())), entry }))
+    }
+
+    fn positioned(ListEntry(entry): &Self::Entry) -> Option<Positioned<'_>> {
+        let (place, shows) = match entry {
+            Kind::Insertion(place) => (place, true),
+            Kind::Move { to, .. } => (to, false),
+            Kind::Content { entry, .. } => return V::positioned(entry),
+        };
+        Some(Positioned { characters: None, shows, depth: place.path.depth() })
+    }
+
+    fn characters_mut(ListEntry(entry): &mut Self::Entry) -> Option<&mut Characters> {
+        if let Kind::Content { entry, .. } = entry { V::characters_mut(entry) } else { None }
+    }
+
     fn siblings(&self, dot: LocalDot, ListSlot { item, part }: Self::Slot, each: &mut dyn FnMut(LocalDot)) {
         match part {
             Part::Content(slot) => self.items.all.get(item).1.value.siblings(dot, slot, each),
@@ -319,7 +375,11 @@ impl<V: Crdt> Crdt for List<V> {
     }
 
     fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry)) {
-        scratch.drain(out);
+        Self::drain_as(scratch, false, out);
+    }
+
+    fn drain_as(scratch: &mut Self::Scratch, in_runs: bool, out: impl FnMut(u64, Self::Entry)) {
+        scratch.drain(in_runs, out);
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {

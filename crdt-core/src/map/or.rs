@@ -8,7 +8,10 @@ use core::hash::Hash;
 
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
-use crate::view::{At, Change, Crdt, Frozen, Keyed, LocalDot, Look, Renames, Reset, Rights, Tx, Unknown};
+use crate::view::{
+    At, Change, Characters, Crdt, Frozen, Keyed, LocalDot, Look, Positioned, Renames, Reset, Rights, Tx,
+    Unknown,
+};
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
 ///
@@ -276,6 +279,19 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         value.run_at(at, first, count, inner, &mut |entry| each((key.clone(), entry)));
     }
 
+    fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: Self::Slot) -> Option<Self::Entry> {
+        let (key, value, at) = self.value(at, slot.0);
+        value.run_entry(at, first, count, slot.1).map(|entry| (key.clone(), entry))
+    }
+
+    fn positioned((_, entry): &Self::Entry) -> Option<Positioned<'_>> {
+        V::positioned(entry)
+    }
+
+    fn characters_mut((_, entry): &mut Self::Entry) -> Option<&mut Characters> {
+        V::characters_mut(entry)
+    }
+
     fn siblings(&self, dot: LocalDot, (slot, inner): Self::Slot, each: &mut dyn FnMut(LocalDot)) {
         self.values.get(slot).1.siblings(dot, inner, each);
     }
@@ -313,11 +329,15 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         self.values.heads().for_each(|(_, _, value)| value.tombstones(each));
     }
 
-    fn drain(scratch: &mut Self::Scratch, mut out: impl FnMut(u64, Self::Entry)) {
+    fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry)) {
+        Self::drain_as(scratch, false, out);
+    }
+
+    fn drain_as(scratch: &mut Self::Scratch, in_runs: bool, mut out: impl FnMut(u64, Self::Entry)) {
         scratch.drain(|key, scratch| {
             // The last entry gets the key itself, so that a single one needs no copy.
             let mut last = None;
-            V::drain(scratch, |seq, entry| {
+            V::drain_as(scratch, in_runs, |seq, entry| {
                 if let Some((seq, entry)) = last.replace((seq, entry)) {
                     out(seq, (key.clone(), entry));
                 }

@@ -40,6 +40,7 @@ pub(crate) use path::{OWN, Path, Step};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::view::LocalDot;
+use crate::view::runs::bytes_of;
 
 /// The number of removals that are kept as hints.
 const REMOVED: usize = 4;
@@ -134,9 +135,9 @@ impl Sequence {
                 Some(Side::Inside(room)) => room.max(1),
                 _ => piece.len,
             };
-            let len = room.min(order::AT_ONCE);
-            let end = text.char_indices().nth(len as usize).map_or(text.len(), |(end, _)| end);
-            let (part, rest) = text.split_at(end);
+            let is_ascii = text.as_bytes().get(..4 * order::AT_ONCE as usize).is_some_and(<[u8]>::is_ascii);
+            let len = room.min(piece.len).min(if is_ascii { 4 * order::AT_ONCE } else { order::AT_ONCE });
+            let (part, rest) = text.split_at(bytes_of(text, len.into()));
             self.order.insert(gap, Piece { len, ..piece }, part.as_bytes());
             (piece, text) = (piece.from(len), rest);
         }

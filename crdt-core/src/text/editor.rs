@@ -9,7 +9,7 @@ use core::ops::RangeBounds;
 use super::{Anchor, Near, Side, TextEntry, append, bounds, check};
 use crate::few::Few;
 use crate::sequence::{Draft, Part, Sequence};
-use crate::view::Tx;
+use crate::view::{Characters, Tx};
 
 /// The changes of an edit of a [`Text`](super::Text) so far.
 #[derive(Default)]
@@ -27,18 +27,22 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// Adds new characters. `insert` chooses their positions. Returns the number of the first dot, and
-    /// whether the numbers descend.
+    /// Adds new characters. `insert` gets all characters of the edit and the index of the first new one, and chooses
+    /// their positions. Returns the number of the first dot, and whether the numbers descend.
     pub(super) fn add(
         &mut self,
         text: &str,
-        insert: impl FnOnce(&mut Draft, usize) -> (u64, bool),
+        insert: impl FnOnce(&mut Draft, &[char], usize) -> (u64, bool),
     ) -> (u64, bool) {
         let old = self.characters.len();
         self.characters.reserve(text.len());
-        text.chars().for_each(|character| self.characters.push(character));
-        self.has_wide |= text.bytes().any(|byte| byte >= 0xf0);
-        let (first, is_back) = insert(&mut self.draft, self.characters.len() - old);
+        if text.len() > 4 {
+            self.characters.many().extend(text.chars());
+        } else {
+            self.characters.extend(text.chars());
+        }
+        self.has_wide |= !text.is_ascii() && text.bytes().any(|byte| byte >= 0xf0);
+        let (first, is_back) = insert(&mut self.draft, &self.characters, old);
         if is_back {
             self.characters[old..].reverse();
         }
@@ -47,11 +51,30 @@ impl Changes {
 }
 
 impl TextScratch {
-    pub(super) fn drain(&mut self, mut out: impl FnMut(u64, TextEntry)) {
+    /// Calls `out` with the new entries: one for each run of characters, or else one for each character.
+    pub(super) fn drain(&mut self, in_runs: bool, mut out: impl FnMut(u64, TextEntry)) {
         let Changes { draft, characters, .. } = self.changes.get_mut();
         let near = draft.only_place().map_or(Near::UNKNOWN, Near::new);
-        draft.drain(|seq, path, is_back, number| {
-            out(seq, TextEntry { path, character: characters[number], is_back, near });
+        draft.drain(|seq, path, is_back, numbers| {
+            let characters = match &characters[numbers] {
+                [one] => Characters::one(*one),
+                run if in_runs => Characters::new(run.iter().collect(), run.len() as u64),
+                run => {
+                    for (seq, one) in (seq..).zip(run) {
+                        out(
+                            seq,
+                            TextEntry {
+                                path: path.clone(),
+                                characters: Characters::one(*one),
+                                is_back,
+                                near,
+                            },
+                        );
+                    }
+                    return;
+                }
+            };
+            out(seq, TextEntry { path, characters, is_back, near });
         });
     }
 }
@@ -88,7 +111,9 @@ impl<'a> TextEditor<'a> {
     fn insert_in(&self, at: usize, text: &str) {
         if !text.is_empty() {
             self.change(at, at, |changes| {
-                _ = changes.add(text, |draft, len| draft.insert(self.base, self.tx, at, len));
+                _ = changes.add(text, |draft, characters, from| {
+                    draft.insert(self.base, self.tx, at, characters.len() - from)
+                });
             });
         }
     }

@@ -22,7 +22,7 @@ pub use editor::{TextEditor, TextScratch};
 use crate::clock::Stamp;
 use crate::dot::Dot;
 use crate::sequence::{EMPTY, Path, Piece, Sequence, Writer};
-use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
+use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Reset, Tx};
 
 /// A text that every replica can edit at any character.
 ///
@@ -59,8 +59,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 ///
 /// # Cost
 /// An edit costs a logarithm of the text. A removed character leaves nothing behind except its dot in the causal
-/// context. Each character is an entry of its own, so a decoder needs
-/// [`max_entries`](crate::codec::Limits::max_entries) for long texts, by default 1,048,576.
+/// context.
 ///
 /// Text that is inserted in the middle of the last insertion, again and again, takes a few bytes more each time.
 /// In an [`OrMap`](crate::OrMap) a key without text is absent. A struct with a flag keeps it.
@@ -199,14 +198,15 @@ impl serde::Serialize for Text {
 #[derive(Clone)]
 pub struct TextEntry {
     path: Path,
-    character: char,
+    /// One character, except within deltas, where an entry can stand for a run.
+    characters: Characters,
     /// Whether the key is the negative number of the dot.
     is_back: bool,
     /// The index at which the writer inserted the character, if it is known here. It saves a search, and is not sent.
     near: Near,
 }
 
-/// An index of up to 24 bits, so that an entry takes three words. Larger indices are [`Near::UNKNOWN`].
+/// An index of up to 24 bits. Larger indices are [`Near::UNKNOWN`].
 #[derive(Clone, Copy)]
 struct Near([u8; 3]);
 
@@ -228,13 +228,13 @@ impl TextEntry {
     /// Returns the character.
     #[must_use]
     pub const fn character(&self) -> char {
-        self.character
+        self.characters.single().expect("only deltas have runs, and they show single characters")
     }
 }
 
 impl PartialEq for TextEntry {
     fn eq(&self, other: &Self) -> bool {
-        (self.character, self.is_back, &self.path) == (other.character, other.is_back, &other.path)
+        (&self.characters, self.is_back, &self.path) == (&other.characters, other.is_back, &other.path)
     }
 }
 
@@ -242,13 +242,13 @@ impl Eq for TextEntry {}
 
 impl Hash for TextEntry {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.character, self.is_back, &self.path).hash(state);
+        (&self.characters, self.is_back, &self.path).hash(state);
     }
 }
 
 impl fmt::Debug for TextEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.character.fmt(f)
+        self.characters.fmt(f)
     }
 }
 
@@ -276,12 +276,30 @@ impl TextSlot {
 }
 
 impl Text {
-    /// Inserts characters with consecutive dots. `text` has them in the order of their keys.
+    /// Inserts characters with consecutive dots. `text` has them in that order.
     fn put(&mut self, at: &At<'_>, first: LocalDot, entry: &TextEntry, text: &str) -> TextSlot {
+        let reversed: String;
+        let text = if entry.is_back && text.len() > 1 {
+            reversed = text.chars().rev().collect();
+            &reversed
+        } else {
+            text
+        };
         let sequence = self.sequence.get_or_insert_with(|| Box::new(Sequence::EMPTY));
         let writer = Writer { place: first.replica(), id: at.ids().id(first.replica()) };
         let place = (&entry.path, entry.is_back, entry.near.index());
         TextSlot::new(sequence.write(writer, place, first, text), entry.is_back)
+    }
+
+    /// Returns the entry of `count` characters with consecutive dots.
+    fn copy(&self, first: LocalDot, count: u64, slot: TextSlot) -> TextEntry {
+        let (path, is_back) = (self.sequence().nodes().path(slot.branch >> 1), slot.is_back());
+        let mut text = String::with_capacity(count as usize);
+        self.sequence().read_run(slot.piece(first, count), &mut text);
+        if is_back {
+            text = text.chars().rev().collect();
+        }
+        TextEntry { path, characters: Characters::new(text, count), is_back, near: Near::UNKNOWN }
     }
 }
 
@@ -299,7 +317,7 @@ impl Crdt for Text {
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &TextEntry) -> TextSlot {
-        self.put(at, dot, entry, entry.character.encode_utf8(&mut [0; 4]))
+        self.put(at, dot, entry, entry.characters.as_str(&mut [0; 4]))
     }
 
     fn take_out(&mut self, _at: &mut At<'_>, dot: LocalDot, slot: TextSlot) {
@@ -309,11 +327,7 @@ impl Crdt for Text {
     }
 
     fn entry_at(&self, _at: Look<'_>, dot: LocalDot, slot: TextSlot) -> TextEntry {
-        let path = self.sequence().nodes().path(slot.branch >> 1);
-        let mut text = String::new();
-        self.sequence().read_run(slot.piece(dot, 1), &mut text);
-        let character = text.chars().next().expect("every element has a character");
-        TextEntry { path, character, is_back: slot.is_back(), near: Near::UNKNOWN }
+        self.copy(dot, 1, slot)
     }
 
     fn is_same_slot(one: TextSlot, other: TextSlot) -> bool {
@@ -322,7 +336,8 @@ impl Crdt for Text {
 
     #[inline]
     fn joins(one: &TextEntry, next: &TextEntry) -> bool {
-        one.is_back == next.is_back && one.path == next.path
+        let are_single = one.characters.len() == 1 && next.characters.len() == 1;
+        are_single && one.is_back == next.is_back && one.path == next.path
     }
 
     fn take_in_run(
@@ -333,10 +348,7 @@ impl Crdt for Text {
     ) -> TextSlot {
         let mut run = run.peekable();
         let entry = *run.peek().expect("a run has an entry");
-        let text: String = run.map(|entry| entry.character).collect();
-        if entry.is_back {
-            return self.put(at, first, entry, &text.chars().rev().collect::<String>());
-        }
+        let text: String = run.map(TextEntry::character).collect();
         self.put(at, first, entry, &text)
     }
 
@@ -354,17 +366,23 @@ impl Crdt for Text {
         slot: TextSlot,
         each: &mut dyn FnMut(TextEntry),
     ) {
-        let path = self.sequence().nodes().path(slot.branch >> 1);
-        let is_back = slot.is_back();
-        let mut text = String::with_capacity(count as usize);
-        self.sequence().read_run(slot.piece(first, count), &mut text);
-        let mut add =
-            |character| each(TextEntry { path: path.clone(), character, is_back, near: Near::UNKNOWN });
-        if is_back {
-            text.chars().rev().for_each(&mut add);
-        } else {
-            text.chars().for_each(&mut add);
+        let run = self.copy(first, count, slot);
+        for character in run.characters.as_str(&mut [0; 4]).chars() {
+            each(TextEntry { path: run.path.clone(), characters: Characters::one(character), ..run });
         }
+    }
+
+    fn run_entry(&self, _at: Look<'_>, first: LocalDot, count: u64, slot: TextSlot) -> Option<TextEntry> {
+        Some(self.copy(first, count, slot))
+    }
+
+    #[inline]
+    fn positioned(entry: &TextEntry) -> Option<Positioned<'_>> {
+        Some(Positioned { characters: Some(&entry.characters), shows: true, depth: entry.path.depth() })
+    }
+
+    fn characters_mut(entry: &mut TextEntry) -> Option<&mut Characters> {
+        Some(&mut entry.characters)
     }
 
     fn siblings(&self, dot: LocalDot, _slot: TextSlot, each: &mut dyn FnMut(LocalDot)) {
@@ -396,7 +414,11 @@ impl Crdt for Text {
     }
 
     fn drain(scratch: &mut TextScratch, out: impl FnMut(u64, TextEntry)) {
-        scratch.drain(out);
+        scratch.drain(false, out);
+    }
+
+    fn drain_as(scratch: &mut TextScratch, in_runs: bool, out: impl FnMut(u64, TextEntry)) {
+        scratch.drain(in_runs, out);
     }
 
     fn take_back(editor: &TextEditor<'_>, change: &Change<'_, Self>) {

@@ -57,7 +57,8 @@ fn compare((one, key, id): &Plain, (two, other_key, other_id): &Plain) -> Orderi
 }
 
 fn expected(entries: &BTreeMap<Dot, TextEntry>) -> String {
-    let mut all: Vec<_> = entries.iter().map(|(dot, entry)| (plain(*dot, entry), entry.character)).collect();
+    let mut all: Vec<_> =
+        entries.iter().map(|(dot, entry)| (plain(*dot, entry), entry.character())).collect();
     all.sort_by(|(one, _), (two, _)| compare(one, two));
     all.into_iter().map(|(_, character)| character).collect()
 }

@@ -6,7 +6,7 @@ use super::{Near, Text, TextEntry, TextSlot};
 use crate::codec::{
     DecodeError, EncodeError, NewText, Reader, Shape, Texts, Wire, Writer, decode_path, encode_path,
 };
-use crate::view::At;
+use crate::view::{At, Characters};
 
 impl Wire for Text {
     const SHARES_PATHS: bool = true;
@@ -17,13 +17,13 @@ impl Wire for Text {
 
     fn encode_entry(entry: &TextEntry, out: &mut Writer) -> Result<(), EncodeError> {
         encode_path(&entry.path, entry.is_back, out);
-        out.raw(entry.character.encode_utf8(&mut [0; 4]).as_bytes());
+        out.raw(entry.characters.as_str(&mut [0; 4]).as_bytes());
         Ok(())
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<TextEntry, DecodeError> {
         let (path, is_back) = decode_path(input)?;
-        Ok(TextEntry { path, character: decode_char(input)?, is_back, near: Near::UNKNOWN })
+        Ok(TextEntry { path, characters: Characters::one(decode_char(input)?), is_back, near: Near::UNKNOWN })
     }
 
     const HAS_TEXTS: bool = true;

@@ -8,6 +8,7 @@ use core::hash::Hash;
 
 use super::{Ids, Keyed, LocalDot, Tx};
 use crate::dot::Dot;
+use crate::sort;
 
 /// The part of a change that concerns one value. [`Crdt::take_back`](super::Crdt::take_back) gets it.
 ///
@@ -47,9 +48,13 @@ impl Renames {
         self.names.is_empty()
     }
 
-    pub(crate) fn add(&mut self, old: Dot, new: Dot) {
-        self.names.values_mut().filter(|name| **name == old).for_each(|name| *name = new);
-        self.names.insert(old, new);
+    /// Adds pairs of an old and a new name.
+    pub(crate) fn extend(&mut self, pairs: &[(Dot, Dot)]) {
+        if !pairs.is_empty() {
+            let mut new = sort::map_of(pairs.iter().copied());
+            self.names.values_mut().for_each(|name| *name = new.get(name).copied().unwrap_or(*name));
+            self.names.append(&mut new);
+        }
     }
 }
 
@@ -57,9 +62,21 @@ impl Renames {
 #[derive(Debug, Default)]
 pub(crate) struct Renewed {
     /// Dots of entries.
-    pub(crate) entries: Vec<(Dot, Dot)>,
+    pub(crate) entries: Vec<Renewal>,
     /// Dots that name the items of lists and the runs of counters.
     pub(crate) names: Vec<(Dot, Dot)>,
+}
+
+/// Entries with consecutive dots that have new ones.
+#[derive(Debug)]
+pub(crate) struct Renewal {
+    /// The lowest old dot.
+    pub(crate) old: Dot,
+    /// The lowest new dot.
+    pub(crate) new: Dot,
+    pub(crate) len: u64,
+    /// Whether the lowest old dot has the highest new one.
+    pub(crate) is_reversed: bool,
 }
 
 impl<T> fmt::Debug for Change<'_, T> {
@@ -141,7 +158,12 @@ impl<'a, T> Change<'a, T> {
 
     /// Does the same with whole dots.
     pub(crate) fn renew_dot(&self, old: Dot, new: Dot) {
-        self.names.renewed.borrow_mut().entries.push((old, new));
+        self.renew_run(Renewal { old, new, len: 1, is_reversed: false });
+    }
+
+    /// Does the same for a run of characters.
+    pub(crate) fn renew_run(&self, run: Renewal) {
+        self.names.renewed.borrow_mut().entries.push(run);
     }
 
     /// Records that an item of a list, or a run of a counter, has a new name.

@@ -19,6 +19,7 @@ mod overflow_trees;
 mod pages;
 mod place;
 mod rights;
+pub(crate) mod runs;
 mod siblings;
 mod slab;
 mod table;
@@ -27,13 +28,14 @@ mod tx;
 mod unknown;
 
 pub use change::{Change, Renames};
-pub(crate) use change::{Names, Renewed};
+pub(crate) use change::{Names, Renewal, Renewed};
 pub use frozen::Frozen;
 pub use ids::{Ids, LocalDot};
 pub(crate) use kept::Kept;
 pub use keyed::Keyed;
 pub use place::{Order, Place, PlaceEditor, PlaceScratch};
 pub use rights::Rights;
+pub use runs::{Characters, Positioned};
 pub(crate) use through::{take_back_through, view_through};
 pub use tx::Tx;
 pub(crate) use unknown::Unknown;
@@ -207,6 +209,37 @@ pub trait Crdt: Default + 'static {
         for seq in first.seq()..first.seq() + count {
             each(self.entry_at(at, LocalDot::new(first.replica(), seq), slot));
         }
+    }
+
+    /// Returns one entry for `count` characters with consecutive dots and one slot, if the type has such entries.
+    ///
+    /// A type that overrides this or [`drain_as`](Crdt::drain_as) must override the next two methods too.
+    #[doc(hidden)]
+    fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: Self::Slot) -> Option<Self::Entry> {
+        let _ = (at, first, count, slot);
+        None
+    }
+
+    /// Returns the part of an entry that has a position.
+    #[doc(hidden)]
+    fn positioned(entry: &Self::Entry) -> Option<Positioned<'_>> {
+        let _ = entry;
+        None
+    }
+
+    /// Returns the characters of an entry.
+    #[doc(hidden)]
+    fn characters_mut(entry: &mut Self::Entry) -> Option<&mut Characters> {
+        let _ = entry;
+        None
+    }
+
+    /// Works like [`drain`](Crdt::drain). With `in_runs`, one entry can stand for many characters.
+    #[doc(hidden)]
+    #[inline]
+    fn drain_as(scratch: &mut Self::Scratch, in_runs: bool, out: impl FnMut(u64, Self::Entry)) {
+        let _ = in_runs;
+        Self::drain(scratch, out);
     }
 
     /// Calls `each` for the dot of every entry with the path of `slot`, including the one in `slot`.

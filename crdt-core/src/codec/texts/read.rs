@@ -175,8 +175,8 @@ impl Part<'_> {
 
     fn runs(&self) -> impl Iterator<Item = Run> + '_ {
         self.pieces.iter().map(|piece| {
-            let (first, last) = (piece.key.unsigned_abs(), (piece.end() - 1).unsigned_abs());
-            (self.writer(piece.branch), first.min(last), first.max(last))
+            let (first, last) = piece.seqs();
+            (self.writer(piece.branch), first, last)
         })
     }
 

@@ -129,6 +129,12 @@ impl Piece {
         Spot { branch: self.branch, key: self.key + i64::from(offset) }
     }
 
+    /// Returns the lowest and the highest number of its dots.
+    pub(crate) fn seqs(&self) -> (u64, u64) {
+        let (first, last) = (self.key.unsigned_abs(), (self.end() - 1).unsigned_abs());
+        (first.min(last), first.max(last))
+    }
+
     /// Returns whether `next` continues where this piece ends.
     pub(crate) fn joins(&self, next: &Self) -> bool {
         self.branch == next.branch && self.end() == next.key

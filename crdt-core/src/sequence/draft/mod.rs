@@ -1,8 +1,10 @@
 //! A sequence as an edit sees it: that of the document with the changes so far.
 
+mod undo;
+
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 use core::mem;
+use core::ops::Range;
 
 use super::between::{New, Target};
 use super::branches::{Branches, Nodes, Piece, Spot, Writer};
@@ -10,9 +12,9 @@ use super::cursor::Cursor;
 use super::order::{Around, Order};
 use super::path::{Path, tag_of};
 use super::{Element, REMOVED, Sequence, dot_at};
+use crate::clock::Intervals;
 use crate::dot::ReplicaId;
 use crate::few::Few;
-use crate::sort;
 use crate::view::{LocalDot, Tx};
 
 /// The branch of pieces that stand for a range of the document's elements, with the first index as their key.
@@ -215,38 +217,6 @@ impl Draft {
         }
     }
 
-    /// Returns whether nothing is between two removed elements, neither present ones nor others of `old`.
-    pub(crate) fn is_next(&self, base: &Sequence, (one, next): (Spot, Spot), old: &[Spot]) -> bool {
-        let nodes = self.nodes(base);
-        let after = old.partition_point(|spot| nodes.compare(*spot, one).is_le());
-        old.get(after) == Some(&next) && self.find_spot(base, one).0 == self.find_spot(base, next).0
-    }
-
-    /// Inserts new elements in place of removed ones, of which `last` is the last one. They come before all
-    /// positions in `old` that are after it. The draft is ready for use.
-    pub(crate) fn insert_again(
-        &mut self,
-        base: &Sequence,
-        tx: &Tx<'_>,
-        (last, old): (Spot, &[Spot]),
-        len: usize,
-    ) -> (u64, bool) {
-        let seq = tx.mint_run(len as u64);
-        let gap = self.order().gap(self.find_spot(base, last).0);
-        let right = self.resolve(base, self.order().around(gap)).right;
-        let nodes = self.nodes(base);
-        let next = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
-        let right = right.into_iter().chain(next).min_by(|one, two| nodes.compare(*one, *two));
-        let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        let target = nodes.between(Around { left: Some(last), right }, || None, new);
-        let piece = self.piece_at(base, tx, target, new);
-        if let Seen::Parts(order) = &mut self.seen {
-            order.insert(gap, piece, &[]);
-        }
-        self.cursor = None;
-        (seq, piece.key < 0)
-    }
-
     /// Makes a piece of new elements, with its branch.
     fn piece_at(&mut self, base: &Sequence, tx: &Tx<'_>, Target { link, key }: Target, new: New) -> Piece {
         let writer = Writer { place: tx.me(), id: tx.replica() };
@@ -384,17 +354,6 @@ impl Draft {
         self.find_spot(base, spot)
     }
 
-    /// Finds the positions of elements that may have been removed.
-    pub(crate) fn locate(&mut self, base: &Sequence, elements: impl Iterator<Item = Element>) -> Vec<Spot> {
-        elements.map(|element| element.locate(&mut self.branches, &base.branches)).collect()
-    }
-
-    /// Sorts positions.
-    pub(crate) fn sort(&self, base: &Sequence, spots: &mut [Spot]) {
-        let nodes = self.nodes(base);
-        sort::stable_by(spots, |one, two| nodes.compare(*one, *two));
-    }
-
     /// Returns the number among the new elements of the one whose dot has this number.
     pub(crate) fn number(&self, seq: u64) -> Option<usize> {
         let run = self.runs.get(self.runs.partition_point(|run| run.seq <= seq).checked_sub(1)?)?;
@@ -424,24 +383,25 @@ impl Draft {
         (low, low < self.len() && self.at(base, low) == spot)
     }
 
-    /// Calls `out` for each new element that is still there, ascending by dot: see [`drain_all`](Draft::drain_all).
-    pub(crate) fn drain(&mut self, mut out: impl FnMut(u64, Path, bool, usize)) {
-        let order = match mem::replace(&mut self.seen, Seen::All) {
-            Seen::Parts(order) => order,
-            _ => return self.drain_all(out),
+    /// Calls `out` for each run of new elements that are still there, ascending by dot: with the number of the first
+    /// dot, the path, whether the keys are negative, and their numbers among the new elements.
+    pub(crate) fn drain(&mut self, mut out: impl FnMut(u64, Path, bool, Range<usize>)) {
+        let Seen::Parts(order) = mem::replace(&mut self.seen, Seen::All) else {
+            return self
+                .runs
+                .drain(|run| out(run.seq, run.path, run.is_back, run.number..run.number + run.len));
         };
-        let new = order.pieces().filter(|piece| piece.branch != BASE);
-        let seqs = |piece: Piece| {
-            let (first, last) = (piece.key.unsigned_abs(), (piece.end() - 1).unsigned_abs());
-            (first.min(last), first.max(last))
-        };
-        let mut live: Vec<(u64, u64)> = new.map(seqs).collect();
-        sort::ascending(&mut live);
-        let mut live = live.into_iter().peekable();
-        self.drain_all(|seq, path, is_back, number| {
-            while live.next_if(|(_, last)| *last < seq).is_some() {}
-            if live.peek().is_some_and(|(first, _)| *first <= seq) {
-                out(seq, path, is_back, number);
+        let mut live = Intervals::default();
+        for piece in order.pieces().filter(|piece| piece.branch != BASE) {
+            let (first, last) = piece.seqs();
+            live.insert_range(first, last);
+        }
+        self.runs.drain(|Run { seq, number, len, is_back, path, .. }| {
+            let end = seq + len as u64 - 1;
+            for (first, last) in live.overlapping(seq, end) {
+                let (first, last) = (first.max(seq), last.min(end));
+                let from = number + (first - seq) as usize;
+                out(first, path.clone(), is_back, from..from + (last - first) as usize + 1);
             }
         });
     }

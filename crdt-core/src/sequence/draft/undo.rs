@@ -1,0 +1,145 @@
+//! The places of elements that an undo removes or brings back.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::{BASE, Draft, Seen};
+use crate::sequence::between::New;
+use crate::sequence::branches::{Nodes, Piece, Side, Spot};
+use crate::sequence::order::Around;
+use crate::sequence::path::tag_of;
+use crate::sequence::{Element, Sequence};
+use crate::sort;
+use crate::view::Tx;
+
+/// Removed elements with nothing else between them.
+pub(crate) struct Stretch {
+    /// Their indices in the sequence of removed elements.
+    pub(crate) range: Range<usize>,
+    pub(crate) last: Spot,
+    /// The next element that a further undo will bring back.
+    pub(crate) limit: Option<Spot>,
+    /// The number of present elements before them.
+    index: usize,
+}
+
+/// The draft is ready for use in all these methods.
+impl Draft {
+    /// Inserts new elements in place of removed ones, of which `last` is the last one. They come before all
+    /// positions in `old` that are after it.
+    pub(crate) fn insert_again(
+        &mut self,
+        base: &Sequence,
+        tx: &Tx<'_>,
+        (last, old): (Spot, &[Spot]),
+        len: usize,
+    ) -> (u64, bool) {
+        let seq = tx.mint_run(len as u64);
+        let gap = self.order().gap(self.find_spot(base, last).0);
+        let right = self.resolve(base, self.order().around(gap)).right;
+        let nodes = self.nodes(base);
+        let next = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
+        let right = right.into_iter().chain(next).min_by(|one, two| nodes.compare(*one, *two));
+        let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
+        let target = nodes.between(Around { left: Some(last), right }, || None, new);
+        let piece = self.piece_at(base, tx, target, new);
+        if let Seen::Parts(order) = &mut self.seen {
+            order.insert(gap, piece, &[]);
+        }
+        self.cursor = None;
+        (seq, piece.key < 0)
+    }
+
+    /// Finds the positions of elements that may have been removed.
+    pub(crate) fn locate(&mut self, base: &Sequence, elements: impl Iterator<Item = Element>) -> Vec<Spot> {
+        elements.map(|element| element.locate(&mut self.branches, &base.branches)).collect()
+    }
+
+    /// Sorts positions.
+    pub(crate) fn sort(&self, base: &Sequence, spots: &mut [Spot]) {
+        let nodes = self.nodes(base);
+        sort::stable_by(spots, |one, two| nodes.compare(*one, *two));
+    }
+
+    /// Returns the pieces of another sequence at their positions in this one.
+    fn locate_pieces(&mut self, base: &Sequence, other: &Sequence) -> Vec<Piece> {
+        let locate = |piece: Piece| {
+            let element = Element::new(other.nodes(), piece.at(0));
+            Piece { branch: element.locate(&mut self.branches, &base.branches).branch, ..piece }
+        };
+        other.order.pieces().map(locate).collect()
+    }
+
+    /// Returns the ranges of indices that have elements of another sequence, ascending.
+    pub(crate) fn ranges_of(&mut self, base: &Sequence, other: &Sequence) -> Vec<Range<usize>> {
+        let mut ranges: Vec<Range<usize>> = Vec::new();
+        for mut rest in self.locate_pieces(base, other) {
+            while rest.len > 0 {
+                let (index, is_there) = self.find_spot(base, rest.at(0));
+                let Some(next) = self.piece_from(base, index) else { break };
+                let len = if is_there {
+                    next.len.min(rest.len)
+                } else {
+                    before(self.nodes(base), next.at(0), &rest)
+                };
+                match ranges.last_mut() {
+                    Some(last) if is_there && last.end == index => last.end += len as usize,
+                    _ => ranges.extend(is_there.then_some(index..index + len as usize)),
+                }
+                rest = rest.from(len);
+            }
+        }
+        ranges
+    }
+
+    /// Divides removed elements where present ones, or those of `waiting`, stand between them.
+    pub(crate) fn stretches(
+        &mut self,
+        base: &Sequence,
+        removed: &Sequence,
+        waiting: &Sequence,
+    ) -> Vec<Stretch> {
+        let (pieces, waiting) = (self.locate_pieces(base, removed), self.locate_pieces(base, waiting));
+        let (nodes, mut stretches) = (self.nodes(base), Vec::<Stretch>::new());
+        for mut rest in pieces {
+            while rest.len > 0 {
+                let (index, limit) =
+                    (self.find_spot(base, rest.at(0)).0, next_after(nodes, &waiting, rest.at(0)));
+                let others = self.piece_from(base, index).map(|next| next.at(0)).into_iter().chain(limit);
+                let len = others.map(|other| before(nodes, other, &rest)).min().unwrap_or(rest.len);
+                let (from, last) =
+                    (stretches.last().map_or(0, |stretch| stretch.range.end), rest.at(len - 1));
+                match stretches.last_mut() {
+                    Some(stretch) if (stretch.index, stretch.limit) == (index, limit) => {
+                        (stretch.range.end, stretch.last) = (from + len as usize, last);
+                    }
+                    _ => stretches.push(Stretch { range: from..from + len as usize, last, limit, index }),
+                }
+                rest = rest.from(len);
+            }
+        }
+        stretches
+    }
+
+    /// Returns a piece that begins with the element at an index.
+    fn piece_from(&self, base: &Sequence, index: usize) -> Option<Piece> {
+        let piece = self.order().pieces_from(self.order().gap(index)).next()?;
+        if piece.branch != BASE {
+            return Some(piece);
+        }
+        base.order.pieces_in(piece.key as usize, piece.end() as usize).next()
+    }
+}
+
+/// Returns how many elements of a piece are before a position that comes after the first one.
+fn before(nodes: Nodes<'_>, spot: Spot, piece: &Piece) -> u32 {
+    if let Side::Inside(count) = nodes.side(spot, piece) { count.max(1) } else { piece.len }
+}
+
+/// Returns the first element after a position, among pieces in their order.
+fn next_after(nodes: Nodes<'_>, pieces: &[Piece], spot: Spot) -> Option<Spot> {
+    let piece =
+        pieces.get(pieces.partition_point(|piece| nodes.compare(piece.at(piece.len - 1), spot).is_le()))?;
+    let Side::Inside(count) = nodes.side(spot, piece) else { return Some(piece.at(0)) };
+    Some(piece.at(count + u32::from(piece.at(count) == spot)))
+}

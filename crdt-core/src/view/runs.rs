@@ -1,0 +1,144 @@
+//! Entries that stand for a run of characters with consecutive dots.
+//!
+//! A run is a shortcut (I43). Only the containers of this crate pass one on, so other types see single characters.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::fmt;
+
+use super::Crdt;
+use crate::clock::Intervals;
+use crate::dot::Dot;
+
+/// The characters of one entry, in the order of their dots.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Characters(Content);
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Content {
+    One(char),
+    /// More than one, with their number.
+    Run(Arc<(String, u64)>),
+}
+
+/// An entry that has a position in a text or a list.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Positioned<'a> {
+    /// `None` for the place of a list item.
+    pub(crate) characters: Option<&'a Characters>,
+    /// Whether a view with only this entry shows something.
+    pub(crate) shows: bool,
+    /// The number of steps in its path.
+    #[cfg_attr(not(feature = "codec"), expect(dead_code, reason = "it selects the format"))]
+    pub(crate) depth: usize,
+}
+
+impl Characters {
+    pub(crate) const fn one(character: char) -> Self {
+        Self(Content::One(character))
+    }
+
+    /// Takes a text of `len` characters, at least one.
+    pub(crate) fn new(text: String, len: u64) -> Self {
+        match text.chars().next() {
+            Some(character) if len == 1 => Self::one(character),
+            _ => Self(Content::Run(Arc::new((text, len)))),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn len(&self) -> u64 {
+        match &self.0 {
+            Content::One(_) => 1,
+            Content::Run(run) => run.1,
+        }
+    }
+
+    /// Returns the character, or `None` for a run.
+    pub(crate) const fn single(&self) -> Option<char> {
+        if let Content::One(character) = self.0 { Some(character) } else { None }
+    }
+
+    #[inline]
+    pub(crate) fn as_str<'a>(&'a self, room: &'a mut [u8; 4]) -> &'a str {
+        match &self.0 {
+            Content::One(character) => character.encode_utf8(room),
+            Content::Run(run) => &run.0,
+        }
+    }
+}
+
+impl fmt::Debug for Characters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Content::One(character) => character.fmt(f),
+            Content::Run(run) => run.0.fmt(f),
+        }
+    }
+}
+
+/// Returns the number of dots of an entry.
+#[inline]
+pub(crate) fn span<T: Crdt>(entry: &T::Entry) -> u64 {
+    if !T::HAS_RUNS {
+        return 1;
+    }
+    T::positioned(entry).and_then(|found| found.characters).map_or(1, Characters::len)
+}
+
+/// Returns the number of the last dot of an entry.
+#[inline]
+pub(crate) fn last_seq<T: Crdt>((dot, entry): &(Dot, T::Entry)) -> u64 {
+    dot.seq + (span::<T>(entry) - 1)
+}
+
+/// Calls `each` with the parts of an entry that have these ranges of numbers. They ascend, and lie within the entry.
+pub(crate) fn cut<T: Crdt>(
+    (dot, entry): &(Dot, T::Entry),
+    ranges: &mut dyn Iterator<Item = (u64, u64)>,
+    each: &mut dyn FnMut((Dot, T::Entry)),
+) {
+    let characters = T::positioned(entry).and_then(|found| found.characters);
+    let Some(Characters(Content::Run(run))) = characters.filter(|_| T::HAS_RUNS) else {
+        return ranges.for_each(|_| each((*dot, entry.clone())));
+    };
+    let (mut rest, mut next) = (run.0.as_str(), dot.seq);
+    for (first, last) in ranges {
+        let len = last - first + 1;
+        let mut part = entry.clone();
+        if let Some(characters) = T::characters_mut(&mut part).filter(|_| len < run.1) {
+            rest = &rest[bytes_of(rest, first - next)..];
+            let (text, after) = rest.split_at(bytes_of(rest, len));
+            *characters = Characters::new(text.into(), len);
+            (rest, next) = (after, last + 1);
+        }
+        each((Dot::new(dot.replica, first), part));
+    }
+}
+
+/// Calls `each` with the parts of an entry whose numbers are not among these.
+pub(crate) fn cut_out<T: Crdt>(
+    entry: (Dot, T::Entry),
+    seqs: Option<&Intervals>,
+    each: &mut dyn FnMut((Dot, T::Entry)),
+) {
+    let (first, last) = (entry.0.seq, last_seq::<T>(&entry));
+    match seqs {
+        Some(seqs) if seqs.covers(first, last) => {}
+        Some(seqs) if first < last => {
+            cut::<T>(&entry, &mut Intervals::from_run(first, last).difference(seqs).iter(), each);
+        }
+        _ => each(entry),
+    }
+}
+
+/// Returns how many bytes the first characters of a text have.
+pub(crate) fn bytes_of(text: &str, characters: u64) -> usize {
+    let characters = usize::try_from(characters).unwrap_or(usize::MAX);
+    if text.as_bytes().get(..characters).is_some_and(<[u8]>::is_ascii) {
+        return characters;
+    }
+    text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at)
+}
