@@ -99,7 +99,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         let item = self.with(|places| {
             let len = places.draft.len();
             assert!(at <= len, "index {at} is out of range for a list of {len} items");
-            let (seq, _) = places.draft.insert(self.sequence(), self.tx, at, 1);
+            let (seq, _) = places.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
             let item = Dot::new(self.tx.replica(), seq);
             places.add(item, None);
             item
@@ -152,7 +152,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
                 return;
             }
             places.draft.remove(self.sequence(), from, from + 1, |_, _| ());
-            self.place(places, item, |draft| draft.insert(self.sequence(), self.tx, to, 1));
+            self.place(places, item, |draft| draft.insert(self.sequence(), self.tx, (to, 1), &[]));
         });
     }
 

@@ -1,7 +1,15 @@
 //! Chooses the position of a new element.
+//!
+//! The rules have two aims. Concurrent words at one place must not mix, and paths must stay short. They can change
+//! without a new format (I32).
 
 use super::branches::{DEEP, END, Link, Nodes, ROOT, START, Spot};
 use super::order::Around;
+
+/// Branches at a border alternate at depths that are multiples of this.
+const PERIOD: u32 = 32;
+/// The distance between the ranks of the two sides of a border.
+const ROOM: i32 = 1 << 30;
 
 /// A new element, or several with consecutive numbers.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +28,24 @@ pub(crate) struct Target {
     pub(crate) key: i64,
 }
 
+/// The kind of an insertion.
+#[derive(Clone, Copy)]
+pub(crate) enum Insertion<'a> {
+    /// New elements. The function returns for the left and the right side whether they continue a word there.
+    Fresh(&'a dyn Fn() -> [bool; 2]),
+    /// Elements that an undo brings back. They must stand directly behind the left neighbour (I41).
+    Restored,
+}
+
+/// The rules for one insertion.
+#[derive(Clone, Copy)]
+struct Rules {
+    owner: u32,
+    is_fresh: bool,
+    /// For each side, the depth from which on the writer avoids a further level.
+    deep: [u32; 2],
+}
+
 impl Nodes<'_> {
     /// Finds a position between two neighbours. Nothing else limits it.
     ///
@@ -27,89 +53,172 @@ impl Nodes<'_> {
     /// corrected word comes before text that another replica adds behind the old word.
     pub(crate) fn between(
         &self,
-        Around { left, right }: Around,
+        around: Around,
         removed: impl FnOnce() -> Option<Spot>,
         new: New,
+        insertion: Insertion<'_>,
     ) -> Target {
-        let first = new.seq;
-        let last = new.seq + new.len - 1;
-        let is_after = |spot| left.is_none_or(|left| self.compare(left, spot).is_lt());
-        let is_before = |spot| right.is_none_or(|right| self.compare(spot, right).is_lt());
-        // 1. Continue a branch of this writer. If the branch is deep, prefer the one nearest to the root.
-        if let Some(left) = left {
-            let (mut branch, mut found) = (self.main(left.branch), None);
-            let goes_on = |branch, found: Option<_>| found.is_none() || self.depth(branch) >= DEEP;
-            while branch != ROOT && goes_on(branch, found) && is_before(Spot { branch, key: last }) {
-                if self.link(branch).owner == new.owner && is_after(Spot { branch, key: first }) {
-                    found = Some(Target { link: self.link(branch), key: first });
-                }
-                if self.depth(branch) < DEEP {
-                    break;
-                }
-                branch = self.link(branch).parent;
+        let (first, last) = (new.seq, new.seq + new.len - 1);
+        let Around { left, right } = around;
+        let is_fresh = matches!(insertion, Insertion::Fresh(_));
+        let mut rules = Rules { owner: new.owner, is_fresh, deep: [DEEP; 2] };
+        let is_deep = |spot: Option<Spot>| spot.is_some_and(|spot| self.depth(spot.branch) >= DEEP);
+        if let Insertion::Fresh(in_word) = insertion
+            && (is_deep(left) || is_deep(right))
+        {
+            let in_word = in_word();
+            if in_word != [false; 2] {
+                // A branch nearer to the root would let concurrent text into the word.
+                let common = left.zip(right).map_or(ROOT, |(left, right)| self.common(left, right));
+                rules.deep =
+                    in_word.map(|in_word| if in_word { self.depth(common) + 2 * DEEP } else { DEEP });
+            } else if let Some(link) = left.zip(right).and_then(|sides| self.at_border(sides, new.owner)) {
+                return Target { link, key: first };
             }
-            if let Some(found) = found {
-                return found;
-            }
+        }
+        // 1. Continue a branch of this writer.
+        if let Some(link) =
+            left.and_then(|left| self.own_branch(left, around, (first, last), rules, rules.deep[0]))
+        {
+            return Target { link, key: first };
         }
         // 2. Continue it backwards.
-        if let Some(right) = right {
-            let branch = self.main(right.branch);
-            let link = self.link(branch);
-            if link.owner == new.owner
-                && is_after(Spot { branch, key: -last })
-                && is_before(Spot { branch, key: -first })
-            {
-                return Target { link, key: -last };
-            }
+        let deep = if is_fresh { rules.deep[1] } else { u32::MAX };
+        if let Some(link) =
+            right.and_then(|right| self.own_branch(right, around, (-last, -first), rules, deep))
+        {
+            return Target { link, key: -last };
         }
         // 3. Begin a branch.
-        let right = removed().or(right);
-        Target { link: self.new_link(left, right, new.owner), key: first }
+        Target { link: self.new_link(left, removed().or(right), rules), key: first }
     }
 
-    fn new_link(&self, left: Option<Spot>, right: Option<Spot>, owner: u32) -> Link {
-        let on = |parent, after| Link { parent, after, rank: 0, owner };
+    /// Returns a branch of the writer on which these keys stand between the neighbours. It tries the branch of `from`.
+    /// If that is deep, it prefers the ancestor that is nearest to the root.
+    fn own_branch(
+        &self,
+        from: Spot,
+        around: Around,
+        (low, high): (i64, i64),
+        rules: Rules,
+        deep: u32,
+    ) -> Option<Link> {
+        let is_after =
+            |branch| around.left.is_none_or(|left| self.compare(left, Spot { branch, key: low }).is_lt());
+        let is_before =
+            |branch| around.right.is_none_or(|right| self.compare(Spot { branch, key: high }, right).is_lt());
+        let (mut branch, mut found) = (self.main(from.branch), None);
+        while branch != ROOT && (found.is_none() || self.depth(branch) >= deep) {
+            // The keys move away from `from` with each level, so the other neighbour ends the search.
+            if !(if low > 0 { is_before(branch) } else { is_after(branch) }) {
+                break;
+            }
+            let link = self.link(branch);
+            if link.owner == rules.owner && (if low > 0 { is_after(branch) } else { is_before(branch) }) {
+                found = Some(link);
+            }
+            if self.depth(branch) < deep {
+                break;
+            }
+            branch = link.parent;
+        }
+        found
+    }
+
+    /// Returns a sibling branch at a border from which two parts grow in turn. Each insertion there would otherwise add a
+    /// level. Two siblings with distant ranks leave room for many more between them.
+    fn at_border(&self, (left, right): (Spot, Spot), owner: u32) -> Option<Link> {
+        let (left, right) = (self.on_main(left), self.on_main(right));
+        let common = self.common(left, right);
+        if let Some((a, b)) = self.step(left.branch, common).zip(self.step(right.branch, common)) {
+            let (is_period, a, b) = (self.depth(a).is_multiple_of(PERIOD), self.link(a), self.link(b));
+            let distance = i64::from(b.rank) - i64::from(a.rank);
+            if is_period && a.after == b.after && distance > i64::from(ROOM / 2) {
+                return Some(Link {
+                    rank: if distance % 2 == 0 { a.rank + 1 } else { b.rank - 1 },
+                    owner,
+                    ..a
+                });
+            }
+        }
+        [(left, ROOM), (right, -ROOM - 1)].into_iter().find_map(|(seed, room)| {
+            let old = self.link(seed.branch);
+            let may_begin =
+                self.depth(seed.branch).is_multiple_of(PERIOD) && old.rank.unsigned_abs() < ROOM as u32 / 2;
+            let link = may_begin.then(|| Link { rank: old.rank + room, owner, ..old })?;
+            (self.is_behind(link, left) && self.is_ahead(link, right)).then_some(link)
+        })
+    }
+
+    fn new_link(&self, left: Option<Spot>, right: Option<Spot>, rules: Rules) -> Link {
+        let Rules { owner, is_fresh, deep } = rules;
+        let on = |parent, after, rank| Link { parent, after, rank, owner };
+        // A writer that saw more of a branch stands nearer to it. So a word that continues after a restart stays whole.
+        let limit = i64::from(ROOM / 4);
+        let seen = |spot: Spot| if is_fresh { (-spot.key).clamp(-limit, limit) as i32 } else { 0 };
         let left = left.map_or(Spot { branch: ROOT, key: 0 }, |left| self.on_main(left));
+        let at_end = on(left.branch, END, seen(left));
         let Some(right) = right.map(|right| self.on_main(right)) else {
-            return if left.branch == ROOT { on(ROOT, 0) } else { self.at_end(left, None, owner) };
+            return if left.branch == ROOT { on(ROOT, 0, 0) } else { self.flattened(at_end, None, deep[0]) };
         };
         if right.branch == left.branch {
-            return on(left.branch, left.key);
+            // Stay with the neighbour that this writer added last.
+            let is_newer =
+                is_fresh && self.link(left.branch).owner == owner && right.key.abs() > left.key.abs();
+            return on(left.branch, if is_newer { right.key - 1 } else { left.key }, 0);
         }
-        match self.step(right.branch, left.branch) {
-            None => self.at_end(left, Some(right), owner),
-            Some(step) if self.depth(right.branch) >= DEEP && self.link(step).rank > i32::MIN => {
-                Link { rank: self.link(step).rank - 1, owner, ..self.link(step) }
-            }
-            Some(_) => on(right.branch, START),
+        let Some(down) = self.step(right.branch, left.branch).map(|step| self.link(step)) else {
+            return self.flattened(at_end, Some(right), deep[0]);
+        };
+        if is_fresh && left.branch != ROOT && down.after == END && at_end.rank < down.rank {
+            at_end
+        } else if self.depth(right.branch) >= deep[1] && down.rank > i32::MIN {
+            Link { rank: down.rank - 1, owner, ..down }
+        } else {
+            on(right.branch, START, seen(right))
+        }
+    }
+
+    /// Replaces a branch at the end of a deep parent by a sibling of an ancestor, if that is before `right` too.
+    fn flattened(&self, at_end: Link, right: Option<Spot>, deep: u32) -> Link {
+        if self.depth(at_end.parent) < deep {
+            return at_end;
+        }
+        let common = right.map_or(ROOT, |right| self.common(Spot { branch: at_end.parent, key: 0 }, right));
+        let Some(old) = self.step(at_end.parent, common).map(|step| self.link(step)) else { return at_end };
+        let beside = old.rank.checked_add(1).map(|rank| Link { rank, owner: at_end.owner, ..old });
+        beside.filter(|beside| right.is_none_or(|right| self.is_ahead(*beside, right))).unwrap_or(at_end)
+    }
+
+    /// Returns whether a new branch comes after a left neighbour. One of the two neighbours is under its parent.
+    fn is_behind(&self, link: Link, left: Spot) -> bool {
+        match self.step(left.branch, link.parent) {
+            Some(step) => Self::compare_links(self.link(step), link).is_lt(),
+            None => left.branch != link.parent || left.key <= link.after,
+        }
+    }
+
+    /// Returns the same for a right neighbour: whether the branch comes before it.
+    fn is_ahead(&self, link: Link, right: Spot) -> bool {
+        match self.step(right.branch, link.parent) {
+            Some(step) => Self::compare_links(link, self.link(step)).is_lt(),
+            None => right.branch != link.parent || link.after < right.key,
+        }
+    }
+
+    /// Returns the deepest branch on the paths to both positions.
+    fn common(&self, one: Spot, two: Spot) -> u32 {
+        let (a, b) = (self.main(one.branch), self.main(two.branch));
+        if a == b || self.step(b, a).is_some() {
+            a
+        } else if self.step(a, b).is_some() {
+            b
+        } else {
+            self.link(self.fork(a, b).0).parent
         }
     }
 
     fn on_main(&self, spot: Spot) -> Spot {
         Spot { branch: self.main(spot.branch), ..spot }
-    }
-
-    /// Returns a place after all elements of the branch of `left`.
-    fn at_end(&self, left: Spot, right: Option<Spot>, owner: u32) -> Link {
-        let on = Link { parent: left.branch, after: END, rank: 0, owner };
-        if self.depth(left.branch) < DEEP {
-            return on;
-        }
-        let mut last = left.branch;
-        let has_right = |branch: u32| {
-            right.is_some_and(|right| right.branch == branch || self.step(right.branch, branch).is_some())
-        };
-        while self.link(last).parent != ROOT && !has_right(self.link(last).parent) {
-            last = self.link(last).parent;
-        }
-        let old = self.link(last);
-        let Some(rank) = old.rank.checked_add(1) else { return on };
-        let beside = Link { rank, owner, ..old };
-        let fits = right.is_none_or(|right| match self.step(right.branch, old.parent) {
-            Some(step) => Nodes::compare_links(beside, self.link(step)).is_lt(),
-            None => beside.after < right.key,
-        });
-        if fits { beside } else { on }
     }
 }

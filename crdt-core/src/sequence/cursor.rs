@@ -108,9 +108,13 @@ impl Sequence {
         if self.branches.nodes().get(branch).writer != Some(writer) || known.as_ref() != Some(path) {
             return None;
         }
-        let new = piece(branch);
+        let (new, left) = (piece(branch), cursor.left);
         cursor.insert(&mut self.order, new, text).then(|| {
             self.branches.hold_for(branch, new.len);
+            // Only the first key after a removal can pass its hint.
+            if self.removed.last().is_some_and(|last| last.branch == branch && last.key > left.key) {
+                self.forget_removed(Some(left), new.at(0));
+            }
             branch
         })
     }

@@ -95,8 +95,10 @@ impl Sequence {
     pub(crate) fn insert(&mut self, spot: Spot, text: &[u8]) {
         self.cursor = None;
         let gap = self.order.find(self.branches.nodes(), spot);
+        let left = self.order.around(gap).left;
         self.order.insert(gap, Piece { key: spot.key, branch: spot.branch, len: 1 }, text);
         self.branches.hold(spot.branch);
+        self.forget_removed(left, spot);
     }
 
     /// Inserts characters at their positions. They have one path and consecutive dots from `first` on.
@@ -130,8 +132,8 @@ impl Sequence {
         while piece.len > 0 {
             let nodes = self.branches.nodes();
             let gap = self.order.find(nodes, piece.at(0));
-            let right = self.order.around(gap).right.map(|right| nodes.side(right, &piece));
-            let room = match right {
+            let Around { left, right } = self.order.around(gap);
+            let room = match right.map(|right| nodes.side(right, &piece)) {
                 Some(Side::Inside(room)) => room.max(1),
                 _ => piece.len,
             };
@@ -139,6 +141,7 @@ impl Sequence {
             let len = room.min(piece.len).min(if is_ascii { 4 * order::AT_ONCE } else { order::AT_ONCE });
             let (part, rest) = text.split_at(bytes_of(text, len.into()));
             self.order.insert(gap, Piece { len, ..piece }, part.as_bytes());
+            self.forget_removed(left, piece.at(0));
             (piece, text) = (piece.from(len), rest);
         }
     }
@@ -199,6 +202,16 @@ impl Sequence {
             self.branches.release(oldest.branch);
         }
         self.removed.push(spot);
+    }
+
+    /// Drops the hints between a new element and the one before it. The writer has gone on behind that removal.
+    fn forget_removed(&mut self, left: Option<Spot>, new: Spot) {
+        for at in (0..self.removed.len()).rev() {
+            let (nodes, hint) = (self.branches.nodes(), self.removed[at]);
+            if nodes.compare(hint, new).is_lt() && left.is_none_or(|left| nodes.compare(left, hint).is_lt()) {
+                self.branches.release(self.removed.remove(at).branch);
+            }
+        }
     }
 
     /// Returns the dot of the element at a position, with the replica's place in the id table.

@@ -112,7 +112,7 @@ impl<'a> TextEditor<'a> {
         if !text.is_empty() {
             self.change(at, at, |changes| {
                 _ = changes.add(text, |draft, characters, from| {
-                    draft.insert(self.base, self.tx, at, characters.len() - from)
+                    draft.insert(self.base, self.tx, (at, characters.len() - from), characters)
                 });
             });
         }

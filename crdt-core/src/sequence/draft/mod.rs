@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use core::mem;
 use core::ops::Range;
 
-use super::between::{New, Target};
+use super::between::{Insertion, New, Target};
 use super::branches::{Branches, Nodes, Piece, Spot, Writer};
 use super::cursor::Cursor;
 use super::order::{Around, Order};
@@ -157,7 +157,15 @@ impl Draft {
 
     /// Inserts new elements before the one at `at`. Returns the number of the first dot, and whether the numbers
     /// descend. The draft is ready for use, or [takes](Draft::takes) the range from `at` to `at`.
-    pub(crate) fn insert(&mut self, base: &Sequence, tx: &Tx<'_>, at: usize, len: usize) -> (u64, bool) {
+    ///
+    /// `characters` are those of all new elements, and end with these. A list has none.
+    pub(crate) fn insert(
+        &mut self,
+        base: &Sequence,
+        tx: &Tx<'_>,
+        (at, len): (usize, usize),
+        characters: &[char],
+    ) -> (u64, bool) {
         let seq = tx.mint_run(len as u64);
         if self.go_on(base, tx.replica(), at, (seq, len)) {
             return (seq, false);
@@ -177,7 +185,17 @@ impl Draft {
             }
         };
         let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        let target = self.nodes(base).between(around, || self.removed_in(base, around), new);
+        let in_word = || {
+            let Some((last, first)) = characters.last().zip(characters.iter().nth_back(len - 1)) else {
+                return [false; 2];
+            };
+            [(around.left, first), (around.right, last)].map(|(spot, new)| {
+                let old = || self.character(base, tx.replica(), spot?, characters);
+                !new.is_whitespace() && old().is_some_and(|old| !old.is_whitespace())
+            })
+        };
+        let removed = || self.removed_in(base, around);
+        let target = self.nodes(base).between(around, removed, new, Insertion::Fresh(&in_word));
         let piece = self.piece_at(base, tx, target, new);
         match (&mut self.seen, gap) {
             (Seen::Parts(order), Some(gap)) => {
@@ -214,6 +232,15 @@ impl Draft {
                 is_in
             }
             Seen::One { .. } => false,
+        }
+    }
+
+    /// Returns the character of an element. `new` are those of the new elements.
+    fn character(&self, base: &Sequence, writer: ReplicaId, spot: Spot, new: &[char]) -> Option<char> {
+        let is_own = self.nodes(base).get(spot.branch).writer.is_some_and(|owner| owner.id == writer);
+        match self.number(spot.key.unsigned_abs()).filter(|_| is_own) {
+            Some(number) => new.get(number).copied(),
+            None => base.order.character(base.order.find(base.nodes(), spot)),
         }
     }
 

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::{BASE, Draft, Seen};
-use crate::sequence::between::New;
+use crate::sequence::between::{Insertion, New};
 use crate::sequence::branches::{Nodes, Piece, Side, Spot};
 use crate::sequence::order::Around;
 use crate::sequence::path::tag_of;
@@ -41,7 +41,7 @@ impl Draft {
         let next = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
         let right = right.into_iter().chain(next).min_by(|one, two| nodes.compare(*one, *two));
         let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        let target = nodes.between(Around { left: Some(last), right }, || None, new);
+        let target = nodes.between(Around { left: Some(last), right }, || None, new, Insertion::Restored);
         let piece = self.piece_at(base, tx, target, new);
         if let Seen::Parts(order) = &mut self.seen {
             order.insert(gap, piece, &[]);

@@ -182,6 +182,14 @@ impl Order {
         }
     }
 
+    /// Returns the character after a gap.
+    pub(crate) fn character(&self, gap: Gap) -> Option<char> {
+        let leaf = self.leaves.get(gap.leaf as usize)?;
+        let rest = &leaf.text[leaf.byte_at(gap.before + gap.offset)..];
+        let rest = if rest.is_empty() { &self.leaves.get(leaf.next as usize)?.text } else { rest };
+        rest[..rest.len().min(4)].utf8_chunks().next()?.valid().chars().next()
+    }
+
     /// Returns the text after a gap, in parts of whole characters.
     fn text_after(&self, gap: Gap) -> impl Iterator<Item = &str> + '_ {
         let mut skip =
