@@ -19,7 +19,7 @@ pub(crate) fn wire(of: &Struct) -> TokenStream {
     }
     let generics = bounded(of, &quote!(#krate::codec::Wire));
     let (impls, types, bounds) = generics.split_for_impl();
-    let methods = [shape(of), writing(of), reading(of), passing(of), texts(of)];
+    let methods = [shape(of), writing(of), reading(of), passing(of), routing(of), texts(of)];
     quote! {
         #krate::__if_codec! {
             #[automatically_derived]
@@ -180,6 +180,32 @@ fn passing(of: &Struct) -> TokenStream {
                     _ => {}
                 }
             }
+        }
+    }
+}
+
+/// Generates the methods that write and read an entry as a part of a tree.
+fn routing(of: &Struct) -> TokenStream {
+    let krate = &of.krate;
+    let ([entry, ..], (_, variants, _), (tags, calls)) = (names(of), parts(of), tags(of));
+    quote! {
+        fn encode_part(
+            entry: &Self::Entry,
+            to: &mut #krate::codec::Tree,
+        ) -> ::core::result::Result<(), #krate::codec::EncodeError> {
+            match entry {
+                #(#entry::#variants(entry) => #calls::encode_part(entry, to.field(#tags)),)*
+                #entry::Unknown(_) => to.entry::<Self>(entry),
+            }
+        }
+
+        fn decode_part(
+            from: &mut #krate::codec::Route<'_>,
+        ) -> ::core::result::Result<Self::Entry, #krate::codec::DecodeError> {
+            #(if from.field(#tags) {
+                return ::core::result::Result::Ok(#entry::#variants(#calls::decode_part(from)?));
+            })*
+            from.entry::<Self>()
         }
     }
 }

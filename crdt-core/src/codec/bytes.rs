@@ -50,6 +50,15 @@ impl Writer {
         self.is_measured = T::ENDS_WITH_FIELD;
     }
 
+    /// Says whether the next field may omit its length.
+    pub(super) fn set_measured(&mut self, is_measured: bool) {
+        self.is_measured = is_measured;
+    }
+
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.bytes.truncate(len);
+    }
+
     /// Returns the bytes written so far.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
@@ -200,6 +209,11 @@ impl<'a> Reader<'a> {
     pub(super) fn of_entry<'b, T: Wire>(&self, entry: &'b [u8], shared: usize) -> Reader<'b> {
         let fresh = entry.len() - shared;
         Reader { rest: entry, max_depth: self.max_depth, fresh, is_measured: T::ENDS_WITH_FIELD }
+    }
+
+    /// Creates a reader with the same limits for the rest of an entry. `is_measured` says that its first field has no length.
+    pub(super) fn of_part<'b>(&self, rest: &'b [u8], is_measured: bool) -> Reader<'b> {
+        Reader { rest, max_depth: self.max_depth, fresh: usize::MAX, is_measured }
     }
 
     /// Returns how many of the next bytes equal those at the same position of the previous entry. Returns 0

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::envelope::{count, decode_dots, encode_head};
+use super::head::{count, decode_dots, encode_head};
 use super::{DecodeError, Limits, Reader};
 use crate::clock::CausalContext;
 use crate::doc::Digest;

@@ -2,30 +2,20 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::fmt;
-
-use serde::de::{Error, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use core::cell::Cell;
 
 use super::front::{Folder, unfold};
 use super::grouped::{Groups, Order};
+use super::head::{COMPACT, GROUPED, PLAIN, TEXTS, begin, decode_head, encode_dots, encode_head};
 use super::shape::named;
+use super::tree::{DEEP, TREE, Tree};
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, Filling, Mixed, UnreadEntries};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sort;
-use crate::view::{At, Kept, LocalDot};
-
-/// The first byte of version 1: entries are written in full.
-pub(super) const PLAIN: u8 = 1;
-/// The first byte of version 2: entries omit the beginning that they share with the previous one.
-const COMPACT: u8 = 2;
-/// The first byte of version 3: like version 2, with the entries of each key in a row.
-pub(super) const GROUPED: u8 = 3;
-/// The first byte of version 4: like version 3, without the characters of texts, which come first.
-pub(super) const TEXTS: u8 = 4;
+use crate::view::{At, Kept, LocalDot, runs};
 
 impl<T: Wire> Delta<T> {
     /// Encodes the delta. Equal deltas have equal bytes. The [module](crate::codec) describes the format.
@@ -46,18 +36,32 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        if T::SHARES_PATHS && self.entries().len() + self.unread().len() > 1 {
-            return self.encode_compact();
-        }
-        let mut out = self.encode_head(PLAIN);
-        if !self.unread().is_empty() {
-            self.try_for_each(|entry| entry.write(&mut out))?;
-            return Ok(out.into_bytes());
-        }
-        for (_, entry) in self.entries() {
-            T::encode_entry(entry, &mut out)?;
-        }
-        Ok(out.into_bytes())
+        if T::SHARES_PATHS && self.is_tree() { self.encode_tree() } else { self.encode_plain() }
+    }
+
+    /// Encodes the delta for programs of the releases 0.1.0 and 0.1.1, which cannot read version 6 of the
+    /// [format](crate::codec). Each character then repeats its keys and its path.
+    ///
+    /// # Errors
+    /// If a user's key or value cannot be serialised.
+    pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
+        Ok(self.encode_old_within(false, usize::MAX)?.unwrap_or_default())
+    }
+
+    /// Works like [`encode_old`](Delta::encode_old). With `is_measured`, it always writes version 2. Returns `None` as
+    /// soon as a decoder with this `max_bytes` would refuse the result.
+    ///
+    /// # Errors
+    /// If a user's key or value cannot be serialised.
+    #[doc(hidden)]
+    pub fn encode_old_within(
+        &self,
+        is_measured: bool,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<u8>>, EncodeError> {
+        let is_folded = is_measured || T::SHARES_PATHS && self.has_several();
+        let bytes = if is_folded { self.encode_folded(max_bytes)? } else { Some(self.encode_plain()?) };
+        Ok(bytes.filter(|bytes| bytes.len() <= max_bytes))
     }
 
     /// Encodes the delta in fewer bytes if its entries begin alike. Equal deltas have equal bytes.
@@ -82,32 +86,95 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = self.encode_head(COMPACT);
-        let mut folder = Folder::default();
-        self.try_for_each(|entry| folder.entry::<T>(&mut out, |out| entry.write(out)))?;
+        if T::SHARES_PATHS && self.is_tree() {
+            return self.encode_tree();
+        }
+        Ok(self.encode_folded(usize::MAX)?.unwrap_or_default())
+    }
+
+    /// Returns whether there are several live dots.
+    fn has_several(&self) -> bool {
+        self.entries.len() + self.unread().len() > 1
+            || self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1)
+    }
+
+    /// Returns whether a type that shares paths writes this delta in version 6.
+    fn is_tree(&self) -> bool {
+        let is_deep =
+            |(_, entry): &(Dot, T::Entry)| T::positioned(entry).is_some_and(|found| found.depth >= DEEP);
+        self.has_several() || self.entries.iter().any(is_deep)
+    }
+
+    /// Writes version 1. No entry is a run.
+    fn encode_plain(&self) -> Result<Vec<u8>, EncodeError> {
+        let mut out = self.encode_head(PLAIN);
+        if !self.unread().is_empty() {
+            self.try_for_each(|_, entry| entry.write(&mut out))?;
+            return Ok(out.into_bytes());
+        }
+        for (_, entry) in self.entries.iter() {
+            T::encode_entry(entry, &mut out)?;
+        }
         Ok(out.into_bytes())
+    }
+
+    /// Writes version 2. Returns `None` if the entries in full take more than `room` bytes.
+    fn encode_folded(&self, room: usize) -> Result<Option<Vec<u8>>, EncodeError> {
+        let (mut out, mut folder, mut result) = (self.encode_head(COMPACT), Folder::default(), Ok(()));
+        let is_over = Cell::new(false);
+        let mut add = |entry: Either<'_, T>| {
+            if !is_over.get() {
+                result = folder.entry::<T>(&mut out, |out| entry.write(out));
+                is_over.set(result.is_err() || folder.full_bytes() > room);
+            }
+        };
+        self.try_for_each(|_, entry| {
+            match entry {
+                Either::Read(run) if runs::span::<T>(&run.1) > 1 => {
+                    let seqs = (run.0.seq..=runs::last_seq::<T>(run)).take_while(|_| !is_over.get());
+                    runs::cut::<T>(run, &mut seqs.map(|seq| (seq, seq)), &mut |one| add(Either::Read(&one)));
+                }
+                entry => add(entry),
+            }
+            Ok(())
+        })?;
+        result.map(|()| (!is_over.get()).then(|| out.into_bytes()))
+    }
+
+    fn encode_tree(&self) -> Result<Vec<u8>, EncodeError> {
+        let mut tree = Tree::new();
+        self.try_for_each(|dot, entry| match entry {
+            Either::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
+            Either::Kept(kept) => {
+                tree.begin(dot, 1).raw_entry(T::ENDS_WITH_FIELD, &|out| unread::write::<T>(kept, out))
+            }
+        })?;
+        Ok(tree.finish(&self.dead))
     }
 
     /// Calls `each` for every entry, readable or not, in the order of dots, until a call fails.
     fn try_for_each(
         &self,
-        mut each: impl FnMut(Either<'_, T>) -> Result<(), EncodeError>,
+        mut each: impl FnMut(Dot, Either<'_, T>) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let mut unread = self.unread().iter().peekable();
-        for (dot, entry) in self.entries() {
-            while let Some((_, kept)) = unread.next_if(|(other, _)| other < dot) {
-                each(Either::Kept(kept))?;
+        for entry in self.entries.iter() {
+            while let Some((dot, kept)) = unread.next_if(|(other, _)| *other < entry.0) {
+                each(*dot, Either::Kept(kept))?;
             }
-            each(Either::Read(entry))?;
+            each(entry.0, Either::Read(entry))?;
         }
-        unread.try_for_each(|(_, kept)| each(Either::Kept(kept)))
+        unread.try_for_each(|(dot, kept)| each(*dot, Either::Kept(kept)))
     }
 
     /// Writes the part before the entries, and reserves memory for the entries.
     fn encode_head(&self, version: u8) -> Writer {
         // Most updates have one entry and remove at most some of their writer's own.
-        if let ([(dot, _)], []) = (self.entries(), self.unread()) {
-            let (live, dead) = (Intervals::from_run(dot.seq, dot.seq), self.dead.get(dot.replica));
+        if let ([(dot, entry)], []) = (&*self.entries, self.unread()) {
+            let (live, dead) = (
+                Intervals::from_run(dot.seq, dot.seq + runs::span::<T>(entry) - 1),
+                self.dead.get(dot.replica),
+            );
             if self.dead.replicas() == usize::from(dead.is_some()) {
                 let mut out = begin(version, 1);
                 encode_dots(&[(dot.replica, Some(&live), dead)], &mut out);
@@ -124,6 +191,9 @@ impl<T: Wire> Delta<T> {
     /// and memory. A key or value that this build cannot read is not an error: see
     /// [`unreadable`](Delta::unreadable).
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+        if bytes.first() == Some(&TREE) {
+            return Self::decode_tree(bytes, limits);
+        }
         let (mut input, mut live, mut dead) =
             (Reader::new(bytes, limits), Few::default(), CausalContext::default());
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
@@ -150,14 +220,14 @@ impl<T: Wire> Delta<T> {
 
 /// An entry that is readable or not.
 enum Either<'a, T: Wire> {
-    Read(&'a T::Entry),
+    Read(&'a (Dot, T::Entry)),
     Kept(&'a Kept),
 }
 
 impl<T: Wire> Either<'_, T> {
     fn write(self, out: &mut Writer) -> Result<(), EncodeError> {
         match self {
-            Self::Read(entry) => T::encode_entry(entry, out),
+            Self::Read((_, entry)) => T::encode_entry(entry, out),
             Self::Kept(kept) => unread::write::<T>(kept, out),
         }
     }
@@ -234,14 +304,10 @@ impl<T: Wire> Sink<T> for IntoDoc<'_, T> {
 impl<T: Wire> Doc<T> {
     /// Encodes the whole document as a delta. Equal documents have equal bytes.
     ///
-    /// If the document has text, it is written in version 4 of the [format](crate::codec), with little more than
-    /// a byte for each character. If a map has several entries under one key, it is written in version 3. These
-    /// entries are then in a row, and the key is written once. Otherwise the bytes are those of
-    /// [`Delta::encode`]. This also applies to documents with entries that this build [cannot
-    /// read](Doc::unreadable).
-    ///
-    /// Programs of the first release cannot read version 4. They can read
-    /// [`to_delta`](Doc::to_delta)`().encode()`.
+    /// If the type can contain texts or lists, the document is written in version 4 or 6 of the [format](crate::codec),
+    /// with little more than a byte for each character. Otherwise, if a map has several entries under one key, it is
+    /// written in version 3. These entries are then in a row, and the key is written once. In other cases, the bytes are
+    /// those of [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable).
     ///
     /// The bytes do not name the type. For a file, prefer [`encode_named`](Doc::encode_named).
     ///
@@ -249,8 +315,32 @@ impl<T: Wire> Doc<T> {
     /// If a user's key or value cannot be serialised.
     #[doc(alias = "to_bytes")]
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.unreadable_len() > 0 {
+        if !T::SHARES_PATHS || self.live_len() > 0 && self.has_only_texts() {
+            return self.encode_old();
+        }
+        if self.unreadable_len() > 0 || self.live_len() <= 1 {
             return self.to_delta().encode();
+        }
+        let mut tree = Tree::new();
+        self.try_for_each_run(|(dot, entry)| {
+            T::encode_part(entry, tree.begin(*dot, runs::span::<T>(entry)))
+        })?;
+        Ok(tree.finish(&self.dots().1))
+    }
+
+    /// Returns whether all entries are characters that version 4 writes in their order. It loads them fastest.
+    fn has_only_texts(&self) -> bool {
+        T::HAS_TEXTS && self.unreadable_len() == 0 && self.all_slots(T::is_character)
+    }
+
+    /// Encodes the whole document for programs of release 0.1.1, which cannot read version 6 of the
+    /// [format](crate::codec). Those of 0.1.0 can read [`to_delta`](Doc::to_delta)`().encode_old()`.
+    ///
+    /// # Errors
+    /// If a user's key or value cannot be serialised.
+    pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
+        if self.unreadable_len() > 0 {
+            return self.to_delta().encode_old();
         }
         if T::HAS_TEXTS
             && let Some(bytes) = self.encode_texts()?
@@ -261,14 +351,15 @@ impl<T: Wire> Doc<T> {
             return self.encode_grouped(&groups);
         }
         if T::SHARES_PATHS && self.live_len() > 1 {
-            return self.encode_compact();
+            return self.encode_folded();
         }
         let mut out = self.encode_head(PLAIN);
         self.try_for_each_slot(|at, dot, slot| T::encode_slot(self, at, dot, slot, &mut out))?;
         Ok(out.into_bytes())
     }
 
-    /// Encodes the whole document in fewer bytes. If a map has several entries under one key, the bytes are
+    /// Encodes the whole document in fewer bytes. If it can contain texts or lists, or a map has several entries under one
+    /// key, the bytes are
     /// those of [`encode`](Doc::encode). Otherwise they are those of [`Delta::encode_compact`].
     ///
     /// # Errors
@@ -277,14 +368,13 @@ impl<T: Wire> Doc<T> {
         if self.unreadable_len() > 0 {
             return self.to_delta().encode_compact();
         }
-        if T::HAS_TEXTS
-            && let Some(bytes) = self.encode_texts()?
-        {
-            return Ok(bytes);
+        if T::SHARES_PATHS {
+            return self.encode();
         }
-        if let Some(groups) = Groups::of(self) {
-            return self.encode_grouped(&groups);
-        }
+        Groups::of(self).map_or_else(|| self.encode_folded(), |groups| self.encode_grouped(&groups))
+    }
+
+    fn encode_folded(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = self.encode_head(COMPACT);
         let mut folder = Folder::default();
         self.try_for_each_slot(|at, dot, slot| {
@@ -330,6 +420,10 @@ impl<T: Wire> Doc<T> {
     /// [`encode_named`](Doc::encode_named) always show this.
     #[doc(alias("load", "from_bytes"))]
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+        if bytes.first() == Some(&TREE) {
+            let doc = Self::decode_tree(bytes, limits).map_err(DecodeError::of_document)?;
+            return if doc.unreadable_len() > 0 { unread::check_type(&doc).map(|()| doc) } else { Ok(doc) };
+        }
         let (mut input, mut live, mut dead) =
             (Reader::new(bytes, limits), Few::default(), CausalContext::default());
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
@@ -394,189 +488,4 @@ pub(super) fn decode_entries<T: Wire>(
         }
     }
     input.finish()
-}
-
-/// Reads the part before the entries. Returns the version and the number of entries.
-#[inline]
-fn decode_head(
-    input: &mut Reader<'_>,
-    limits: &Limits,
-    live: &mut Few<(ReplicaId, Intervals)>,
-    dead: &mut CausalContext,
-) -> Result<(u8, usize), DecodeError> {
-    if input.len() > limits.max_bytes {
-        return Err(DecodeError::TooLarge { limit: "max_bytes" });
-    }
-    let [version] = input.array()?;
-    if !(PLAIN..=TEXTS).contains(&version) {
-        return Err(DecodeError::Version { found: version });
-    }
-    decode_dots(input, limits, live, dead)?;
-    let entries = count(live, limits)?;
-    // The minimum size of an entry: the shared length, and in version 3 also the step.
-    let least = if version >= GROUPED { 2 } else { 1 };
-    if entries > input.len() / least { Err(DecodeError::Truncated) } else { Ok((version, entries)) }
-}
-
-/// Returns the number of entries, or an error if it exceeds the limits.
-pub(super) fn count(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<usize, DecodeError> {
-    let count = live.iter().fold(0u64, |sum, (_, seqs)| sum.saturating_add(seqs.len()));
-    let count = usize::try_from(count).map_err(|_| DecodeError::Truncated)?;
-    if count > limits.max_entries { Err(DecodeError::TooLarge { limit: "max_entries" }) } else { Ok(count) }
-}
-
-/// Writes the part before the entries, and reserves memory for this many entries.
-///
-/// Nodes omit the usual first bytes of version 1 in their frames: see `crdt-sync/src/proto/frame/packed.rs`.
-pub(super) fn encode_head(version: u8, live: &CausalContext, dead: &CausalContext, entries: usize) -> Writer {
-    let mut out = begin(version, entries);
-    encode_dots(&by_replica(live, dead).collect::<Few<_>>(), &mut out);
-    out
-}
-
-fn begin(version: u8, entries: usize) -> Writer {
-    // A guess that avoids reallocations: one or two ids with their runs, and short entries.
-    let mut out = Writer::with_capacity(64 + 16 * entries);
-    out.raw(&[version]);
-    out
-}
-
-/// A replica with its live and its removed dots.
-type Dots<'a> = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>);
-
-fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
-    out.number(replicas.len() as u64);
-    replicas.iter().for_each(|(id, ..)| out.raw(id.as_bytes()));
-    for (_, live, dead) in replicas {
-        encode_runs(*live, out);
-        encode_runs(*dead, out);
-    }
-}
-
-/// Returns the replicas of two sets of dots, ascending, with their sequence numbers in each set.
-fn by_replica<'a>(one: &'a CausalContext, other: &'a CausalContext) -> impl Iterator<Item = Dots<'a>> {
-    let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
-    core::iter::from_fn(move || {
-        let next = one.peek().into_iter().chain(other.peek()).map(|(id, _)| *id).min()?;
-        let of_next = |(id, _): &(ReplicaId, &Intervals)| *id == next;
-        let (one, other) = (one.next_if(of_next), other.next_if(of_next));
-        Some((next, one.map(|(_, seqs)| seqs), other.map(|(_, seqs)| seqs)))
-    })
-}
-
-/// Reads the live dots into `live`, ascending by id, and the removed dots into `dead`. Both must be empty.
-pub(super) fn decode_dots(
-    input: &mut Reader<'_>,
-    limits: &Limits,
-    live: &mut Few<(ReplicaId, Intervals)>,
-    dead: &mut CausalContext,
-) -> Result<(), DecodeError> {
-    let count = input.count()?;
-    if count > limits.max_replicas {
-        return Err(DecodeError::TooLarge { limit: "max_replicas" });
-    }
-    let (ids, _) = input.raw(count.checked_mul(16).ok_or(DecodeError::Truncated)?)?.as_chunks::<16>();
-    if !ids.is_sorted_by(|one, next| one < next) {
-        return Err(DecodeError::Malformed { rule: "replica ids ascend" });
-    }
-    *live = Few::with_capacity(count);
-    for id in ids.iter().copied().map(ReplicaId::from_bytes) {
-        live.push_with(|| (id, Intervals::default()));
-        let (_, alive) = live.last_mut().expect("a replica was just added");
-        let mut gone = Intervals::default();
-        decode_runs(input, alive)?;
-        decode_runs(input, &mut gone)?;
-        if alive.is_empty() && gone.is_empty() {
-            return Err(DecodeError::Malformed { rule: "every replica id has at least one dot" });
-        }
-        if !gone.is_empty() {
-            if gone.iter().any(|(first, last)| alive.overlapping(first, last).next().is_some()) {
-                return Err(DecodeError::Malformed { rule: "a dot is either live or removed" });
-            }
-            dead.extend([(id, gone)]);
-        }
-    }
-    Ok(())
-}
-
-fn encode_runs(runs: Option<&Intervals>, out: &mut Writer) {
-    let Some(runs) = runs else { return out.number(0u8) };
-    out.number(runs.runs() as u64);
-    let mut least = 1;
-    for (first, last) in runs.iter() {
-        out.number(first - least);
-        out.number(last - first);
-        least = last.saturating_add(2);
-    }
-}
-
-fn decode_runs(input: &mut Reader<'_>, runs: &mut Intervals) -> Result<(), DecodeError> {
-    const RULE: DecodeError = DecodeError::Malformed { rule: "sequence numbers are at most 2^62" };
-    let mut least = 1u64;
-    for _ in 0..input.count()? {
-        let first = least.checked_add(input.number()?).ok_or(RULE)?;
-        let last = first.checked_add(input.number()?).filter(|last| *last <= Dot::MAX_SEQ).ok_or(RULE)?;
-        if runs.is_empty() {
-            *runs = Intervals::from_run(first, last);
-        } else {
-            runs.insert_range(first, last);
-        }
-        least = last + 2;
-    }
-    Ok(())
-}
-
-/// Writes the bytes of [`Delta::encode`].
-impl<T: Wire> Serialize for Delta<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(&self.encode().map_err(serde::ser::Error::custom)?)
-    }
-}
-
-/// Calls [`Delta::decode`] with the default limits.
-impl<'de, T: Wire> Deserialize<'de> for Delta<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_bytes(Envelope(Self::decode))
-    }
-}
-
-/// Writes the bytes of [`Doc::encode`].
-impl<T: Wire> Serialize for Doc<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(&self.encode().map_err(serde::ser::Error::custom)?)
-    }
-}
-
-/// Calls [`Doc::decode`] with the default limits.
-impl<'de, T: Wire> Deserialize<'de> for Doc<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_bytes(Envelope(Self::decode))
-    }
-}
-
-/// Decodes the bytes for serde.
-struct Envelope<V>(fn(&[u8], &Limits) -> Result<V, DecodeError>);
-
-impl<'de, V> Visitor<'de> for Envelope<V> {
-    type Value = V;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the bytes of a delta")
-    }
-
-    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<V, E> {
-        (self.0)(bytes, &Limits::default()).map_err(E::custom)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<V, A::Error> {
-        let limits = Limits::default();
-        let mut bytes = Vec::new();
-        while let Some(byte) = items.next_element()? {
-            if bytes.len() == limits.max_bytes {
-                return Err(A::Error::custom(DecodeError::TooLarge { limit: "max_bytes" }));
-            }
-            bytes.push(byte);
-        }
-        self.visit_bytes(&bytes)
-    }
 }

@@ -7,9 +7,9 @@ use core::fmt;
 
 /// The limits of a decoder.
 ///
-/// The length of the input also limits memory, even if the input claims to have more entries. One byte stands
-/// for at most one entry or one element of a value. It can also stand for 63 bytes that an entry shares with
-/// the previous one, up to `max_bytes` in total.
+/// The length of the input limits time and memory, even if the input claims to have more entries. One byte stands
+/// for at most one entry or one element of a value, and for a bounded number of bytes that entries share. So the defaults
+/// accept every saved document of up to 1 GiB. Set lower limits for bytes from strangers.
 ///
 /// ```
 /// use crdt_core::{Delta, OrSet, codec::{DecodeError, Limits}};
@@ -20,12 +20,12 @@ use core::fmt;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum length of the input in bytes. It also limits the total length of the entries when each is
-    /// written in full. The default is 16 MiB.
+    /// The maximum length of the input in bytes. In the versions 2 to 4, it also limits the total length of the entries
+    /// when each is written in full. The default is 1 GiB.
     pub max_bytes: usize,
-    /// The maximum number of entries. The default is 1,048,576.
+    /// The maximum number of entries. In version 6, a piece of a text counts once. By default, only the length limits them.
     pub max_entries: usize,
-    /// The maximum number of different replica ids. The default is 4,096. Each id uses memory forever.
+    /// The maximum number of different replica ids. Each id uses memory forever. By default, only the length limits them.
     pub max_replicas: usize,
     /// The maximum nesting depth of arrays and maps within one value. The default is 64.
     pub max_depth: usize,
@@ -35,11 +35,16 @@ impl Limits {
     /// For bytes that the program itself wrote. Only the format and the depth limit them.
     pub const TRUSTED: Self =
         Self { max_bytes: usize::MAX, max_entries: usize::MAX, max_replicas: usize::MAX, max_depth: 64 };
+
+    /// Returns how many bytes a decoder may copy, if untrusted input permits this many.
+    pub(super) fn max_copied(&self, allowance: u64) -> u64 {
+        if self.max_bytes == usize::MAX { u64::MAX } else { allowance }
+    }
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_bytes: 16 << 20, max_entries: 1 << 20, max_replicas: 4096, max_depth: 64 }
+        Self { max_bytes: 1 << 30, ..Self::TRUSTED }
     }
 }
 

@@ -15,11 +15,12 @@ const MAX_SHARED: usize = 63;
 pub(super) struct Folder {
     before: Writer,
     next: Writer,
+    full_bytes: usize,
 }
 
 impl Default for Folder {
     fn default() -> Self {
-        Self { before: Writer::checked(), next: Writer::checked() }
+        Self { before: Writer::checked(), next: Writer::checked(), full_bytes: 0 }
     }
 }
 
@@ -34,8 +35,14 @@ impl Folder {
         self.next.begin_measured::<T>();
         encode(&mut self.next)?;
         fold(self.before.bytes(), self.next.bytes(), out);
+        self.full_bytes = self.full_bytes.saturating_add(self.next.len());
         mem::swap(&mut self.before, &mut self.next);
         Ok(())
+    }
+
+    /// Returns the total length of the entries when each is written in full.
+    pub(super) fn full_bytes(&self) -> usize {
+        self.full_bytes
     }
 }
 

@@ -29,7 +29,7 @@
 //! The first entry shares nothing. If an entry ends with a field of a struct, the outermost field has no
 //! length of its own, because it ends with the entry. Each version has one form for a delta.
 //! [`Delta::encode`](crate::Delta::encode) writes version 1, and
-//! [`Delta::encode_compact`](crate::Delta::encode_compact) writes version 2.
+//! [`Delta::encode_compact`](crate::Delta::encode_compact) writes version 2, unless version 6 applies.
 //!
 //! # Format, version 3
 //! Version 3 has the entries of version 2 in another order: all entries under one key of an
@@ -62,10 +62,43 @@
 //! ```text
 //! version   1 byte, 0x05
 //! shape     its length, then the bytes of a `Shape`
-//! document  in one of the versions 1 to 4
+//! document  in one of the other versions
 //! ```
 //! A [`Shape`] has the length of the type's name, the name, and the number of its parts. Each part has its tag, the
 //! length of the rest, 1 if the tag is a position or else 0, the length of its name, the name, and its shape.
+//!
+//! # Format, version 6
+//! Version 6 is for types that can contain texts or lists, such as [`Json`](crate::Json). It is a tree in which each key
+//! and each branch stands once. One entry with a path of fewer than 32 steps stays in version 1, and a document that
+//! consists of texts alone in version 4. Release 0.1.1 cannot read version 6: see
+//! [`Delta::encode_old`](crate::Delta::encode_old).
+//! ```text
+//! version   1 byte, 0x06
+//! stem      its length in bytes, then its steps
+//! ids       count, then 16 bytes each, ascending; the replica of an item may have no dot
+//! dots      for each id, runs as in version 1: these dots are gone unless the tree has them
+//! parts     the children of the root; each begins with n * 16 + kind * 2 + (it is the last child)
+//!   0 field      n is the tag; children follow
+//!   1 key        n bytes of MessagePack, then children; keys below 64 bytes get numbers, from 0
+//!   2 known key  n is that number; children follow
+//!   3 item       n begins its dot; children follow
+//!   4 entry      n begins its dot; the rest of the entry, as in version 2 against the previous one
+//!   5 text       pieces and characters as in version 4; n is 1 if it uses the stem
+//!   6 places     the same for a list, with one place in a piece and no characters. In place of the length
+//!                stands 0 for an insertion, or the item's dot with 1 added to its first number, and the stamp
+//! padding   zeros
+//! ```
+//! - A dot is the zigzag difference from the number of the previous dot, times two. If the replica differs, 1 is added and
+//!   the position of its id follows. The first dot follows the number 0 of the first id.
+//! - Children are in the order of their first dots. Pieces are as long as possible, in the order of their first elements.
+//!   Their characters are in the order of their dots. Readers accept other orders too.
+//! - The *stem* is the deepest path, if it has 32 steps or more. Its steps are those of a path in version 1, with `more` as
+//!   0. If the owner changes, `flag` is 1 and the number of the owner follows. A new number is followed by its tag. The way
+//!   of the sequence begins at the end of the stem, and pieces that leave the stem later come first.
+//! - A decoder copies the fields, keys and items on the way to each entry and piece. Such a step counts 64 bytes, and those
+//!   of its key. The sum may be 16 MiB, and 256 bytes for each byte of the input. The writer adds padding if necessary.
+//! - A build keeps the content of an unknown field as entries of version 1, one for each character. They count towards the
+//!   same sum.
 //!
 //! # Digests
 //! A [`Digest`](crate::Digest) has the same envelope without entries, and begins with 0xd1.
@@ -102,10 +135,14 @@ mod error;
 mod front;
 mod group;
 mod grouped;
+mod head;
 mod path;
+mod pieces;
+mod serde_impls;
 mod shape;
 mod texts;
 mod trace;
+mod tree;
 mod types;
 mod unread;
 mod value;
@@ -113,10 +150,12 @@ mod value;
 pub use bytes::{Reader, Writer};
 pub use error::{DecodeError, EncodeError, Limits};
 pub use group::Group;
-pub(crate) use path::{decode_path, encode_path};
+pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER, decode_path, encode_item, encode_path};
 pub use shape::Shape;
 pub use texts::{NewText, Texts};
 pub use trace::{Step, Trace};
+pub(crate) use tree::Leaf;
+pub use tree::{Route, Scale, Tree, stem_of};
 pub use unread::Unreadable;
 
 use crate::view::{At, Crdt, LocalDot, Look, Order};
@@ -134,8 +173,8 @@ pub trait Wire: Crdt {
     /// length.
     const ENDS_WITH_FIELD: bool = false;
 
-    /// Whether entries begin with long paths that neighbours share, as the characters of a text do. Deltas of
-    /// several entries are then always written in version 2, and documents in version 2 or 3.
+    /// Whether entries begin with long paths that neighbours share, as the characters of a text do. Deltas and
+    /// documents of several entries are then written in version 6.
     const SHARES_PATHS: bool = false;
 
     /// Whether the type is a derived struct. A program without the type can then keep its documents, because all
@@ -175,6 +214,18 @@ pub trait Wire: Crdt {
     /// # Errors
     /// If the bytes are not an entry of this type.
     fn decode_entry(input: &mut Reader<'_>) -> Result<Self::Entry, DecodeError>;
+
+    /// Adds an entry to a tree of version 6. Containers add their step of the route, and call the method of their part.
+    #[doc(hidden)]
+    fn encode_part(entry: &Self::Entry, to: &mut Tree) -> Result<(), EncodeError> {
+        to.entry::<Self>(entry)
+    }
+
+    /// Reads the entry that [`encode_part`](Wire::encode_part) added.
+    #[doc(hidden)]
+    fn decode_part(from: &mut Route<'_>) -> Result<Self::Entry, DecodeError> {
+        from.entry::<Self>()
+    }
 
     /// Reads an entry and adds it to the view. `before` is the slot of the previous entry. The two may share
     /// [the first bytes](Reader::shared), so that the type can skip a lookup. Pass a part of the type its

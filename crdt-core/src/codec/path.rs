@@ -1,4 +1,4 @@
-//! The bytes of paths.
+//! The bytes of paths, and of the ids of list items.
 //!
 //! ```text
 //! step      distance * 16 + flag * 8 + kind * 2 + more, as one number
@@ -17,75 +17,101 @@
 use core::mem;
 
 use super::{DecodeError, Reader, Writer};
-use crate::dot::Dot;
+use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sequence::{END, OWN, Path, SEGMENT, START, Step};
 
 const MORE: u128 = 1;
 const FLAG: u128 = 8;
 
+/// The kinds of a list's entries.
+pub(crate) const INSERTION: u8 = 0;
+pub(crate) const MOVE: u8 = 1;
+pub(crate) const CONTENT: u8 = 2;
+/// Added to the kind if the item has another replica than the entry's dot.
+pub(crate) const OTHER: u8 = 3;
+
+/// Writes the kind of a list's entry and its item. `replica` is `None` for that of the entry's dot.
+pub(crate) fn encode_item(kind: u8, replica: Option<ReplicaId>, seq: u64, out: &mut Writer) {
+    match replica {
+        None => out.number(kind),
+        Some(replica) => {
+            out.number(kind + OTHER);
+            out.raw(replica.as_bytes());
+        }
+    }
+    out.number(seq);
+}
+
 pub(crate) fn encode_path(path: &Path, is_back: bool, out: &mut Writer) {
     let mut last_key = 0;
     for (place, step) in path.steps().enumerate() {
         let more = place + 1 < path.depth();
-        let (kind, distance) = match step.after {
-            END => (2, 0),
-            START => (3, 0),
-            key => {
-                let distance = key.abs_diff(last_key);
-                let is_less = key < last_key;
-                last_key = key;
-                (u32::from(is_less), distance)
-            }
-        };
-        let is_special = step.rank != 0 || kind == 3;
         let flag = if more { step.owner != OWN } else { is_back };
-        let bits =
-            u128::from(flag) * FLAG + u128::from(if is_special { 3 } else { kind }) * 2 + u128::from(more);
-        out.number(u128::from(distance) * 16 + bits);
-        if is_special {
-            let zigzag = ((step.rank << 1) ^ (step.rank >> 31)) as u32;
-            out.number(u64::from(zigzag) * 4 + u64::from(kind));
-        }
+        encode_step(step, (flag, more), &mut last_key, out);
         if more && flag {
             out.raw(&step.owner.to_be_bytes());
         }
     }
 }
 
+/// Writes a step without its owner.
+pub(super) fn encode_step(step: Step, (flag, more): (bool, bool), last_key: &mut i64, out: &mut Writer) {
+    let (kind, distance) = match step.after {
+        END => (2, 0),
+        START => (3, 0),
+        key => {
+            let last = mem::replace(last_key, key);
+            (u32::from(key < last), key.abs_diff(last))
+        }
+    };
+    let is_special = step.rank != 0 || kind == 3;
+    let bits = u128::from(flag) * FLAG + u128::from(if is_special { 3 } else { kind }) * 2 + u128::from(more);
+    out.number(u128::from(distance) * 16 + bits);
+    if is_special {
+        let zigzag = ((step.rank << 1) ^ (step.rank >> 31)) as u32;
+        out.number(u64::from(zigzag) * 4 + u64::from(kind));
+    }
+}
+
 /// Reads a path from [`encode_path`].
 pub(crate) fn decode_path(input: &mut Reader<'_>) -> Result<(Path, bool), DecodeError> {
-    let (mut before, mut steps) = (None, Few::default());
-    let mut last_key = 0;
+    let (mut before, mut steps, mut last_key) = (None, Few::default(), 0);
     loop {
         if steps.len() == SEGMENT {
             before = Some(Path::new(before, mem::take(&mut steps)));
         }
-        let head = input.wide()?;
-        let flag = head & FLAG != 0;
-        let (mut kind, mut rank) = ((head >> 1 & 3) as u64, 0);
-        if kind == 3 {
-            let special = input.number()?;
-            let zigzag = u32::try_from(special >> 2).map_err(|_| malformed("a rank has at most 32 bits"))?;
-            rank = (zigzag >> 1) as i32 ^ -((zigzag & 1) as i32);
-            kind = special & 3;
-            if rank == 0 && kind != 3 {
-                return Err(malformed(
-                    "a step has the long form only for a rank or for the start of its parent",
-                ));
-            }
-        }
-        let after = after(kind, head >> 4, &mut last_key)?;
-        if head & MORE == 0 {
-            steps.push(Step { after, rank, owner: OWN });
+        let (step, (flag, more)) = decode_step(input, &mut last_key)?;
+        if !more {
+            steps.push(step);
             return Ok((Path::new(before, steps), flag));
         }
         let owner = if flag { u32::from_be_bytes(input.array()?) } else { OWN };
         if flag && owner == OWN {
             return Err(malformed("the tag of a replica is not 0"));
         }
-        steps.push(Step { after, rank, owner });
+        steps.push(Step { owner, ..step });
     }
+}
+
+/// Reads a step without its owner, and the bits `flag` and `more`.
+pub(super) fn decode_step(
+    input: &mut Reader<'_>,
+    last_key: &mut i64,
+) -> Result<(Step, (bool, bool)), DecodeError> {
+    let head = input.wide()?;
+    let (mut kind, mut rank) = ((head >> 1 & 3) as u64, 0);
+    if kind == 3 {
+        let special = input.number()?;
+        let zigzag = u32::try_from(special >> 2).map_err(|_| malformed("a rank has at most 32 bits"))?;
+        rank = (zigzag >> 1) as i32 ^ -((zigzag & 1) as i32);
+        kind = special & 3;
+        if rank == 0 && kind != 3 {
+            return Err(malformed("a step has the long form only for a rank or for the start of its parent"));
+        }
+    }
+    let after = after(kind, head >> 4, last_key)?;
+    Ok((Step { after, rank, owner: OWN }, (head & FLAG != 0, head & MORE != 0)))
 }
 
 /// Returns the key after which a branch stands.

@@ -5,7 +5,10 @@ use core::hash::Hash;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{DecodeError, EncodeError, Group, NewText, Reader, Shape, Texts, Trace, Wire, WireOrder, Writer};
+use super::{
+    DecodeError, EncodeError, Group, NewText, Reader, Route, Shape, Texts, Trace, Tree, Wire, WireOrder,
+    Writer,
+};
 use crate::clock::Stamp;
 use crate::counter::{BoundedCounter, GCounter, PnCounter, RightsEntry, RunEntry, Tally};
 use crate::dot::{Dot, ReplicaId};
@@ -309,6 +312,18 @@ where
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<Self::Entry, DecodeError> {
         Ok((input.value()?, V::decode_entry(input)?))
+    }
+
+    fn encode_part((key, entry): &Self::Entry, to: &mut Tree) -> Result<(), EncodeError> {
+        to.key(key)?;
+        V::encode_part(entry, to)
+    }
+
+    fn decode_part(from: &mut Route<'_>) -> Result<Self::Entry, DecodeError> {
+        match from.key()? {
+            Some(key) => Ok((key, V::decode_part(from)?)),
+            None => from.entry::<Self>(),
+        }
     }
 
     fn decode_slot(

@@ -235,6 +235,31 @@ impl<T: Crdt> Doc<T> {
         Ok(())
     }
 
+    /// Returns whether this holds for the slots of all readable live entries.
+    #[cfg(feature = "codec")]
+    pub(crate) fn all_slots(&self, holds: impl Fn(T::Slot) -> bool) -> bool {
+        self.index.replicas().iter().all(|replica| {
+            replica.blocks().all(|(number, dots)| replica.runs(number, dots).all(|(.., slot)| holds(slot)))
+        })
+    }
+
+    /// Calls `each` with copies of all readable live entries, as runs, in the order of dots, until a call fails.
+    #[cfg(feature = "codec")]
+    pub(crate) fn try_for_each_run<E>(
+        &self,
+        mut each: impl FnMut(&(Dot, T::Entry)) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut copies = Vec::new();
+        for (place, replica) in self.sorted_replicas() {
+            for (number, dots) in replica.blocks() {
+                copies.clear();
+                self.copy_entries((place, replica), number, dots, &mut copies);
+                copies.iter().try_for_each(&mut each)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the index of each replica with its position in the id table, in the order of ids.
     #[cfg(feature = "codec")]
     fn sorted_replicas(&self) -> impl Iterator<Item = (u32, &ReplicaIndex<T::Slot>)> + '_ {

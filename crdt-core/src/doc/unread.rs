@@ -119,7 +119,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Adds an unreadable entry, unless its dot has been seen.
-    pub(super) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
+    pub(crate) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
         let place = self.place(dot.replica);
         if !self.index.see(place, dot.seq, dot.seq) {
             return false;

@@ -8,7 +8,7 @@ use core::fmt;
 use super::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot};
 use crate::clock::Stamp;
 #[cfg(feature = "codec")]
-use crate::codec::{DecodeError, EncodeError, NewText, Reader, Texts, Trace, Wire, Writer};
+use crate::codec::{self, DecodeError, EncodeError, NewText, Reader, Texts, Trace, Tree, Wire, Writer};
 use crate::dot::Dot;
 use crate::list::{ListPart, ListSlot};
 use crate::text::TextSlot;
@@ -249,7 +249,8 @@ impl Crdt for Child {
     }
 
     fn is_same_slot(one: ChildSlot, other: ChildSlot) -> bool {
-        one == other
+        // Entries of unknown fields have one slot and different content, so they are no run.
+        one == other && one.leaf != Leaf::Unknown
     }
 
     fn joins(ChildEntry(one): &ChildEntry, ChildEntry(next): &ChildEntry) -> bool {
@@ -390,6 +391,15 @@ impl Wire for Child {
     fn decode_entry(input: &mut Reader<'_>) -> Result<ChildEntry, DecodeError> {
         let entry = input.nested(Json::decode_entry)?;
         Ok(ChildEntry(Box::new(entry)))
+    }
+
+    fn encode_part(ChildEntry(entry): &ChildEntry, to: &mut Tree) -> Result<(), EncodeError> {
+        Json::encode_part(entry, to)
+    }
+
+    fn decode_part(from: &mut codec::Route<'_>) -> Result<ChildEntry, DecodeError> {
+        from.nest()?;
+        Ok(ChildEntry(Box::new(Json::decode_part(from)?)))
     }
 
     fn decode_slot(

@@ -6,7 +6,9 @@ use core::fmt;
 
 use crate::clock::Stamp;
 #[cfg(feature = "codec")]
-use crate::codec::{DecodeError, EncodeError, Group, NewText, Reader, Texts, Trace, Wire, Writer};
+use crate::codec::{
+    DecodeError, EncodeError, Group, NewText, Reader, Route, Texts, Trace, Tree, Wire, Writer,
+};
 use crate::dot::Dot;
 use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Tx};
 
@@ -228,6 +230,14 @@ impl<T: Wire + Default> Wire for Lazy<T> {
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<T::Entry, DecodeError> {
         T::decode_entry(input)
+    }
+
+    fn encode_part(entry: &T::Entry, to: &mut Tree) -> Result<(), EncodeError> {
+        T::encode_part(entry, to)
+    }
+
+    fn decode_part(from: &mut Route<'_>) -> Result<T::Entry, DecodeError> {
+        T::decode_part(from)
     }
 
     fn decode_slot(

@@ -13,16 +13,11 @@ use super::List;
 use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Place};
 use crate::clock::Stamp;
 use crate::codec::{
-    DecodeError, EncodeError, Group, Limits, Reader, Shape, Trace, Wire, Writer, decode_path, encode_path,
+    CONTENT, DecodeError, EncodeError, Group, INSERTION, Leaf, Limits, MOVE, OTHER, Reader, Route, Shape,
+    Trace, Tree, Wire, Writer, decode_path, encode_item, encode_path,
 };
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{At, LocalDot};
-
-const INSERTION: u8 = 0;
-const MOVE: u8 = 1;
-const CONTENT: u8 = 2;
-/// Added to the kind if the item has another replica.
-const OTHER: u8 = 3;
 
 impl<V: Wire> Wire for List<V> {
     const ENDS_WITH_FIELD: bool = V::ENDS_WITH_FIELD;
@@ -39,12 +34,12 @@ impl<V: Wire> Wire for List<V> {
                 encode_path(&place.path, place.is_back, out);
             }
             Kind::Move { item, stamp, to } => {
-                encode_item(MOVE, *item, out);
+                encode_item(MOVE, item.replica, item.seq, out);
                 out.raw(&stamp.to_bits().to_be_bytes());
                 encode_path(&to.path, to.is_back, out);
             }
             Kind::Content { item, entry } => {
-                encode_item(CONTENT, *item, out);
+                encode_item(CONTENT, item.replica, item.seq, out);
                 V::encode_entry(entry, out)?;
             }
         }
@@ -59,6 +54,37 @@ impl<V: Wire> Wire for List<V> {
                 Kind::Move { item, stamp, to: decode_place(input)? }
             }
             Head::Content(item) => Kind::Content { item, entry: V::decode_entry(input)? },
+        }))
+    }
+
+    fn encode_part(ListEntry(entry): &Self::Entry, to: &mut Tree) -> Result<(), EncodeError> {
+        let writer = to.writer();
+        match entry {
+            Kind::Insertion(place) => to.place((&place.path, place.is_back), None),
+            Kind::Move { item, stamp, to: place } => {
+                to.place((&place.path, place.is_back), Some((item.of(writer), *stamp)))
+            }
+            Kind::Content { item, entry } => {
+                to.item(item.of(writer));
+                V::encode_part(entry, to)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn decode_part(from: &mut Route<'_>) -> Result<Self::Entry, DecodeError> {
+        let writer = from.writer();
+        if let Some(item) = from.item() {
+            return Ok(ListEntry(Kind::Content {
+                item: ItemRef::new(item, writer),
+                entry: V::decode_part(from)?,
+            }));
+        }
+        let Some(Leaf::Place(path, is_back, moved)) = from.leaf() else { return from.entry::<Self>() };
+        let to = Place { path: path.clone(), is_back: *is_back };
+        Ok(ListEntry(match *moved {
+            Some((item, stamp)) => Kind::Move { item: ItemRef::new(item, writer), stamp, to },
+            None => Kind::Insertion(to),
         }))
     }
 
@@ -116,17 +142,6 @@ fn decode_head(input: &mut Reader<'_>) -> Result<Head, DecodeError> {
         CONTENT => Ok(Head::Content(item)),
         _ => Err(DecodeError::Malformed { rule: "an entry of a list is an insertion, a move or content" }),
     }
-}
-
-fn encode_item(kind: u8, item: ItemRef, out: &mut Writer) {
-    match item.replica {
-        None => out.number(kind),
-        Some(replica) => {
-            out.number(kind + OTHER);
-            out.raw(replica.as_bytes());
-        }
-    }
-    out.number(item.seq);
 }
 
 fn decode_place(input: &mut Reader<'_>) -> Result<Place, DecodeError> {

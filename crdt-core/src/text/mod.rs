@@ -20,7 +20,6 @@ pub use changes::TextChange;
 pub use editor::{TextEditor, TextScratch};
 
 use crate::clock::Stamp;
-use crate::dot::Dot;
 use crate::sequence::{EMPTY, Path, Piece, Sequence, Writer};
 use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Reset, Tx};
 
@@ -73,12 +72,6 @@ pub struct Text {
 impl Text {
     fn sequence(&self) -> &Sequence {
         self.sequence.as_deref().unwrap_or(&EMPTY)
-    }
-
-    /// Returns the dot of the character at an index.
-    fn dot(&self, at: usize) -> Dot {
-        let sequence = self.sequence();
-        sequence.global_dot(sequence.order.at(at))
     }
 
     /// Returns the number of characters.

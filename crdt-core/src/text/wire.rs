@@ -4,7 +4,8 @@ use alloc::boxed::Box;
 
 use super::{Near, Text, TextEntry, TextSlot};
 use crate::codec::{
-    DecodeError, EncodeError, NewText, Reader, Shape, Texts, Wire, Writer, decode_path, encode_path,
+    DecodeError, EncodeError, Leaf, NewText, Reader, Route, Shape, Texts, Tree, Wire, Writer, decode_path,
+    encode_path,
 };
 use crate::view::{At, Characters};
 
@@ -24,6 +25,23 @@ impl Wire for Text {
     fn decode_entry(input: &mut Reader<'_>) -> Result<TextEntry, DecodeError> {
         let (path, is_back) = decode_path(input)?;
         Ok(TextEntry { path, characters: Characters::one(decode_char(input)?), is_back, near: Near::UNKNOWN })
+    }
+
+    fn encode_part(entry: &TextEntry, to: &mut Tree) -> Result<(), EncodeError> {
+        to.characters((&entry.path, entry.is_back), &entry.characters);
+        Ok(())
+    }
+
+    fn decode_part(from: &mut Route<'_>) -> Result<TextEntry, DecodeError> {
+        let Some(Leaf::Characters(path, is_back, characters)) = from.leaf() else {
+            return from.entry::<Self>();
+        };
+        Ok(TextEntry {
+            path: path.clone(),
+            characters: characters.clone(),
+            is_back: *is_back,
+            near: Near::UNKNOWN,
+        })
     }
 
     const HAS_TEXTS: bool = true;

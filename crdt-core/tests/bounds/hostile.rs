@@ -23,11 +23,14 @@ struct Hostile;
 
 impl Visit for Hostile {
     fn visit<T: Wire + Debug>(&mut self, name: &str, one: &Delta<T>) {
-        let compact = one.encode_compact().unwrap();
+        let compact = one.encode_old_within(true, usize::MAX).unwrap().unwrap();
         let whole = Doc::from(one.clone()).encode().unwrap();
         // Only documents with texts have a form of their own.
         let whole = Some(whole).filter(|whole| whole[0] == 4);
-        for honest in [one.encode().unwrap(), twice(&compact), compact].into_iter().chain(whole) {
+        // Several entries with paths are a tree.
+        let two = Delta::<T>::decode(&twice(&compact), &Limits::default()).expect(name);
+        let tree = Some(two.encode().unwrap()).filter(|tree| tree[0] == 6);
+        for honest in [one.encode().unwrap(), twice(&compact), compact].into_iter().chain(whole).chain(tree) {
             let decoded = Delta::<T>::decode(&honest, &Limits::default()).expect(name);
             assert!(decoded.context().is_superset(&one.context()), "{name}");
             for at in 0..honest.len() {

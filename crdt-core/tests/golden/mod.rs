@@ -1,12 +1,12 @@
-//! The permanent bytes of every type, in versions 1 to 3 of the format.
+//! The permanent bytes of every type, in each version of the format.
 //!
 //! `golden.txt` has a line for each type. Types with keys have another line under `-compact`, and types with
-//! several entries per key have another under `-grouped`. Each line contains the name and the bytes of a
+//! several entries per key have another under `-grouped`. Version 6 is under `-tree`. Each line contains the name and the bytes of a
 //! small document that two replicas have written. If the document is grouped, the first two lines contain the
 //! bytes of its delta. Every later build must write and read these bytes. A line changes only together with
 //! the version.
 
-use std::fmt::Write;
+use std::fmt::{Debug, Write};
 
 use crdt_core::codec::{Limits, Wire};
 use crdt_core::{
@@ -69,19 +69,33 @@ fn check_bytes<T: Wire>(name: &str, doc: &Doc<T>, bytes: &[u8]) {
     assert!(back == *doc, "{name}");
 }
 
-/// Checks a type whose entries share paths. Several of them are always written in version 2 or 3. Version 1
-/// must be readable too.
-fn check_paths<T: Wire>(name: &str, doc: &Doc<T>) {
-    let compact = doc.to_delta().encode().expect("plain values have bytes");
-    check_bytes(&format!("{name}-compact"), doc, &compact);
-    for name in [name, &format!("{name}-grouped")] {
-        let golden = GOLDEN.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let hex = golden.expect("every type has a line").as_bytes().chunks(2);
-        let digits = hex.map(|two| std::str::from_utf8(two).expect("digits are text"));
+/// Checks a type whose entries share paths. All its lines must show the value of `doc`, and have equal entries. Their
+/// positions are those of an earlier writer, so the lines are compared with each other.
+fn check_paths<T: Wire + Debug>(name: &str, doc: &Doc<T>, whole: &str) {
+    let lines = GOLDEN.lines().filter_map(|line| line.strip_prefix(name)?.split_once(' '));
+    for (_, hex) in lines {
+        let digits = hex.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).expect("digits are text"));
         let bytes: Vec<u8> = digits.map(|two| u8::from_str_radix(two, 16).expect("two digits")).collect();
         let back = Doc::<T>::decode(&bytes, &Limits::default()).expect("what was written is read");
         assert!(back == *doc, "{name}");
+        assert_eq!(shown(&back), shown(doc));
+        let forms = [("compact", back.to_delta().encode_old()), (whole, back.encode_old()), ("tree", back.to_delta().encode())];
+        for (form, bytes) in forms {
+            check_bytes(&format!("{name}-{form}"), doc, &bytes.expect("plain values have bytes"));
+        }
     }
+}
+
+/// Returns the printed value, without the order of the elements of sets.
+fn shown<T: Crdt + Debug>(doc: &Doc<T>) -> Vec<Vec<char>> {
+    let sorted = |part: &str| {
+        let mut characters: Vec<char> = part.chars().collect();
+        if part.starts_with(|first: char| first.is_ascii_digit()) {
+            characters.sort_unstable();
+        }
+        characters
+    };
+    format!("{:?}", **doc).split(['{', '}']).map(sorted).collect()
 }
 
 #[test]
@@ -237,8 +251,7 @@ fn texts() {
             text.insert(0, "^");
         },
     );
-    check_paths("Text", &text);
-    check("Text-ordered", &text);
+    check_paths("Text", &text, "ordered");
 }
 
 #[test]
@@ -260,8 +273,7 @@ fn lists() {
             }
         },
     );
-    check_paths("List", &list);
-    check("List-grouped", &list);
+    check_paths("List", &list, "grouped");
 }
 
 #[test]
@@ -280,8 +292,7 @@ fn json() {
             }
         },
     );
-    check_bytes("Json-compact", &json, &json.to_delta().encode().expect("plain values have bytes"));
-    check("Json-grouped", &json);
+    check_paths("Json", &json, "grouped");
 }
 
 #[test]
@@ -290,6 +301,6 @@ fn every_line_is_checked() {
     let types = "GCounter PnCounter BoundedCounter EwFlag DwFlag LwwRegister MvRegister RankedRegister Max Min \
                  OrSet OrSet-compact GSet RwSet LwwMap LwwMap-compact OrMap OrMap-compact OrMap-grouped Shop \
                  Shop-compact Shops Shops-compact Shops-grouped Text Text-compact Text-grouped \
-                 Text-ordered List List-compact List-grouped Json-compact Json-grouped";
+                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree";
     assert_eq!(names, types.split_whitespace().collect::<Vec<_>>());
 }

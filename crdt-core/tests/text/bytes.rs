@@ -68,13 +68,14 @@ fn notes(seed: u64) -> Doc<OrMap<u8, Note>> {
 
 #[test]
 fn a_document_with_texts_is_read_as_it_was_written() {
-    for seed in 0..8 {
+    for (seed, version) in (0..8).zip([4, 6].into_iter().cycle()) {
         let doc = notes(seed);
-        let bytes = doc.encode().expect("notes have bytes");
-        assert_eq!(bytes[0], 4);
+        let encode = if version == 4 { Doc::encode_old } else { Doc::encode };
+        let bytes = encode(&doc).expect("notes have bytes");
+        assert_eq!(bytes[0], version);
         let back = load::<OrMap<u8, Note>>(&bytes);
         assert!(back == doc && back.fingerprint() == doc.fingerprint());
-        assert_eq!(back.encode().as_ref(), Ok(&bytes));
+        assert_eq!(encode(&back).as_ref(), Ok(&bytes));
         assert_eq!(
             back.to_delta().encode(),
             doc.to_delta().encode(),
@@ -88,7 +89,8 @@ fn a_document_with_texts_is_read_as_it_was_written() {
 fn an_older_build_keeps_texts_that_it_does_not_know() {
     for seed in 0..8 {
         let doc = notes(seed);
-        let old = load::<OrMap<u8, OldNote>>(&doc.encode().expect("notes have bytes"));
+        let bytes = if seed % 2 == 0 { doc.encode() } else { doc.encode_old() };
+        let old = load::<OrMap<u8, OldNote>>(&bytes.expect("notes have bytes"));
         assert_eq!((old.live_len(), old.fingerprint()), (doc.live_len(), doc.fingerprint()));
         let firsts = |note: &Note| note.drafts.get(&Name::First).map(ToString::to_string);
         let old_firsts = |note: &OldNote| note.drafts.get(&OldName::First).map(ToString::to_string);
@@ -97,7 +99,7 @@ fn an_older_build_keeps_texts_that_it_does_not_know() {
         }
         let back = load::<OrMap<u8, Note>>(&old.encode().expect("entries that were read have bytes"));
         assert_eq!(back.encode(), doc.encode(), "a new build finds all that the old one kept");
-        assert_eq!(old.to_delta().encode(), doc.to_delta().encode());
+        assert_eq!(old.to_delta().encode_old(), doc.to_delta().encode_old());
     }
 }
 

@@ -52,8 +52,11 @@ fn upgrade<N: Wire + Debug, O: Wire + Debug>(
     assert_eq!(old.live_len(), new.live_len());
     assert_eq!(old.fingerprint(), new.fingerprint());
     assert_eq!(old.context(), new.context());
-    assert_eq!(old.to_delta().encode(), new.to_delta().encode(), "byte by byte");
-    assert_eq!(old.to_delta().encode_compact(), new.to_delta().encode_compact(), "byte by byte");
+    assert_eq!(old.to_delta().encode_old(), new.to_delta().encode_old(), "byte by byte");
+    for bytes in [old.to_delta().encode(), old.to_delta().encode_compact()] {
+        let back = Delta::<N>::decode(&bytes.unwrap(), &Limits::default()).unwrap();
+        assert_eq!(back.encode_compact(), new.to_delta().encode_compact(), "byte by byte");
+    }
 
     for (way, back) in ways::<N, O>(&new) {
         assert_eq!((back.fingerprint(), back.unreadable_len()), (new.fingerprint(), count), "by {way}");

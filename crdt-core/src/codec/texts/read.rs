@@ -5,16 +5,19 @@ use core::{fmt, mem};
 
 use serde::de::DeserializeOwned;
 
-use super::pieces::{self, Part, bytes_of};
-use super::{FIELD, Writers};
+use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::envelope::{GROUPED, IntoDoc, PLAIN, decode_entries, encode_head};
+use crate::codec::envelope::{IntoDoc, decode_entries};
+use crate::codec::head::{GROUPED, PLAIN, encode_head};
 use crate::codec::path::encode_path;
+use crate::codec::pieces::{self, Part, Writers};
+use crate::codec::tree::allowance;
 use crate::codec::{DecodeError, Limits, Reader, Wire, Writer, unread};
 use crate::doc::{Delta, Doc, Filling};
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::Sequence;
 use crate::sort;
+use crate::view::runs::bytes_of;
 
 /// A text that was read, and the rest of the path to its place: see [`Wire::put_text`].
 pub struct NewText<'a, 'b> {
@@ -97,6 +100,7 @@ impl<T: Wire> Doc<T> {
         let mut filling = Filling::<T>::new(others, entries);
         let (mut runs, mut strays, mut left) = (Vec::new(), Strays::default(), limits.max_entries - entries);
         let mut before = &[][..];
+        let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
         let texts = input.count()?;
         if texts == 0 {
             return Err(DecodeError::Malformed { rule: "only documents with text have version 4" });
@@ -117,7 +121,7 @@ impl<T: Wire> Doc<T> {
             runs.extend(part.runs());
             let mut text = NewText { steps, path: path.clone(), part: &mut part };
             if !filling.put_runs(&runs[from..], |root, at, each| root.put_text(at, &mut text, each)) {
-                strays.add((steps, path), &part, &writers, limits)?;
+                strays.add((steps, path), &part, &writers, max_bytes)?;
             }
         }
         check_runs(&mut runs, &writers, rest)?;
@@ -164,10 +168,9 @@ fn check_runs(runs: &mut [Run], writers: &Writers, rest: &CausalContext) -> Resu
 impl Part<'_> {
     /// Returns the pieces with their characters.
     fn pieces(&self) -> impl Iterator<Item = (&crate::sequence::Piece, &str)> + '_ {
-        let is_ascii = self.text.is_ascii();
         let mut rest = self.text;
         self.pieces.iter().map(move |piece| {
-            let (text, after) = rest.split_at(bytes_of(rest, piece.len as usize, is_ascii));
+            let (text, after) = rest.split_at(bytes_of(rest, piece.len.into()));
             rest = after;
             (piece, text)
         })
@@ -194,7 +197,7 @@ impl Strays {
         (steps, mut path): (usize, Reader<'_>),
         part: &Part<'_>,
         writers: &Writers,
-        limits: &Limits,
+        max_bytes: u64,
     ) -> Result<(), DecodeError> {
         let mut outer = Vec::with_capacity(steps);
         for _ in 0..steps {
@@ -220,7 +223,7 @@ impl Strays {
                     entry
                 });
                 self.bytes += entry.len();
-                if self.bytes > limits.max_bytes {
+                if self.bytes as u64 > max_bytes {
                     return Err(DecodeError::TooLarge { limit: "max_bytes" });
                 }
                 let dot = Dot::new(writers.ids[writer as usize], key.unsigned_abs());

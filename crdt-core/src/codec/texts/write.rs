@@ -6,10 +6,11 @@ use core::{fmt, mem};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{FIELD, KEY, Writers, pieces};
+use super::{FIELD, KEY};
 use crate::clock::CausalContext;
-use crate::codec::envelope::{TEXTS, encode_head};
 use crate::codec::grouped::Groups;
+use crate::codec::head::{TEXTS, encode_head};
+use crate::codec::pieces::{self, Writers};
 use crate::codec::{EncodeError, Wire, Writer};
 use crate::doc::Doc;
 use crate::sequence::Sequence;

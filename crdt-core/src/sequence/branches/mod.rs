@@ -299,6 +299,12 @@ impl Branches {
         Nodes { base: if self.list.is_empty() { &JUST_ROOT } else { &self.list }, new: &[] }
     }
 
+    /// Returns the number after that of the last branch. If none was ever freed, parents have lower numbers than their children.
+    #[cfg(feature = "codec")]
+    pub(crate) fn len(&self) -> usize {
+        self.list.len()
+    }
+
     /// Returns the branches of an edit, together with those of the document.
     pub(crate) fn nodes_on<'a>(&'a self, base: &'a Self) -> Nodes<'a> {
         Nodes { new: &self.list, ..base.nodes() }

@@ -1,4 +1,4 @@
-//! The pieces of one text as bytes.
+//! The pieces of one text or list as bytes, for versions 4 and 6.
 //!
 //! ```text
 //! pieces    how many there are, then each one:
@@ -21,16 +21,45 @@
 
 use alloc::vec::Vec;
 
-use super::Writers;
-use crate::codec::{DecodeError, Reader, Writer};
-use crate::dot::Dot;
+use super::{DecodeError, Reader, Writer};
+use crate::dot::{Dot, ReplicaId};
+use crate::few::Few;
 use crate::sequence::{
     Branches, Builder, END, Link, Nodes, Piece, ROOT, START, Sequence, Writer as Author, tag_of,
 };
+use crate::sort;
+use crate::view::runs::bytes_of;
+
+/// The replicas of a document, in the order of their ids. Texts name them by their position.
+pub(super) struct Writers {
+    pub(super) ids: Vec<ReplicaId>,
+    /// The tag and the position of each replica, ascending.
+    tags: Vec<(u32, u32)>,
+    /// Whether two replicas have the same tag. Each piece then names its writer.
+    has_twins: bool,
+    /// The number of the last character of each replica so far.
+    last: Vec<u64>,
+}
+
+impl Writers {
+    pub(super) fn new(ids: Vec<ReplicaId>) -> Self {
+        let mut tags: Vec<_> = ids.iter().map(|id| tag_of(*id)).zip(0u32..).collect();
+        sort::ascending(&mut tags);
+        let has_twins = tags.windows(2).any(|pair| pair[0].0 == pair[1].0);
+        let last = alloc::vec![0; ids.len()];
+        Self { ids, tags, has_twins, last }
+    }
+
+    /// Returns the first replica with this tag.
+    fn with_tag(&self, tag: u32) -> Option<usize> {
+        let at = self.tags.partition_point(|(other, _)| *other < tag);
+        self.tags.get(at).filter(|(other, _)| *other == tag).map(|(_, place)| *place as usize)
+    }
+}
 
 /// A branch on the way to the current piece.
-struct Level {
-    branch: u32,
+pub(super) struct Level {
+    pub(super) branch: u32,
     /// The position of its owner, or the number of ids.
     owner: usize,
     /// The key of the last element so far.
@@ -38,11 +67,24 @@ struct Level {
 }
 
 impl Level {
+    /// Returns the level of a branch whose owner has this tag, before its first element.
+    pub(super) fn new(branch: u32, tag: u32, writers: &Writers) -> Self {
+        Self { branch, owner: writers.with_tag(tag).unwrap_or(writers.ids.len()), last: None }
+    }
+
     fn last_key(&self, writers: &Writers) -> i64 {
         self.last.unwrap_or_else(|| writers.last.get(self.owner).map_or(0, |last| *last as i64))
     }
+
+    /// Notes a piece on this branch by the writer at this position.
+    pub(super) fn pass(&mut self, piece: &Piece, writer: usize, writers: &mut Writers) {
+        let last = piece.end() - 1;
+        self.last = Some(last);
+        writers.last[writer] = last.unsigned_abs();
+    }
 }
 
+/// Writes the text of version 4.
 pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Writer) {
     let nodes = sequence.nodes();
     let mut pieces: Vec<Piece> = Vec::new();
@@ -54,45 +96,54 @@ pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Write
         }
     }
     out.number(pieces.len() as u64);
-    let (mut way, mut new) = (Vec::<Level>::new(), Vec::new());
+    let mut way = Vec::new();
     for piece in &pieces {
-        let mut at = nodes.main(piece.branch);
-        while at != ROOT && way.get(nodes.depth(at) as usize - 1).is_none_or(|level| level.branch != at) {
-            new.push(at);
-            at = nodes.link(at).parent;
-        }
-        let stays = nodes.depth(at) as usize;
-        out.number((way.len() - stays) as u64 * 4 + new.len().min(3) as u64);
-        if new.len() >= 3 {
-            out.number(new.len() as u64 - 3);
-        }
-        way.truncate(stays);
-        for branch in new.drain(..).rev() {
-            let owner = encode_link(nodes.link(branch), way.last(), writers, out);
-            way.push(Level { branch, owner, last: None });
-        }
-        let id = nodes.get(piece.branch).writer.map(|writer| writer.id);
-        let writer = id.and_then(|id| writers.ids.binary_search(&id).ok());
-        let writer = writer.expect("the writer of a live element is among the ids");
-        if writers.has_twins {
-            out.number(writer as u64);
-        }
-        let level = way.last_mut().expect("elements are on a branch");
-        match level.last {
-            Some(last) => out.number((piece.key - last) as u64),
-            None => {
-                let from = piece.key.unsigned_abs() as i64 - writers.last[writer] as i64;
-                out.number(u128::from(zigzag(from)) * 2 + u128::from(piece.key < 0));
-            }
-        }
+        encode_start(nodes, piece, &mut way, writers, out);
         out.number(piece.len - 1);
-        let last = piece.end() - 1;
-        level.last = Some(last);
-        writers.last[writer] = last.unsigned_abs();
     }
     let bytes: usize = sequence.order.text_from(0).map(str::len).sum();
     out.number((bytes - sequence.order.len()) as u64);
     sequence.order.text_from(0).for_each(|part| out.raw(part.as_bytes()));
+}
+
+/// Writes a piece up to its key. `way` has the branches on the way to the previous one.
+pub(super) fn encode_start(
+    nodes: Nodes<'_>,
+    piece: &Piece,
+    way: &mut Vec<Level>,
+    writers: &mut Writers,
+    out: &mut Writer,
+) {
+    let (mut at, mut new) = (nodes.main(piece.branch), <Few<_>>::default());
+    while at != ROOT && way.get(nodes.depth(at) as usize - 1).is_none_or(|level| level.branch != at) {
+        new.push(at);
+        at = nodes.link(at).parent;
+    }
+    let stays = nodes.depth(at) as usize;
+    out.number((way.len() - stays) as u64 * 4 + new.len().min(3) as u64);
+    if new.len() >= 3 {
+        out.number(new.len() as u64 - 3);
+    }
+    way.truncate(stays);
+    for &branch in new.iter().rev() {
+        let owner = encode_link(nodes.link(branch), way.last(), writers, out);
+        way.push(Level { branch, owner, last: None });
+    }
+    let id = nodes.get(piece.branch).writer.map(|writer| writer.id);
+    let writer = id.and_then(|id| writers.ids.binary_search(&id).ok());
+    let writer = writer.expect("the writer of a live element is among the ids");
+    if writers.has_twins {
+        out.number(writer as u64);
+    }
+    let level = way.last_mut().expect("elements are on a branch");
+    match level.last {
+        Some(last) => out.number(piece.key.wrapping_sub(last) as u64),
+        None => {
+            let from = piece.key.unsigned_abs() as i64 - writers.last[writer] as i64;
+            out.number(u128::from(zigzag(from)) * 2 + u128::from(piece.key < 0));
+        }
+    }
+    level.pass(piece, writer, writers);
 }
 
 /// Writes where a branch stands, and returns the position of its owner.
@@ -130,28 +181,21 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
     let (mut branches, mut way, mut pieces) = (Branches::EMPTY, Vec::<Level>::new(), Vec::<Piece>::new());
     let mut characters = 0usize;
     for _ in 0..input.count()? {
-        let head = input.number()?;
-        let ends = usize::try_from(head >> 2).ok();
-        let stays =
-            ends.and_then(|ends| way.len().checked_sub(ends)).ok_or(malformed("a branch ends only once"))?;
+        let (stays, begins) = decode_way(input, way.len())?;
         let left = way.get(stays).map(|level| level.branch);
         way.drain(stays..).for_each(|level| branches.release(level.branch));
-        let more = if head & 3 == 3 { input.number()? } else { 0 };
-        for _ in 0..more.saturating_add(head & 3) {
-            let (link, owner) = decode_link(input, way.last(), writers)?;
+        for _ in 0..begins {
+            let (link, level) = decode_link(input, way.last(), writers)?;
             let branch = branches.intern(None, link, None);
             if Some(branch) == left && way.len() == stays {
                 return Err(malformed("a branch does not end and begin again at once"));
             }
-            way.push(Level { branch, owner, last: None });
+            way.push(Level { branch, ..level });
         }
         let level = way.last_mut().ok_or(malformed("elements are on a branch"))?;
         let link = branches.nodes().link(level.branch);
-        let writer =
-            if writers.has_twins { usize::try_from(input.number()?).ok() } else { Some(level.owner) };
-        let writer = writer.filter(|at| writers.ids.get(*at).is_some_and(|id| tag_of(*id) == link.owner));
-        let writer = writer.ok_or(malformed("the writer on a branch has the tag of its owner"))?;
-        let piece = decode_piece(input, level.last, writers.last[writer])?;
+        let (writer, key) = decode_key(input, level, link.owner, writers)?;
+        let piece = piece_of(key, input.number()?)?;
         // Each character has a byte, after all pieces.
         characters = characters.checked_add(piece.len as usize).ok_or(DecodeError::Truncated)?;
         if characters > input.len() {
@@ -163,9 +207,7 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
         if let Some(last) = pieces.last() {
             check_order(branches.nodes(), last, &piece)?;
         }
-        let end = piece.end() - 1;
-        level.last = Some(end);
-        writers.last[writer] = end.unsigned_abs();
+        level.pass(&piece, writer, writers);
         pieces.push(piece);
     }
     way.drain(..).for_each(|level| branches.release(level.branch));
@@ -173,19 +215,28 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
     let mut order = Builder::new();
     let mut rest = text;
     for piece in &pieces {
-        let (part, after) = rest.split_at(bytes_of(rest, piece.len as usize, text.len() == characters));
+        let (part, after) = rest.split_at(bytes_of(rest, piece.len.into()));
         order.push(*piece, part);
         rest = after;
     }
     Ok(Part { sequence: Sequence::new(branches, order.finish()), pieces, text })
 }
 
-/// Reads where a branch stands, and the position of its owner.
-fn decode_link(
+/// Reads how many of the branches on the way stay, and how many begin.
+pub(super) fn decode_way(input: &mut Reader<'_>, depth: usize) -> Result<(usize, u64), DecodeError> {
+    let head = input.number()?;
+    let stays = usize::try_from(head >> 2).ok().and_then(|ends| depth.checked_sub(ends));
+    let stays = stays.ok_or(malformed("a branch ends only once"))?;
+    let more = if head & 3 == 3 { input.number()? } else { 0 };
+    Ok((stays, more.saturating_add(head & 3)))
+}
+
+/// Reads where a branch stands. Its level has no number for it yet.
+pub(super) fn decode_link(
     input: &mut Reader<'_>,
     parent: Option<&Level>,
     writers: &Writers,
-) -> Result<(Link, usize), DecodeError> {
+) -> Result<(Link, Level), DecodeError> {
     let head = input.number()?;
     let owner = usize::try_from(head >> 3).ok().filter(|owner| *owner <= writers.ids.len());
     let owner = owner.ok_or(malformed("the owner of a branch is in the list of ids"))?;
@@ -203,38 +254,52 @@ fn decode_link(
         2 => START,
         _ => last.wrapping_add(from_zigzag(input.number()?)),
     };
-    let is_key = after.unsigned_abs() <= Dot::MAX_SEQ && (head & 3 == 0 || after != last);
-    if !is_key && !matches!(head & 3, 1 | 2) {
+    let is_inside = after.unsigned_abs() <= Dot::MAX_SEQ && (head & 3 == 0 || after != last);
+    if !is_inside && !matches!(head & 3, 1 | 2) {
         return Err(malformed("a branch stands after a key of its parent, or at an end of it"));
     }
     let rank = if head & 4 == 0 { 0 } else { from_zigzag(input.number()?) };
     let rank = i32::try_from(rank).ok().filter(|rank| (*rank != 0) == (head & 4 != 0));
     let rank = rank.ok_or(malformed("a rank has at most 32 bits"))?;
-    Ok((Link { parent: parent.map_or(ROOT, |parent| parent.branch), after, rank, owner: tag }, owner))
+    let link = Link { parent: parent.map_or(ROOT, |parent| parent.branch), after, rank, owner: tag };
+    Ok((link, Level { branch: ROOT, owner, last: None }))
 }
 
-/// Reads the key and the length of a piece.
-fn decode_piece(
+const KEY_RULE: DecodeError = malformed("a key is a sequence number, or its negative");
+
+/// Reads the position of the writer and the first key of a piece. The owner of its branch has this tag.
+pub(super) fn decode_key(
     input: &mut Reader<'_>,
-    last: Option<i64>,
-    last_of_writer: u64,
-) -> Result<Piece, DecodeError> {
-    const RULE: DecodeError = malformed("a key is a sequence number, or its negative");
-    let is_number = |key: &i64| (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs());
-    let key = match last {
-        Some(last) => i64::try_from(input.number()?).ok().and_then(|more| last.checked_add(more)),
+    level: &Level,
+    tag: u32,
+    writers: &Writers,
+) -> Result<(usize, i64), DecodeError> {
+    let writer = if writers.has_twins { usize::try_from(input.number()?).ok() } else { Some(level.owner) };
+    let writer = writer.filter(|at| writers.ids.get(*at).is_some_and(|id| tag_of(*id) == tag));
+    let writer = writer.ok_or(malformed("the writer on a branch has the tag of its owner"))?;
+    let key = match level.last {
+        Some(last) => Some(last.wrapping_add(input.number()? as i64)),
         None => {
             let number = input.wide()?;
             let from = u64::try_from(number >> 1).map(from_zigzag).ok();
-            let seq = from.and_then(|from| (last_of_writer as i64).checked_add(from)).filter(|seq| *seq > 0);
+            let seq =
+                from.and_then(|from| (writers.last[writer] as i64).checked_add(from)).filter(|seq| *seq > 0);
             seq.map(|seq| if number & 1 == 1 { -seq } else { seq })
         }
     };
-    let key = key.filter(is_number).ok_or(RULE)?;
-    let len = input.number()?.checked_add(1).and_then(|len| u32::try_from(len).ok());
+    Ok((writer, key.filter(|key| is_key(*key)).ok_or(KEY_RULE)?))
+}
+
+/// Returns the piece with a first key and this many more.
+pub(super) fn piece_of(key: i64, more: u64) -> Result<Piece, DecodeError> {
+    let len = more.checked_add(1).and_then(|len| u32::try_from(len).ok());
     let piece = Piece { key, branch: ROOT, len: len.ok_or(DecodeError::Truncated)? };
     let end = piece.end() - 1;
-    if is_number(&end) && (end < 0) == (key < 0) { Ok(piece) } else { Err(RULE) }
+    if is_key(end) && (end < 0) == (key < 0) { Ok(piece) } else { Err(KEY_RULE) }
+}
+
+fn is_key(key: i64) -> bool {
+    (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs())
 }
 
 fn check_order(nodes: Nodes<'_>, last: &Piece, next: &Piece) -> Result<(), DecodeError> {
@@ -246,7 +311,7 @@ fn check_order(nodes: Nodes<'_>, last: &Piece, next: &Piece) -> Result<(), Decod
 }
 
 /// Reads the characters of a text.
-fn decode_text<'a>(input: &mut Reader<'a>, characters: usize) -> Result<&'a str, DecodeError> {
+pub(super) fn decode_text<'a>(input: &mut Reader<'a>, characters: usize) -> Result<&'a str, DecodeError> {
     let surplus = usize::try_from(input.number()?).ok();
     let bytes = surplus.and_then(|surplus| surplus.checked_add(characters)).ok_or(DecodeError::Truncated)?;
     let text = str::from_utf8(input.raw(bytes)?).map_err(|_| malformed("text is UTF-8"))?;
@@ -257,19 +322,11 @@ fn decode_text<'a>(input: &mut Reader<'a>, characters: usize) -> Result<&'a str,
     }
 }
 
-/// Returns how many bytes the first characters of a text have.
-pub(super) fn bytes_of(text: &str, characters: usize, is_ascii: bool) -> usize {
-    if is_ascii {
-        return characters;
-    }
-    text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at)
-}
-
-fn zigzag(number: i64) -> u64 {
+pub(super) fn zigzag(number: i64) -> u64 {
     (number << 1 ^ number >> 63) as u64
 }
 
-fn from_zigzag(number: u64) -> i64 {
+pub(super) fn from_zigzag(number: u64) -> i64 {
     (number >> 1) as i64 ^ -((number & 1) as i64)
 }
 

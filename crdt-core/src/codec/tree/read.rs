@@ -1,0 +1,331 @@
+//! Reads a tree.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use super::route::{COPIES, Hop, Leaf, Route};
+use super::{
+    ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, PLACES, SHORT_KEY, STEP_BYTES, TEXT, allowance, malformed, stem,
+};
+use crate::clock::{CausalContext, Intervals, Stamp};
+use crate::codec::front::unfold;
+use crate::codec::head::{decode_ids, decode_runs};
+use crate::codec::pieces::{
+    Level, Writers, decode_key, decode_link, decode_text, decode_way, from_zigzag, piece_of,
+};
+use crate::codec::{DecodeError, Limits, Reader, Wire, unread};
+use crate::doc::{Delta, Doc, sort_entries};
+use crate::dot::{Dot, ReplicaId};
+use crate::few::Few;
+use crate::sequence::{Path, ROOT, SEGMENT, Step};
+use crate::sort;
+use crate::view::runs::bytes_of;
+use crate::view::{Characters, Kept};
+
+/// An entry that this build can read, or not.
+enum Found<E> {
+    Read(E),
+    Kept(Kept),
+}
+
+impl<T: Wire> Delta<T> {
+    /// Decodes version 6.
+    pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+        let (mut entries, mut unread) = (Few::default(), Vec::new());
+        let dead = read::<T>(bytes, limits, &mut |dot, found| match found {
+            Found::Read(entry) => entries.push((dot, entry)),
+            Found::Kept(kept) => unread.push((dot, kept)),
+        })?;
+        if !entries.is_sorted_by_key(|(dot, _)| *dot) {
+            sort_entries(&mut entries);
+        }
+        sort::by_key(&mut unread, |(dot, _)| *dot);
+        Ok(Self::new(entries, dead).with_unread(unread))
+    }
+
+    /// Returns the error that [`decode`](Delta::decode) would return. It keeps no entry of version 6.
+    ///
+    /// # Errors
+    /// As `decode`.
+    #[doc(hidden)]
+    pub fn check(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        if T::SHARES_PATHS && bytes.first() == Some(&super::TREE) {
+            return read::<T>(bytes, limits, &mut |_, _| ()).map(drop);
+        }
+        Self::decode(bytes, limits).map(drop)
+    }
+}
+
+impl<T: Wire> Doc<T> {
+    /// Decodes version 6. Each entry goes into the view at once, so that only one copy of a route exists at a time.
+    pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+        let mut doc = Self::default();
+        let dead = read::<T>(bytes, limits, &mut |dot, found| match found {
+            Found::Read(entry) => _ = doc.join_owned((dot, entry)),
+            Found::Kept(kept) => _ = doc.join_unread(dot, kept),
+        })?;
+        doc.see(&dead);
+        Ok(doc)
+    }
+}
+
+/// Passes each entry to `each`. Returns the dots that are gone.
+fn read<T: Wire>(
+    bytes: &[u8],
+    limits: &Limits,
+    each: &mut dyn FnMut(Dot, Found<T::Entry>),
+) -> Result<CausalContext, DecodeError> {
+    Parser::parse(bytes, limits, &mut |route| {
+        let (steps, input) = (route.steps, route.input.clone());
+        let found = match T::decode_part(route) {
+            Ok(entry) => Found::Read(entry),
+            Err(error @ DecodeError::Value { .. }) => {
+                (route.steps, route.has_field) = (steps, false);
+                let whole = route.spell()?;
+                Found::Kept(unread::keep::<T>(error, input.of_part(&whole, T::ENDS_WITH_FIELD), true)?.0)
+            }
+            Err(error) => return Err(error),
+        };
+        each(route.dot, found);
+        Ok(())
+    })
+}
+
+/// Reads the parts. It knows no type, so it is compiled once.
+struct Parser<'a, 'b> {
+    input: Reader<'a>,
+    writers: Writers,
+    /// Empty once a sequence has used it.
+    stem: Vec<Step>,
+    keys: Vec<&'a [u8]>,
+    /// The position of the last dot's replica, and its number.
+    dot: (usize, u64),
+    route: Vec<Hop<'a>>,
+    route_bytes: u64,
+    /// How many bytes the decoder may still copy, and how many entries and pieces it may read.
+    room: u64,
+    entries: usize,
+    /// The dots of the entries, for each replica.
+    live: Vec<Intervals>,
+    each: &'b mut dyn FnMut(&mut Route<'_>) -> Result<(), DecodeError>,
+}
+
+impl<'a, 'b> Parser<'a, 'b> {
+    fn parse(
+        bytes: &'a [u8],
+        limits: &Limits,
+        each: &'b mut dyn FnMut(&mut Route<'_>) -> Result<(), DecodeError>,
+    ) -> Result<CausalContext, DecodeError> {
+        if bytes.len() > limits.max_bytes {
+            return Err(DecodeError::TooLarge { limit: "max_bytes" });
+        }
+        let mut input = Reader::new(bytes, limits);
+        input.raw(1)?;
+        let stem = stem::decode(&mut input)?;
+        let ids: Vec<_> =
+            decode_ids(&mut input, limits)?.iter().copied().map(ReplicaId::from_bytes).collect();
+        let live = alloc::vec![Intervals::default(); ids.len()];
+        let mut listed = live.clone();
+        listed.iter_mut().try_for_each(|runs| decode_runs(&mut input, runs))?;
+        let (room, entries) = (limits.max_copied(allowance(bytes.len())), limits.max_entries);
+        let (writers, keys, route) = (Writers::new(ids), Vec::new(), Vec::new());
+        let mut parser = Self {
+            input,
+            writers,
+            stem,
+            keys,
+            dot: (0, 0),
+            route,
+            route_bytes: 0,
+            room,
+            entries,
+            live,
+            each,
+        };
+        parser.parts()?;
+        if !parser.stem.is_empty() || parser.input.rest().iter().any(|byte| *byte != 0) {
+            return Err(malformed("a sequence uses the stem, and only zeros follow the end"));
+        }
+        let dead = listed.iter().zip(&parser.live).map(|(listed, live)| listed.difference(live));
+        Ok(parser.writers.ids.iter().copied().zip(dead).filter(|(_, dead)| !dead.is_empty()).collect())
+    }
+
+    fn parts(&mut self) -> Result<(), DecodeError> {
+        // For each step of the route, whether it is the last part of its parent.
+        let (mut lasts, mut entry) = (Vec::new(), Vec::new());
+        loop {
+            let head = self.input.wide()?;
+            let (number, kind, mut is_last) = (head >> 4, (head >> 1 & 7) as u8, head & 1 == 1);
+            match kind {
+                ENTRY => {
+                    let dot = self.dot(number)?;
+                    unfold(&mut self.input, &mut entry, &mut { usize::MAX })?;
+                    self.emit(dot, &Leaf::Entry(&entry))?;
+                }
+                TEXT | PLACES => self.sequence(kind, number)?,
+                _ => {
+                    let hop = self.hop(kind, number)?;
+                    self.route_bytes += cost(hop);
+                    self.route.push(hop);
+                    lasts.push(is_last);
+                    continue;
+                }
+            }
+            while is_last {
+                let Some((hop, was_last)) = self.route.pop().zip(lasts.pop()) else { return Ok(()) };
+                self.route_bytes -= cost(hop);
+                is_last = was_last;
+            }
+        }
+    }
+
+    fn hop(&mut self, kind: u8, number: u128) -> Result<Hop<'a>, DecodeError> {
+        let index = usize::try_from(number).unwrap_or(usize::MAX);
+        match kind {
+            FIELD => {
+                u32::try_from(number).map(Hop::Field).map_err(|_| malformed("a tag has at most 32 bits"))
+            }
+            KEY => {
+                let key = self.input.raw(index)?;
+                self.keys.extend((key.len() < SHORT_KEY).then_some(key));
+                Ok(Hop::Key(key))
+            }
+            KNOWN_KEY => {
+                self.keys.get(index).copied().map(Hop::Key).ok_or(malformed("a known key came before"))
+            }
+            ITEM => self.dot(number).map(|(place, seq)| Hop::Item(Dot::new(self.writers.ids[place], seq))),
+            _ => Err(malformed("a part has a kind from 0 to 6")),
+        }
+    }
+
+    /// Reads the rest of a dot that begins with this number. Returns the position of its replica, and its number.
+    fn dot(&mut self, number: u128) -> Result<(usize, u64), DecodeError> {
+        const RULE: DecodeError =
+            malformed("a dot has a replica from the list of ids, and a number from 1 to 2^62");
+        let place = if number & 1 == 1 {
+            usize::try_from(self.input.number()?).map_err(|_| RULE)?
+        } else {
+            self.dot.0
+        };
+        let seq = self.dot.1.wrapping_add_signed(from_zigzag(u64::try_from(number >> 1).map_err(|_| RULE)?));
+        self.dot = (place, seq);
+        if place < self.live.len() && (1..=Dot::MAX_SEQ).contains(&seq) { Ok(self.dot) } else { Err(RULE) }
+    }
+
+    fn sequence(&mut self, kind: u8, uses_stem: u128) -> Result<(), DecodeError> {
+        let mut way = Way::default();
+        if uses_stem > u128::from(!self.stem.is_empty()) {
+            return Err(malformed("at most one sequence uses the stem"));
+        } else if uses_stem == 1 {
+            way.steps = mem::take(&mut self.stem);
+            way.levels = way.steps.iter().map(|step| Level::new(ROOT, step.owner, &self.writers)).collect();
+        }
+        let (mut pieces, mut characters) = (Vec::new(), 0usize);
+        for _ in 0..self.input.count()? {
+            let (path, owner) = way.next(&mut self.input, &self.writers)?;
+            let level = way.levels.last_mut().expect("a path has a level");
+            let (writer, key) = decode_key(&mut self.input, level, owner, &self.writers)?;
+            let piece = piece_of(key, if kind == TEXT { self.input.number()? } else { 0 })?;
+            level.pass(&piece, writer, &mut self.writers);
+            if kind == TEXT {
+                characters = characters.saturating_add(piece.len as usize);
+                pieces.push((writer, path, piece));
+            } else {
+                let moved = self.moved()?;
+                self.emit((writer, key.unsigned_abs()), &Leaf::Place(path, key < 0, moved))?;
+            }
+        }
+        let mut rest = if kind == TEXT { decode_text(&mut self.input, characters)? } else { "" };
+        for (writer, path, piece) in pieces {
+            let (text, after) = rest.split_at(bytes_of(rest, piece.len.into()));
+            let characters = Characters::new(text.into(), piece.len.into());
+            self.emit((writer, piece.seqs().0), &Leaf::Characters(path, piece.key < 0, characters))?;
+            rest = after;
+        }
+        Ok(())
+    }
+
+    /// Reads the item and the stamp of a move, or nothing for an insertion.
+    fn moved(&mut self) -> Result<Option<(Dot, Stamp)>, DecodeError> {
+        let Some(number) = self.input.wide()?.checked_sub(1) else { return Ok(None) };
+        let (place, seq) = self.dot(number)?;
+        let stamp = Stamp::from_bits(u64::from_be_bytes(self.input.array()?));
+        Ok(Some((Dot::new(self.writers.ids[place], seq), stamp)))
+    }
+
+    /// Passes an entry to the type.
+    fn emit(&mut self, (place, seq): (usize, u64), leaf: &Leaf<'_>) -> Result<(), DecodeError> {
+        let last = if let Leaf::Characters(.., characters) = leaf { seq + characters.len() - 1 } else { seq };
+        if self.live[place].overlapping(seq, last).next().is_some() {
+            return Err(malformed("every dot has one entry"));
+        }
+        self.live[place].insert_range(seq, last);
+        self.room = self.room.checked_sub(self.route_bytes).ok_or(COPIES)?;
+        let id = self.writers.ids[place];
+        if self.offer(Dot::new(id, seq), leaf)? {
+            return Ok(());
+        }
+        if let Leaf::Characters(path, is_back, characters) = leaf {
+            for (seq, one) in (seq..).zip(characters.as_str(&mut [0; 4]).chars()) {
+                self.offer(
+                    Dot::new(id, seq),
+                    &Leaf::Characters(path.clone(), *is_back, Characters::one(one)),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the type needs single characters.
+    fn offer(&mut self, dot: Dot, leaf: &Leaf<'_>) -> Result<bool, DecodeError> {
+        self.entries = self.entries.checked_sub(1).ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
+        let (steps, input, room) = (&*self.route, self.input.clone(), self.room);
+        let mut route = Route { steps, leaf, dot, input, has_field: false, room, needs_singles: false };
+        let read = (self.each)(&mut route);
+        self.room = route.room;
+        if route.needs_singles { Ok(false) } else { read.map(|()| true) }
+    }
+}
+
+/// Returns the cost of a copy of a step.
+fn cost(hop: Hop<'_>) -> u64 {
+    STEP_BYTES + if let Hop::Key(key) = hop { key.len() as u64 } else { 0 }
+}
+
+/// The branches on the way to the current piece.
+#[derive(Default)]
+struct Way {
+    levels: Vec<Level>,
+    steps: Vec<Step>,
+    /// The paths of some full segments at its beginning.
+    segments: Vec<Path>,
+    /// The path of the previous piece.
+    path: Option<Path>,
+}
+
+impl Way {
+    /// Reads the way to the next piece. Returns its path, and the owner of its branch.
+    fn next(&mut self, input: &mut Reader<'_>, writers: &Writers) -> Result<(Path, u32), DecodeError> {
+        let (stays, begins) = decode_way(input, self.levels.len())?;
+        self.path.take_if(|_| stays < self.levels.len() || begins > 0);
+        self.levels.truncate(stays);
+        self.steps.truncate(stays);
+        self.segments.truncate(stays / SEGMENT);
+        for _ in 0..begins {
+            let (link, level) = decode_link(input, self.levels.last(), writers)?;
+            self.levels.push(level);
+            self.steps.push(Step { after: link.after, rank: link.rank, owner: link.owner });
+        }
+        let owner = self.steps.last().ok_or(malformed("elements are on a branch"))?.owner;
+        let path = self.path.take().unwrap_or_else(|| self.path());
+        Ok((self.path.insert(path).clone(), owner))
+    }
+
+    fn path(&mut self) -> Path {
+        let full = (self.steps.len() - 1) / SEGMENT;
+        for steps in self.steps.chunks(SEGMENT).take(full).skip(self.segments.len()) {
+            self.segments.push(Path::new(self.segments.last().cloned(), Few::from_slice(steps)));
+        }
+        Path::new(self.segments[..full].last().cloned(), Few::from_slice(&self.steps[full * SEGMENT..]))
+    }
+}

@@ -1,0 +1,165 @@
+//! One entry of a tree, as the types read it.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use serde::de::DeserializeOwned;
+
+use super::STEP_BYTES;
+use crate::clock::Stamp;
+use crate::codec::path::{CONTENT, INSERTION, MOVE, encode_item, encode_path};
+use crate::codec::{DecodeError, Reader, Wire, Writer};
+use crate::dot::{Dot, ReplicaId};
+use crate::sequence::Path;
+use crate::view::Characters;
+
+/// The rest of the route to an entry. Each type takes its steps: see [`Wire::decode_part`].
+#[doc(hidden)]
+pub struct Route<'a> {
+    pub(super) steps: &'a [Hop<'a>],
+    pub(super) leaf: &'a Leaf<'a>,
+    pub(super) dot: Dot,
+    /// Has the depth that is left.
+    pub(super) input: Reader<'a>,
+    pub(super) has_field: bool,
+    /// How many bytes the decoder may still copy.
+    pub(super) room: u64,
+    /// Whether the route ended at a type that reads no runs of characters.
+    pub(super) needs_singles: bool,
+}
+
+/// A step of a route.
+#[derive(Clone, Copy)]
+pub(super) enum Hop<'a> {
+    Field(u32),
+    Key(&'a [u8]),
+    Item(Dot),
+}
+
+/// The end of a route. A path comes with whether the key is negative.
+pub(crate) enum Leaf<'a> {
+    Entry(&'a [u8]),
+    Characters(Path, bool, Characters),
+    /// With the item and the stamp of a move.
+    Place(Path, bool, Option<(Dot, Stamp)>),
+}
+
+impl fmt::Debug for Route<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Route").field("dot", &self.dot).finish_non_exhaustive()
+    }
+}
+
+impl<'a> Route<'a> {
+    /// Enters the field with this tag. Returns false if the route goes elsewhere.
+    pub fn field(&mut self, tag: u32) -> bool {
+        let [Hop::Field(next), rest @ ..] = self.steps else { return false };
+        if *next == tag {
+            (self.steps, self.has_field) = (rest, true);
+        }
+        *next == tag
+    }
+
+    /// Enters the value of a key, if that is the next step.
+    pub(crate) fn key<K: DeserializeOwned>(&mut self) -> Result<Option<K>, DecodeError> {
+        let [Hop::Key(key), rest @ ..] = self.steps else { return Ok(None) };
+        self.steps = rest;
+        let mut input = self.input.of_part(key, false);
+        let key = input.value()?;
+        input.finish().map(|()| Some(key))
+    }
+
+    /// Enters an item of a list, if that is the next step.
+    pub(crate) fn item(&mut self) -> Option<Dot> {
+        let [Hop::Item(item), rest @ ..] = self.steps else { return None };
+        self.steps = rest;
+        Some(*item)
+    }
+
+    /// Enters a part that can contain parts of its own kind.
+    #[cfg(feature = "derive")]
+    pub(crate) fn nest(&mut self) -> Result<(), DecodeError> {
+        self.input.enter()
+    }
+
+    /// Returns the end of the route, if no step is left.
+    pub(crate) fn leaf(&self) -> Option<&'a Leaf<'a>> {
+        self.steps.is_empty().then_some(self.leaf)
+    }
+
+    /// Returns the replica of the entry's dot.
+    pub(crate) fn writer(&self) -> ReplicaId {
+        self.dot.replica
+    }
+
+    /// Reads the rest as an entry of version 2. So a type needs no knowledge of routes, and keeps unknown fields.
+    ///
+    /// # Errors
+    /// As [`Wire::decode_entry`].
+    pub fn entry<T: Wire>(&mut self) -> Result<T::Entry, DecodeError> {
+        let spelled;
+        let bytes = if let Some(Leaf::Entry(bytes)) = self.leaf() {
+            *bytes
+        } else {
+            spelled = self.spell()?;
+            &spelled
+        };
+        let mut input = self.input.of_part(bytes, T::ENDS_WITH_FIELD && !self.has_field);
+        let entry = T::decode_entry(&mut input)?;
+        input.finish().map(|()| entry)
+    }
+
+    /// Returns the rest of the route and its end in the form of version 2.
+    #[cold]
+    pub(super) fn spell(&mut self) -> Result<Vec<u8>, DecodeError> {
+        let other = |item: &Dot| Some(item.replica).filter(|id| *id != self.dot.replica);
+        let mut out = Writer::default();
+        match self.leaf {
+            Leaf::Entry(bytes) => out.raw(bytes),
+            Leaf::Characters(path, is_back, characters) => {
+                self.needs_singles = characters.len() > 1;
+                if self.needs_singles {
+                    return Err(DecodeError::Truncated);
+                }
+                encode_path(path, *is_back, &mut out);
+                out.raw(characters.as_str(&mut [0; 4]).as_bytes());
+            }
+            Leaf::Place(path, is_back, moved) => {
+                if let Some((item, stamp)) = moved {
+                    encode_item(MOVE, other(item), item.seq, &mut out);
+                    out.raw(&stamp.to_bits().to_be_bytes());
+                } else {
+                    out.number(INSERTION);
+                }
+                encode_path(path, *is_back, &mut out);
+            }
+        }
+        // A field has the length of its content, so the bytes are collected from the end.
+        let (mut bytes, mut out) = (out.into_bytes(), Writer::default());
+        bytes.reverse();
+        let outermost =
+            self.steps.iter().position(|step| matches!(step, Hop::Field(_))).filter(|_| !self.has_field);
+        for (at, step) in self.steps.iter().enumerate().rev() {
+            out.clear();
+            match step {
+                Hop::Field(tag) => {
+                    out.number(*tag);
+                    if Some(at) != outermost {
+                        out.number(bytes.len() as u64);
+                    }
+                }
+                Hop::Key(key) => out.raw(key),
+                Hop::Item(item) => encode_item(CONTENT, other(item), item.seq, &mut out),
+            }
+            bytes.extend(out.bytes().iter().rev());
+        }
+        bytes.reverse();
+        self.room = self.room.checked_sub(bytes.len() as u64 + STEP_BYTES).ok_or(COPIES)?;
+        Ok(bytes)
+    }
+}
+
+/// The error of an input that needs too many copies.
+pub(super) const COPIES: DecodeError = DecodeError::Malformed {
+    rule: "entries under long keys or unknown fields take at most 256 times their bytes, unless the limits are `TRUSTED`",
+};

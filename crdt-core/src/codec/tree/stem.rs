@@ -1,0 +1,65 @@
+//! The stem: the deepest path of a delta, in a form that does not depend on the rest.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::{TREE, malformed};
+use crate::codec::path::{decode_step, encode_step};
+use crate::codec::{DecodeError, Limits, Reader, Writer};
+use crate::sequence::{OWN, Step};
+
+/// Returns where the stem and the replica ids are in the bytes of a delta, or `None` if it has no stem.
+///
+/// Updates at one deep place of a text or a list have nearly the same bytes there. A transport can leave them out.
+#[must_use]
+pub fn stem_of(delta: &[u8]) -> Option<Range<usize>> {
+    let mut input = Reader::new(delta.strip_prefix(&[TREE])?, &Limits::TRUSTED);
+    let len = input.count().ok().filter(|len| *len > 0)?;
+    let start = delta.len() - input.len();
+    input.raw(len).ok()?;
+    let ids = input.count().ok()?;
+    input.raw(ids.checked_mul(16)?).ok()?;
+    Some(start..delta.len() - input.len())
+}
+
+/// Writes the length and the steps. Their owners are tags.
+pub(super) fn encode(steps: impl Iterator<Item = Step>, to: &mut Writer) {
+    let (mut out, mut owners, mut owner, mut last_key) = (Writer::default(), BTreeMap::new(), OWN, 0);
+    for step in steps {
+        encode_step(step, (step.owner != owner, false), &mut last_key, &mut out);
+        if step.owner != owner {
+            owner = step.owner;
+            let next = owners.len();
+            let number = *owners.entry(owner).or_insert(next);
+            out.number(number as u64);
+            if number == next {
+                out.raw(&owner.to_be_bytes());
+            }
+        }
+    }
+    to.number(out.len() as u64);
+    to.raw(out.bytes());
+}
+
+pub(super) fn decode(from: &mut Reader<'_>) -> Result<Vec<Step>, DecodeError> {
+    let len = from.count()?;
+    let stem = from.raw(len)?;
+    let mut input = from.at(stem);
+    let (mut steps, mut owners, mut owner, mut last_key) = (Vec::new(), Vec::new(), OWN, 0);
+    while !input.is_empty() {
+        let (step, (has_owner, more)) = decode_step(&mut input, &mut last_key)?;
+        if has_owner {
+            let number = usize::try_from(input.number()?).unwrap_or(usize::MAX);
+            if number == owners.len() {
+                owners.push(u32::from_be_bytes(input.array()?));
+            }
+            owner = owners.get(number).copied().unwrap_or(OWN);
+        }
+        if owner == OWN || more {
+            return Err(malformed("each step of the stem has an owner, and the bit `more` is 0"));
+        }
+        steps.push(Step { owner, ..step });
+    }
+    Ok(steps)
+}

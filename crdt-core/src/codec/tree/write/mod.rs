@@ -1,0 +1,287 @@
+//! Collects entries into a tree.
+
+mod output;
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::hash::BuildHasher;
+use core::ops::Range;
+use core::{fmt, mem};
+
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{PLACES, STEP_BYTES, TEXT};
+use crate::clock::{CausalContext, Stamp};
+use crate::codec::{EncodeError, Wire, Writer};
+use crate::dot::{Dot, ReplicaId};
+use crate::sequence::{Branches, Path, Piece, Writer as Author};
+use crate::view::Characters;
+
+/// No part. The root has this number too, and is no child.
+const NONE: u32 = 0;
+/// The usual size of a piece without its characters.
+const PIECE_BYTES: usize = 4;
+
+/// Collects entries in the order of their dots. Each type adds its steps of the route: see [`Wire::encode_part`].
+#[doc(hidden)]
+pub struct Tree {
+    parts: Vec<Part>,
+    /// The parts that can have children or several elements, by their parent and their label.
+    table: HashTable<u32>,
+    hasher: RandomState,
+    /// The bytes of keys and entries.
+    bytes: Writer,
+    sequences: Vec<Elements>,
+    /// The dots of all entries, and the replicas of all items.
+    live: CausalContext,
+    named: BTreeSet<ReplicaId>,
+    /// The dot of the current entry, the part that its route has reached, and the cost of that route.
+    dot: Dot,
+    at: u32,
+    has_field: bool,
+    route_bytes: u64,
+    /// The cost of all routes for a decoder.
+    copied: u64,
+    /// About how many bytes the entries and the keys take.
+    content: usize,
+    key_bytes: usize,
+    has_positions: bool,
+}
+
+struct Part {
+    label: Label,
+    parent: u32,
+    first: u32,
+    last: u32,
+    next: u32,
+}
+
+#[derive(Clone, PartialEq, Hash)]
+enum Label {
+    Field(u32),
+    Key(Range<usize>),
+    Item(Dot),
+    Entry(Dot, Range<usize>),
+    /// The kind. `first` of the part is the number of its elements.
+    Sequence(u8),
+}
+
+/// The elements of one text or list, in the order of their dots.
+struct Elements {
+    branches: Branches,
+    pieces: Vec<(Piece, Content)>,
+    text: String,
+}
+
+enum Content {
+    /// The characters in the order of their dots.
+    Text(Range<usize>),
+    /// The item and the stamp of a move, or `None` for an insertion.
+    Place(Option<(Dot, Stamp)>),
+}
+
+impl fmt::Debug for Tree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tree").finish_non_exhaustive()
+    }
+}
+
+impl Tree {
+    pub(in crate::codec) fn new() -> Self {
+        let root = Part { label: Label::Field(0), parent: NONE, first: NONE, last: NONE, next: NONE };
+        Self {
+            parts: vec![root],
+            table: HashTable::new(),
+            hasher: RandomState::default(),
+            bytes: Writer::checked(),
+            sequences: Vec::new(),
+            live: CausalContext::default(),
+            named: BTreeSet::new(),
+            dot: Dot::new(ReplicaId::from_u128(0), 0),
+            at: NONE,
+            has_field: false,
+            route_bytes: 0,
+            copied: 0,
+            content: 0,
+            key_bytes: 0,
+            has_positions: true,
+        }
+    }
+
+    /// Returns a tree that only counts the elements of texts and lists.
+    pub(super) fn without_positions() -> Self {
+        Self { has_positions: false, ..Self::new() }
+    }
+
+    pub(super) fn content(&self) -> usize {
+        self.content
+    }
+
+    pub(super) fn estimate(&self) -> usize {
+        self.content + self.key_bytes + 2 * self.parts.len()
+    }
+
+    /// Begins the route of the next entry, which has `count` dots.
+    pub(in crate::codec) fn begin(&mut self, dot: Dot, count: u64) -> &mut Self {
+        self.live.insert_range(dot.replica, dot.seq, dot.seq + (count - 1));
+        (self.dot, self.at, self.has_field, self.route_bytes) = (dot, NONE, false, 0);
+        self
+    }
+
+    /// Returns the replica of the current entry's dot.
+    pub(crate) fn writer(&self) -> ReplicaId {
+        self.dot.replica
+    }
+
+    /// Enters a field of a struct.
+    pub fn field(&mut self, tag: u32) -> &mut Self {
+        self.has_field = true;
+        self.enter(Label::Field(tag));
+        self
+    }
+
+    /// Enters the value of a key.
+    pub(crate) fn key<K: Serialize + DeserializeOwned + 'static>(
+        &mut self,
+        key: &K,
+    ) -> Result<(), EncodeError> {
+        let start = self.bytes.len();
+        self.bytes.own_value(key)?;
+        self.route_bytes += (self.bytes.len() - start) as u64;
+        if !self.enter(Label::Key(start..self.bytes.len())) {
+            self.bytes.truncate(start);
+        }
+        self.key_bytes += self.bytes.len() - start;
+        Ok(())
+    }
+
+    /// Enters an item of a list.
+    pub(crate) fn item(&mut self, item: Dot) {
+        if self.enter(Label::Item(item)) {
+            self.named.insert(item.replica);
+        }
+    }
+
+    /// Ends the route with an entry of the type that it has reached.
+    ///
+    /// # Errors
+    /// As [`Wire::encode_entry`].
+    pub fn entry<T: Wire>(&mut self, entry: &T::Entry) -> Result<(), EncodeError> {
+        self.raw_entry(T::ENDS_WITH_FIELD, &|out| T::encode_entry(entry, out))
+    }
+
+    pub(in crate::codec) fn raw_entry(
+        &mut self,
+        ends_with_field: bool,
+        encode: &dyn Fn(&mut Writer) -> Result<(), EncodeError>,
+    ) -> Result<(), EncodeError> {
+        let start = self.bytes.len();
+        self.bytes.set_measured(ends_with_field && !self.has_field);
+        encode(&mut self.bytes)?;
+        self.add(Label::Entry(self.dot, start..self.bytes.len()));
+        self.copied += self.route_bytes;
+        self.content += self.bytes.len() - start;
+        Ok(())
+    }
+
+    /// Ends the route with characters.
+    pub(crate) fn characters(&mut self, place: (&Path, bool), characters: &Characters) {
+        self.content += PIECE_BYTES + characters.as_str(&mut [0; 4]).len();
+        if !self.has_positions {
+            return;
+        }
+        let (piece, elements) = self.element(TEXT, place, characters.len());
+        let start = elements.text.len();
+        elements.text.push_str(characters.as_str(&mut [0; 4]));
+        let end = elements.text.len();
+        match elements.pieces.last_mut() {
+            Some((last, Content::Text(bytes)))
+                if if piece.key < 0 { piece.joins(last) } else { last.joins(&piece) } =>
+            {
+                (last.key, last.len, bytes.end) = (last.key.min(piece.key), last.len + piece.len, end);
+            }
+            _ => {
+                elements.pieces.push((piece, Content::Text(start..end)));
+                self.copied += self.route_bytes;
+            }
+        }
+    }
+
+    /// Ends the route with the place of a new item, or with the place to which an item moves.
+    pub(crate) fn place(&mut self, place: (&Path, bool), moved: Option<(Dot, Stamp)>) {
+        self.content += PIECE_BYTES + moved.map_or(0, |_| size_of::<Stamp>());
+        if !self.has_positions {
+            return;
+        }
+        let (piece, elements) = self.element(PLACES, place, 1);
+        elements.pieces.push((piece, Content::Place(moved)));
+        self.named.extend(moved.map(|(item, _)| item.replica));
+        self.copied += self.route_bytes;
+    }
+
+    /// Returns the positions of the current entry, and the sequence at the end of its route.
+    fn element(&mut self, kind: u8, (path, is_back): (&Path, bool), len: u64) -> (Piece, &mut Elements) {
+        if self.enter(Label::Sequence(kind)) {
+            self.parts[self.at as usize].first = self.sequences.len() as u32;
+            self.sequences.push(Elements {
+                branches: Branches::EMPTY,
+                pieces: Vec::new(),
+                text: String::new(),
+            });
+        }
+        let elements = &mut self.sequences[self.parts[self.at as usize].first as usize];
+        let near = elements.pieces.last().map(|(piece, _)| piece.branch);
+        let branch = elements.branches.follow(path, Author::elsewhere(self.dot.replica), near);
+        let (first, last) = (self.dot.seq as i64, (self.dot.seq + len - 1) as i64);
+        (Piece { key: if is_back { -last } else { first }, branch, len: len as u32 }, elements)
+    }
+
+    /// Goes to the child with this label. Returns whether it is new.
+    fn enter(&mut self, label: Label) -> bool {
+        self.route_bytes += STEP_BYTES;
+        let Self { parts, table, hasher, bytes, at, .. } = self;
+        let hash = |parent: u32, label: &Label| match label {
+            Label::Key(key) => hasher.hash_one((parent, &bytes.bytes()[key.clone()])),
+            label => hasher.hash_one((parent, label)),
+        };
+        let is_it = |part: &u32| {
+            let part = &parts[*part as usize];
+            part.parent == *at
+                && match (&part.label, &label) {
+                    (Label::Key(one), Label::Key(other)) => {
+                        bytes.bytes()[one.clone()] == bytes.bytes()[other.clone()]
+                    }
+                    (one, other) => one == other,
+                }
+        };
+        // The first child is not in the table, because most parts have only one.
+        let Part { first, last, .. } = parts[*at as usize];
+        if first != NONE {
+            let hashed = || table.find(hash(*at, &label), is_it).copied();
+            if let Some(found) = [last, first].into_iter().find(is_it).or_else(hashed) {
+                *at = found;
+                return false;
+            }
+            let of = |part: &u32| hash(parts[*part as usize].parent, &parts[*part as usize].label);
+            table.insert_unique(hash(*at, &label), parts.len() as u32, of);
+        }
+        self.at = self.add(label);
+        true
+    }
+
+    /// Appends a child to the current part.
+    fn add(&mut self, label: Label) -> u32 {
+        let new = self.parts.len() as u32;
+        self.parts.push(Part { label, parent: self.at, first: NONE, last: NONE, next: NONE });
+        match mem::replace(&mut self.parts[self.at as usize].last, new) {
+            NONE => self.parts[self.at as usize].first = new,
+            last => self.parts[last as usize].next = new,
+        }
+        new
+    }
+}

@@ -1,0 +1,186 @@
+//! Writes the bytes of a tree.
+
+use alloc::collections::BTreeMap;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::mem;
+
+use hashbrown::HashTable;
+
+use super::{Content, Elements, Label, NONE, Part, Tree};
+use crate::clock::CausalContext;
+use crate::codec::Writer;
+use crate::codec::front::fold;
+use crate::codec::head::encode_runs;
+use crate::codec::pieces::{Level, Writers, encode_start, zigzag};
+use crate::codec::tree::{
+    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, SHORT_KEY, TREE, stem,
+};
+use crate::dot::Dot;
+use crate::sequence::{ROOT, Step};
+use crate::sort;
+
+impl Tree {
+    /// Returns the bytes of a delta with these entries and removed dots.
+    pub(in crate::codec) fn finish(mut self, dead: &CausalContext) -> Vec<u8> {
+        self.table = HashTable::new();
+        let mut seen = mem::take(&mut self.live);
+        seen.union_with(dead);
+        self.named.extend(seen.iter().map(|(id, _)| id));
+        let texts: usize = self.sequences.iter().map(|elements| elements.text.len()).sum();
+        let mut out = Writer::with_capacity(64 + texts + self.parts.len() * 2);
+        out.raw(&[TREE]);
+        let stem = self.stem();
+        let steps = stem.iter().flat_map(|(at, way)| {
+            way.iter().map(|branch| self.sequences[*at].branches.nodes().link(*branch))
+        });
+        stem::encode(
+            steps.map(|link| Step { after: link.after, rank: link.rank, owner: link.owner }),
+            &mut out,
+        );
+        out.number(self.named.len() as u64);
+        self.named.iter().for_each(|id| out.raw(id.as_bytes()));
+        for id in &self.named {
+            // The dots of entries may be listed too, if that saves runs.
+            let both = dead.get(*id).zip(seen.get(*id));
+            encode_runs(
+                both.map(|(dead, seen)| if seen.runs() < dead.runs() { seen } else { dead }),
+                &mut out,
+            );
+        }
+        let writers = Writers::new(self.named.iter().copied().collect());
+        let mut to =
+            Output { tree: &self, out, writers, stem, keys: BTreeMap::new(), dot: (0, 0), entry: &[] };
+        to.children(NONE);
+        let mut bytes = to.out.into_bytes();
+        // Padding pays for long routes with many small entries, which a decoder would refuse otherwise.
+        let least = self.copied.saturating_sub(FREE_BYTES).div_ceil(BYTES_PER_BYTE);
+        bytes.resize(bytes.len().max(usize::try_from(least).unwrap_or_default()), 0);
+        bytes
+    }
+
+    /// Returns the sequence with the deepest piece, and the branches on the way there, if it is deep.
+    fn stem(&self) -> Option<(usize, Vec<u32>)> {
+        let mut deepest = (DEEP as u32 - 1, None);
+        for (at, Elements { branches, pieces, .. }) in self.sequences.iter().enumerate() {
+            for (piece, _) in pieces {
+                if branches.nodes().depth(piece.branch) > deepest.0 {
+                    deepest = (branches.nodes().depth(piece.branch), Some((at, piece.branch)));
+                }
+            }
+        }
+        let (at, last) = deepest.1?;
+        let nodes = self.sequences[at].branches.nodes();
+        let parent = |branch: &u32| Some(nodes.link(*branch).parent).filter(|parent| *parent != ROOT);
+        let mut way: Vec<u32> = core::iter::successors(Some(nodes.main(last)), parent).collect();
+        way.reverse();
+        Some((at, way))
+    }
+}
+
+/// The bytes of the parts, and the values that later ones refer to.
+struct Output<'a> {
+    tree: &'a Tree,
+    out: Writer,
+    writers: Writers,
+    stem: Option<(usize, Vec<u32>)>,
+    keys: BTreeMap<&'a [u8], usize>,
+    /// The position of the last dot's replica, and its number.
+    dot: (usize, u64),
+    entry: &'a [u8],
+}
+
+impl<'a> Output<'a> {
+    fn children(&mut self, parent: u32) {
+        let (tree, bytes) = (self.tree, self.tree.bytes.bytes());
+        let mut at = tree.parts[parent as usize].first;
+        while at != NONE {
+            let Part { label, first, next, .. } = &tree.parts[at as usize];
+            let head = |number: u128, kind: u8| number * 16 + u128::from(kind * 2 + u8::from(*next == NONE));
+            match label {
+                Label::Field(tag) => self.out.number(head((*tag).into(), FIELD)),
+                Label::Key(key) => self.key(&bytes[key.clone()], &head),
+                Label::Item(item) => self.dot(*item, &|number| head(number, ITEM)),
+                Label::Entry(dot, entry) => {
+                    self.dot(*dot, &|number| head(number, ENTRY));
+                    fold(mem::replace(&mut self.entry, &bytes[entry.clone()]), self.entry, &mut self.out);
+                }
+                Label::Sequence(kind) => {
+                    let stem = self.stem.take_if(|(at, _)| *at == *first as usize).unwrap_or_default().1;
+                    self.out.number(head((!stem.is_empty()).into(), *kind));
+                    self.sequence(&tree.sequences[*first as usize], &stem);
+                }
+            }
+            if !matches!(label, Label::Entry(..) | Label::Sequence(_)) {
+                self.children(at);
+            }
+            at = *next;
+        }
+    }
+
+    /// Writes a dot as the difference from the last one. `head` completes its first number.
+    fn dot(&mut self, dot: Dot, head: &dyn Fn(u128) -> u128) {
+        let (ids, (last, seq)) = (&self.writers.ids, self.dot);
+        let place = if ids[last] == dot.replica { last } else { ids.partition_point(|id| *id < dot.replica) };
+        self.out.number(head(
+            u128::from(zigzag(dot.seq.wrapping_sub(seq) as i64)) * 2 + u128::from(place != last),
+        ));
+        if place != last {
+            self.out.number(place as u64);
+        }
+        self.dot = (place, dot.seq);
+    }
+
+    fn sequence(&mut self, Elements { branches, pieces, text }: &Elements, stem: &[u32]) {
+        let nodes = branches.nodes();
+        // The way begins at the end of the stem. Pieces that leave it later come first, so that no step is needed twice.
+        let mut shared = Vec::new();
+        if !stem.is_empty() {
+            shared = vec![0; branches.len()];
+            for branch in 1..branches.len() as u32 {
+                let depth = nodes.depth(branch) as usize;
+                let is_on_stem = stem.get(depth - 1) == Some(&nodes.main(branch));
+                shared[branch as usize] =
+                    if is_on_stem { depth } else { shared[nodes.link(branch).parent as usize] };
+            }
+        }
+        let mut pieces: Vec<_> = pieces.iter().collect();
+        sort::stable_by(&mut pieces, |(one, _), (two, _)| {
+            let by_stem = shared.get(two.branch as usize).cmp(&shared.get(one.branch as usize));
+            by_stem.then_with(|| nodes.compare(one.at(0), two.at(0)))
+        });
+        let level = |branch: &u32| Level::new(*branch, nodes.link(*branch).owner, &self.writers);
+        let (mut way, mut characters) = (stem.iter().map(level).collect(), 0);
+        self.out.number(pieces.len() as u64);
+        for (piece, content) in &pieces {
+            encode_start(nodes, piece, &mut way, &mut self.writers, &mut self.out);
+            characters += piece.len as usize;
+            match content {
+                Content::Text(_) | Content::Place(None) => self.out.number(piece.len - 1),
+                Content::Place(Some((item, stamp))) => {
+                    self.dot(*item, &|number| number + 1);
+                    self.out.raw(&stamp.to_bits().to_be_bytes());
+                }
+            }
+        }
+        if !text.is_empty() {
+            self.out.number((text.len() - characters) as u64);
+        }
+        for (_, content) in pieces {
+            if let Content::Text(bytes) = content {
+                self.out.raw(text[bytes.clone()].as_bytes());
+            }
+        }
+    }
+
+    fn key(&mut self, key: &'a [u8], head: &dyn Fn(u128, u8) -> u128) {
+        if let Some(number) = self.keys.get(key) {
+            return self.out.number(head(*number as u128, KNOWN_KEY));
+        }
+        self.out.number(head(key.len() as u128, KEY));
+        self.out.raw(key);
+        if key.len() < SHORT_KEY {
+            self.keys.insert(key, self.keys.len());
+        }
+    }
+}

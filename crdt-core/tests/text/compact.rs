@@ -1,0 +1,223 @@
+//! Ordinary data takes about its own size, in version 6 of the format.
+
+use crdt_core::codec::{DecodeError, Limits, Wire, stem_of};
+use crdt_core::json::Value;
+use crdt_core::{Delta, Doc, Json, List, ListEditor, LwwRegister, Replica, ReplicaId, Text, UndoLog};
+use serde_json::json;
+
+use super::Dice;
+use crate::size::scaled;
+
+type Cards = List<LwwRegister<u32>>;
+
+const NOTE: &str = "/notes/3f2b8c1e-0000-4000-8000-5a6b7c8d9e0f/body";
+
+fn writer(number: u128) -> Replica {
+    Replica::new(ReplicaId::from_u128(number))
+}
+
+
+
+fn sent<T: Wire>(delta: &Delta<T>) -> Delta<T> {
+    Delta::decode(&delta.encode().unwrap(), &Limits::default()).unwrap()
+}
+
+fn loaded<T: Wire>(doc: &Doc<T>) -> Doc<T> {
+    let back = Doc::decode(&doc.encode().unwrap(), &Limits::default()).unwrap();
+    assert!(back == *doc && back.encode().unwrap() == doc.encode().unwrap());
+    back
+}
+
+fn value(json: &serde_json::Value) -> Value {
+    serde_json::from_value(json.clone()).unwrap()
+}
+
+#[test]
+fn a_paste_at_a_nested_path_takes_its_own_size_and_its_removal_can_be_undone() {
+    let paste = "Grüße, 世界 😀\r\n".repeat(100_000);
+    let (mut here, mut there, mut me) = (Doc::<Json>::new(), Doc::<Json>::new(), writer(1));
+    let mut undo = UndoLog::new();
+    let note = |doc: &Doc<Json>| doc.pointer(NOTE).and_then(Json::as_text).map(ToString::to_string);
+    let heap = allocation_counter::measure(|| {
+        let delta =
+            undo.update(&mut here, &mut me, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(&paste));
+        assert!(delta.encode().unwrap().len() < paste.len() + 200);
+        there.merge(sent(&delta));
+        assert!(note(&loaded(&there)) == Some(paste.clone()));
+
+        there.merge(sent(&undo.update(&mut here, &mut me, |doc| doc.remove("notes"))));
+        assert_eq!(note(&there), None);
+        let back = undo.undo(&mut here, &mut me).unwrap();
+        assert!(back.encode().unwrap().len() < paste.len() + 200);
+        there.merge(sent(&back));
+    });
+    assert!(note(&there) == Some(paste.clone()));
+    assert!(heap.bytes_max < 30 * paste.len() as u64, "{} bytes", heap.bytes_max);
+    undo.undo(&mut here, &mut me).unwrap();
+    assert_eq!(note(&here), None, "the step of the paste knows the new dots");
+}
+
+#[test]
+fn texts_in_lists_take_their_own_size() {
+    let (mut doc, line) = (Doc::<Json>::new(), "a line of a notebook\n".repeat(50));
+    let delta = doc.update(&mut writer(1), |doc| {
+        for _ in 0..100 {
+            doc.at("/cells")
+                .unwrap()
+                .push()
+                .unwrap()
+                .entry("source")
+                .unwrap()
+                .text()
+                .unwrap()
+                .push_str(&line);
+        }
+    });
+    assert!(delta.encode().unwrap().len() < 100 * line.len() * 21 / 20);
+    assert_eq!(loaded(&doc).value(), value(&json!({"cells": vec![json!({"source": line}); 100]})));
+}
+
+#[test]
+fn records_take_less_than_twice_their_json() {
+    let row = |n: u32| json!({"id": n, "name": format!("user {n}"), "done": n % 2 == 0, "at": [13.600000000000001, n]});
+    let rows = json!({"rows": (0..1_000).map(row).collect::<Vec<_>>()});
+    let mut doc = Doc::<Json>::new();
+    let delta = doc.update(&mut writer(1), |doc| doc.set(value(&rows)).unwrap());
+    assert!(delta.encode().unwrap().len() < 2 * rows.to_string().len());
+    assert_eq!(Doc::from(sent(&delta)).value(), value(&rows));
+    assert_eq!(loaded(&doc).value(), value(&rows));
+}
+
+/// Open tasks are above, finished ones below. Any open task can be finished next.
+#[test]
+fn a_to_do_list_grows_with_its_items_and_not_with_their_paths() {
+    let (mut doc, mut me, mut dice) = (Doc::<Cards>::new(), writer(1), Dice::new(1));
+    let (mut model, mut open, edits) = (Vec::new(), 0, scaled(10_000) as u32);
+    for number in 0..edits {
+        if open < 2 || open < 12 && dice.below(2) == 0 {
+            let _ = doc.update(&mut me, |list| list.insert(open).set(number));
+            model.insert(open, number);
+            open += 1;
+        } else {
+            let from = dice.below(open);
+            open -= 1;
+            let _ = doc.update(&mut me, |list| list.move_to(from, open));
+            model[from..=open].rotate_left(1);
+        }
+    }
+    let bytes = doc.encode().unwrap().len();
+    assert!(bytes < 12 * edits as usize, "{bytes} bytes");
+    let shown = |doc: &Doc<Cards>| doc.iter().map(|card| *card.get().unwrap()).collect::<Vec<_>>();
+    assert_eq!(shown(&loaded(&doc)), model);
+    assert_eq!(shown(&Doc::from(sent(&doc.to_delta()))), model);
+    let last = doc.update(&mut me, |list| list.move_to(0, open)).encode().unwrap();
+    assert!(last.len() - stem_of(&last).unwrap().len() < 50, "the stem is all that grows");
+}
+
+/// Returns the largest of the last updates. The writer starts again after each `session` of them.
+fn last_update<T: Wire>(
+    doc: &mut Doc<T>,
+    session: usize,
+    mut edit: impl FnMut(T::Editor<'_>, usize),
+) -> usize {
+    let (mut me, mut largest) = (writer(1), 0);
+    for step in 0..1_500 {
+        if step % session == 0 {
+            me = writer(step as u128 + 2);
+        }
+        let delta = doc.update(&mut me, |editor| edit(editor, step));
+        largest = if step < 1_400 { 0 } else { largest.max(delta.encode().unwrap().len()) };
+    }
+    largest
+}
+
+#[test]
+fn updates_stay_small_where_two_parts_grow_from_one_border() {
+    for session in [usize::MAX, 10] {
+        let mut cards = Doc::<Cards>::new();
+        let _ = cards.update(&mut writer(1), |list| (0..5).for_each(|_| list.push().set(0)));
+        let edit = |list: ListEditor<'_, LwwRegister<u32>>, step: usize| match step % 2 {
+            0 => list.insert(5).set(step as u32 + 1),
+            _ => list.move_to(0, 5),
+        };
+        assert!(last_update(&mut cards, session, edit) < 300);
+
+        let (mut text, mut model) = (Doc::<Text>::new(), String::new());
+        let sections = last_update(&mut text, session, |text, step| {
+            text.insert(step.div_ceil(2) * 5, &format!("{step:04}\n"));
+            model.insert_str(step.div_ceil(2) * 5, &format!("{step:04}\n"));
+        });
+        assert!(sections < 300 && text.to_string() == model, "{sections} bytes");
+
+        let (mut text, mut model) = (Doc::<Text>::new(), "Count 0000".to_owned());
+        let _ = text.update(&mut writer(1), |text| text.push_str(&model));
+        let rows = last_update(&mut text, session, |text, step| {
+            text.replace(0..10, &format!("Count {step:04}"));
+            text.insert(10, &format!("\n{step}"));
+            model.replace_range(0..10, &format!("Count {step:04}\n{step}"));
+        });
+        assert!(rows < 300 && text.to_string() == model, "{rows} bytes");
+    }
+}
+
+#[test]
+fn a_word_that_continues_after_a_restart_stays_whole() {
+    for ids in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+        let [mut ann, mut again, mut bob] = ids.map(writer);
+        let (mut here, mut there) = (Doc::<Text>::new(), Doc::<Text>::new());
+        there.merge(here.update(&mut ann, |text| text.push_str("say ")));
+        let _ = here.update(&mut ann, |text| text.push_str("hel"));
+        let _ = here.update(&mut again, |text| text.push_str("lo"));
+        here.merge(there.update(&mut bob, |text| text.push_str("WORLD")));
+        assert_eq!(here.to_string(), "say helloWORLD");
+    }
+}
+
+#[test]
+fn a_document_of_many_starts_loads_through_serde() {
+    let mut doc = Doc::<Text>::new();
+    (1..=5_000).for_each(|start| _ = doc.update(&mut writer(start), |text| text.push_str("x")));
+    let back: Doc<Text> = serde_json::from_str(&serde_json::to_string(&doc).unwrap()).unwrap();
+    assert_eq!(back.to_string(), "x".repeat(5_000));
+}
+
+#[test]
+fn many_entries_under_long_keys_load_and_pay_for_their_copies() {
+    let (mut doc, key, zeros) = (Doc::<Json>::new(), "k".repeat(1_000), json!(vec![0; 2_500]));
+    let place = format!("/{key}").repeat(8);
+    let _ = doc.update(&mut writer(1), |doc| doc.at(&place).unwrap().set(value(&zeros)).unwrap());
+    assert_eq!(loaded(&doc).pointer(&place).map(Json::value), Some(value(&zeros)));
+
+    let bytes = doc.encode().unwrap();
+    let unpadded = &bytes[..bytes.iter().rposition(|byte| *byte != 0).unwrap() + 8];
+    let refused = Delta::<Json>::decode(unpadded, &Limits::default()).unwrap_err();
+    assert!(matches!(refused, DecodeError::Malformed { rule } if rule.contains("long keys")), "{refused}");
+    assert_eq!(Delta::<Json>::decode(unpadded, &Limits::TRUSTED).unwrap(), doc.to_delta());
+}
+
+/// Deltas with overlapping runs, against the same characters one by one in the old format.
+#[test]
+fn runs_merge_like_their_single_characters() {
+    for seed in 0..scaled(120) {
+        let (mut doc, mut me, mut dice, mut deltas) = (Doc::<Text>::new(), writer(1), Dice::new(seed), Vec::new());
+        for _ in 0..12 {
+            let at = dice.below(doc.len() + 1);
+            let to = at + dice.below(6).min(doc.len() - at);
+            deltas.push(doc.update(&mut me, |text| text.replace(at..to, &"aé😀bc".repeat(dice.below(3)))));
+            deltas.push(doc.to_delta());
+        }
+        let (mut joined, mut merged, mut singly) = (Delta::default(), Doc::<Text>::new(), Doc::<Text>::new());
+        for _ in 0..6 {
+            let delta = &deltas[dice.below(deltas.len())];
+            joined.merge(sent(delta));
+            merged.merge(sent(delta));
+            singly.merge(Delta::decode(&delta.encode_old().unwrap(), &Limits::default()).unwrap());
+            assert_eq!(joined.encode().unwrap(), singly.to_delta().encode().unwrap(), "seed {seed}");
+            assert_eq!(
+                (merged.to_string(), merged.fingerprint()),
+                (singly.to_string(), singly.fingerprint())
+            );
+            assert_eq!(joined.entries().len(), singly.len());
+        }
+    }
+}
