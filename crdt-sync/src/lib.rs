@@ -115,7 +115,7 @@ pub use net::{
 #[cfg(feature = "quic")]
 pub use proto::{
     Blocker, Config, Event, GoneForGood, Member, MemberState, PeerState, PeerStatus, RetireError, Status,
-    Token, UpdateError, Written,
+    StoreFormat, Token, UpdateError, Written,
 };
 
 #[cfg(doctest)]

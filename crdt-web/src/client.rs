@@ -50,7 +50,8 @@ fn config(cluster: &str) -> Config {
     // A browser has one peer, so no update arrives there from elsewhere.
     config.relay_delay = Duration::ZERO;
     (config.log_bytes, config.pinned_bytes, config.held_bytes) = (8 * MIB, 8 * MIB, 8 * MIB);
-    (config.store_log_bytes, config.store_batch_bytes) = (MIB, MIB);
+    // A page replays its records at each load.
+    (config.store_log_bytes, config.store_batch_bytes) = (MIB / 16, MIB);
     config
 }
 

@@ -289,8 +289,8 @@ pub enum UpdateError {
         /// The error of the codec.
         reason: String,
     },
-    /// The encoded update is larger than `Config::max_update_bytes`. Write less at once.
-    #[error("the update has {size} bytes, but only {allowed} are allowed; nothing was written")]
+    /// The encoded update is larger than `Config::max_update_bytes`. Raise that limit, or write less at once.
+    #[error("the update has {size} bytes, but `max_update_bytes` allows only {allowed}; nothing was written")]
     TooLarge {
         /// Bytes of the encoded update.
         size: usize,

@@ -107,9 +107,9 @@ mod wire;
 
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use backoff::Backoff;
-pub use config::Config;
 #[cfg(feature = "quic")]
 pub(crate) use config::check;
+pub use config::{Config, StoreFormat};
 #[cfg(feature = "quic")]
 pub(crate) use document::Document;
 #[cfg(any(feature = "quic", feature = "sim"))]

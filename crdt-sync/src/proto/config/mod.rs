@@ -44,14 +44,14 @@ pub struct Config {
     /// link has authenticated. Default: empty, the authentication of the link is enough.
     pub name: String,
 
-    /// Bytes of one encoded update, from 1 KiB to 1 GiB; *told*. The writer enforces this limit, because a
-    /// refusal by other nodes would leave a permanent gap. A peer with a lower limit gets larger updates as
+    /// Bytes of one encoded update, from 1 KiB to 1 GiB; *told*. Text takes about its own size, and JSON up to twice as
+    /// much. The writer enforces this limit, except for an undo. A peer with a lower limit gets larger updates as
     /// part of a state transfer, up to its `max_chunk_bytes`. A large update delays all later data on the
-    /// same stream. Default 1 MiB: enough for a large field of a document, but not for a file.
+    /// same stream. Default 16 MiB. This default gives way to a lower `max_frame` or `max_chunk_bytes`, down to 1 MiB.
     pub max_update_bytes: usize,
 
     /// Bytes of one frame on the stream. One update must fit, and so must three version vectors at their
-    /// limits. It limits the buffer that the driver needs for each peer. Default 4 MiB.
+    /// limits. It limits the buffer that the driver needs for each peer. Default 17 MiB.
     pub max_frame: usize,
 
     /// Bytes of updates packed into one frame, at least 1. `max_frame` applies too. Larger frames cost fewer
@@ -69,7 +69,8 @@ pub struct Config {
     /// A healthy cluster therefore has little more than one run for each replica. Default 32,768.
     pub max_runs: usize,
 
-    /// Bytes of recent updates, kept for all peers together. At least one update must fit. If a peer was away
+    /// Bytes of recent updates, kept for all peers together. At least `max_update_bytes` or 1 MiB, whichever is less.
+    /// The newest update always stays. If a peer was away
     /// for too long, the log no longer has all the updates that it lacks. The peer then needs a state
     /// transfer, which costs more.
     ///
@@ -91,8 +92,11 @@ pub struct Config {
 
     /// Bytes of records after which the store gets a snapshot. The records must also be larger than the last
     /// snapshot. A smaller value makes starts faster. A larger value makes snapshots rarer, and each snapshot
-    /// writes the whole document. Default 16 MiB.
+    /// writes the whole document. Default 256 KiB.
     pub store_log_bytes: usize,
+
+    /// The format of documents with texts or lists, in the store and on links. Default [`StoreFormat::Compact`].
+    pub store_format: StoreFormat,
 
     /// Bytes of updates and snapshot pieces in one batch for the store, at least 1. A single larger item
     /// still gets a batch. Default 4 MiB, which an ordinary disk writes in a few milliseconds.
@@ -104,7 +108,8 @@ pub struct Config {
     pub walk_stash: usize,
 
     /// Entries read from the state for one chunk of a state transfer, at least 1. Each chunk blocks the two
-    /// nodes while they process it. Default 64, some tens of microseconds.
+    /// nodes while they process it. Default 64, some tens of microseconds. Documents with texts or lists take 256 times
+    /// as many, up to `batch_bytes`, because each chunk repeats their paths.
     pub walk_entries: usize,
 
     /// Ranges of blocks that a state transfer compares first, at least 2. Each range that differs is then
@@ -120,7 +125,8 @@ pub struct Config {
 
     /// State transfers that this node serves to members at the same time, at least 1. Each one keeps a part of the log
     /// and a list of removed entries. Further peers wait and ask again. Guests have as many places of their own, at
-    /// least 2, and guests of one name get at most half of them. Default 4.
+    /// least 2, and guests of one name get at most half of them. A guest needs no place for a document of up to 64 times
+    /// `walk_entries` entries. Default 4.
     #[doc(alias = "state transfer")]
     pub max_donor_walks: usize,
 
@@ -235,8 +241,22 @@ pub struct Config {
     pub max_events: usize,
 }
 
+/// The format in which a node stores and sends documents that can contain texts or lists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StoreFormat {
+    /// Version 6 of the [format](crdt_core::codec), in which data takes about its own size. A document in the old format is
+    /// converted at its next change. Release 0.1.1 then refuses it. Peers of that release still get the old format.
+    #[default]
+    Compact,
+    /// The format of release 0.1.1, in which each character repeats its keys and its path. A compact document is converted
+    /// when it is loaded. Use it during an upgrade that you may want to take back, or to take one back.
+    Old,
+}
+
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
+const DEFAULT_UPDATE_BYTES: usize = 16 * MIB;
 
 /// Whether the engines of this build can be members of a cluster. The flag `--cfg crdt_guest` leaves out the tables of
 /// members and the moves of rights. A guest uses neither, and its module for browsers is smaller without them.
@@ -255,15 +275,16 @@ impl Config {
         Self {
             cluster: cluster.into(),
             name: String::new(),
-            max_update_bytes: MIB,
-            max_frame: 4 * MIB,
+            max_update_bytes: DEFAULT_UPDATE_BYTES,
+            max_frame: DEFAULT_UPDATE_BYTES + MIB,
             batch_bytes: 64 * KIB,
             max_replicas: 16_384,
             max_runs: 32_768,
             log_bytes: 64 * MIB,
             pinned_bytes: 64 * MIB,
             held_bytes: 64 * MIB,
-            store_log_bytes: 16 * MIB,
+            store_log_bytes: 256 * KIB,
+            store_format: StoreFormat::Compact,
             store_batch_bytes: 4 * MIB,
             walk_stash: 16_384,
             walk_entries: 64,
@@ -307,6 +328,17 @@ impl Config {
         self.validate_times()
     }
 
+    /// Returns the limit for one update. The default gives way to other limits, which programs for release 0.1.1 may have set.
+    pub(super) fn update_bytes(&self) -> usize {
+        if self.max_update_bytes != DEFAULT_UPDATE_BYTES {
+            return self.max_update_bytes;
+        }
+        self.max_frame
+            .saturating_sub(FRAME_HEAD as usize)
+            .min(self.max_chunk_bytes)
+            .clamp(MIB, DEFAULT_UPDATE_BYTES)
+    }
+
     /// Returns the codec limits for one update. Its size also limits how many replica ids it can name.
     pub(super) fn update_limits(&self) -> Limits {
         Limits {
@@ -345,8 +377,12 @@ impl Config {
         check("max_frame", u32::try_from(self.max_frame).is_ok(), "takes at most 4 GiB")?;
         check("store_batch_bytes", self.store_batch_bytes >= 1, "takes at least 1")?;
         check("batch_bytes", self.batch_bytes >= 1, "takes at least 1")?;
-        check("log_bytes", self.log_bytes >= self.max_update_bytes, "must hold one update")?;
-        let chunk = self.max_chunk_bytes >= self.max_update_bytes;
+        check(
+            "log_bytes",
+            self.log_bytes >= self.max_update_bytes.min(MIB),
+            "must hold one update, or 1 MiB",
+        )?;
+        let chunk = self.max_chunk_bytes >= self.update_bytes();
         check("max_chunk_bytes", chunk, "must be at least max_update_bytes")
     }
 

@@ -58,7 +58,7 @@ pub(super) fn least_frame(update_bytes: u64, replicas: u64, runs: u64) -> u64 {
 
 impl Config {
     pub(in crate::proto) fn accepts(&self) -> PeerLimits {
-        let limits = [self.max_update_bytes, self.max_chunk_bytes, self.max_replicas, self.max_runs];
+        let limits = [self.update_bytes(), self.max_chunk_bytes, self.max_replicas, self.max_runs];
         PeerLimits::new(limits.map(|limit| limit as u64))
     }
 }

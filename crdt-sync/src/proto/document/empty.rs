@@ -5,7 +5,7 @@ use crdt_core::codec::{DecodeError, EncodeError, Limits, Shape, Unreadable};
 use crdt_core::view::Rights;
 use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
 
-use super::{Chunk, Document, Drawn, TransferId};
+use super::{Chunk, Document, Drawn, MaxChunk, TransferId};
 use crate::proto::rights::Place;
 
 /// Accepts every delta and ignores it. Its engine must be frozen, so that it never reports an update as applied.
@@ -14,6 +14,10 @@ pub(crate) struct Nothing;
 impl Document for Nothing {
     fn shape(&self) -> Shape {
         Shape::default()
+    }
+
+    fn is_compact(&self) -> bool {
+        false
     }
 
     fn fingerprint(&self) -> u128 {
@@ -48,8 +52,16 @@ impl Document for Nothing {
         None
     }
 
-    fn encode_staged(&self) -> Result<Option<Vec<u8>>, EncodeError> {
+    fn encode_staged(&self, _: usize) -> Result<Option<Vec<u8>>, EncodeError> {
         Ok(None)
+    }
+
+    fn has_nothing_staged(&self) -> bool {
+        true
+    }
+
+    fn in_old_format(&self, _: &[u8], _: usize) -> Option<Vec<u8>> {
+        None
     }
 
     fn staged_dots(&self, _: &mut Vec<Dot>) {}
@@ -76,7 +88,7 @@ impl Document for Nothing {
         None
     }
 
-    fn begin_transfer(&mut self, _: &CausalContext, _: usize) -> TransferId {
+    fn begin_transfer(&mut self, _: &CausalContext, _: usize, _: MaxChunk) -> TransferId {
         TransferId(0)
     }
 

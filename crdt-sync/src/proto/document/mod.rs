@@ -10,11 +10,12 @@ pub(super) mod untyped;
 use std::mem;
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Shape, Unreadable, Wire, Writer};
+use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
 use crdt_core::view::Rights;
 use crdt_core::{Delta, Doc, Dot, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
 
 pub(crate) use self::empty::Nothing;
+use super::config::StoreFormat;
 use super::rights::Place;
 
 /// A document, the delta that it will merge next, and its state transfers.
@@ -27,6 +28,9 @@ use super::rights::Place;
 /// The document has no information about update ids, peers or time.
 pub(crate) trait Document {
     fn shape(&self) -> Shape;
+
+    /// Returns whether the document writes version 6 of the format, and accepts it from peers.
+    fn is_compact(&self) -> bool;
 
     fn fingerprint(&self) -> u128;
 
@@ -51,10 +55,16 @@ pub(crate) trait Document {
     /// that.
     fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>>;
 
-    /// Returns the bytes of the staged delta, or `None` if it changes nothing.
-    fn encode_staged(&self) -> Result<Option<Vec<u8>>, EncodeError>;
+    /// Returns the bytes of the staged delta, or `None` if the old format needs more than `max_bytes` for it.
+    fn encode_staged(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError>;
 
-    /// Adds the dots of the staged entries to `to`.
+    /// Returns whether the staged delta is empty.
+    fn has_nothing_staged(&self) -> bool;
+
+    /// Returns a delta of version 6 in the old format, or `None` if that needs more than `max_bytes`.
+    fn in_old_format(&self, bytes: &[u8], max_bytes: usize) -> Option<Vec<u8>>;
+
+    /// Adds the dots of the staged entries to `to`. Of a run of characters, it adds the first one.
     fn staged_dots(&self, to: &mut Vec<Dot>);
 
     /// Returns how many staged entries this build cannot read, and describes the first one.
@@ -76,8 +86,9 @@ pub(crate) trait Document {
     fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>>;
 
     /// Starts a state transfer to a receiver that has seen these dots. It continues until
-    /// [`end_transfer`](Document::end_walk).
-    fn begin_transfer(&mut self, receiver: &CausalContext, keep_at_most: usize) -> TransferId;
+    /// [`end_transfer`](Document::end_transfer).
+    fn begin_transfer(&mut self, receiver: &CausalContext, keep_at_most: usize, most: MaxChunk)
+    -> TransferId;
 
     fn end_transfer(&mut self, transfer: TransferId);
 
@@ -143,6 +154,15 @@ pub(crate) struct Chunk {
     pub(crate) entries: usize,
 }
 
+/// The chunks that the receiver of a state transfer accepts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MaxChunk {
+    pub(crate) bytes: usize,
+    pub(crate) entries: usize,
+    /// Whether they are in version 6 of the format.
+    pub(crate) is_compact: bool,
+}
+
 /// The path of a counter for which an edit used rights, and how many rights were missing.
 pub(crate) type Drawn = (Place, u64);
 
@@ -160,9 +180,18 @@ pub(crate) enum Form {
 /// The first byte of a delta whose entries have lengths: version 2 of the [format](crdt_core::codec).
 const WITH_LENGTHS: u8 = 2;
 
+/// A chunk in version 6 has this many times as many entries as another one.
+const COMPACT_CHUNK: usize = 256;
+
+/// Returns whether a delta is in version 6 of the format.
+pub(crate) fn is_tree(delta: &[u8]) -> bool {
+    delta.first() == Some(&6)
+}
+
 /// A document of one type.
 pub(crate) struct Typed<T: Wire> {
     form: Form,
+    is_compact: bool,
     doc: Doc<T>,
     staged: Delta<T>,
     /// The current state transfers, in the order of their start. There are only a few.
@@ -175,26 +204,40 @@ struct Passage<T: Wire> {
     id: TransferId,
     transfer: Walk<T>,
     is_overflown: bool,
+    most: MaxChunk,
+    /// The bytes of keys and paths in the last chunk. The next one repeats many of them.
+    names: usize,
 }
 
 impl<T: Wire> Typed<T> {
     /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
-    pub(crate) fn with_key(key: [u8; 16]) -> Self {
+    pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
         let (doc, staged) = (Doc::with_key(key), Delta::default());
-        Self { form: Form::Short, doc, staged, transfers: Vec::new(), last_transfer: 0 }
+        let is_compact = T::SHARES_PATHS && format == StoreFormat::Compact;
+        Self { form: Form::Short, is_compact, doc, staged, transfers: Vec::new(), last_transfer: 0 }
     }
 
     pub(crate) fn set_form(&mut self, form: Form) {
         self.form = form;
     }
 
-    fn encode(&self, delta: &Delta<T>) -> Result<Vec<u8>, EncodeError> {
-        if self.form == Form::Short { delta.encode() } else { delta.encode_compact() }
+    /// Returns `None` if the old format needs more than `max_bytes`.
+    fn encode(
+        &self,
+        delta: &Delta<T>,
+        is_compact: bool,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<u8>>, EncodeError> {
+        let is_measured = self.form != Form::Short;
+        if T::SHARES_PATHS && is_compact {
+            return if is_measured { delta.encode_compact() } else { delta.encode() }.map(Some);
+        }
+        delta.encode_old_within(is_measured, max_bytes)
     }
 
     fn decode(&self, bytes: &[u8], limits: &Limits) -> Result<Delta<T>, DecodeError> {
         match bytes.first() {
-            Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS => {
+            Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS && !is_tree(bytes) => {
                 Err(DecodeError::Version { found })
             }
             _ => Delta::decode(bytes, limits),
@@ -247,6 +290,10 @@ impl<T: Wire> Document for Typed<T> {
         T::shape()
     }
 
+    fn is_compact(&self) -> bool {
+        self.is_compact
+    }
+
     fn fingerprint(&self) -> u128 {
         self.doc.fingerprint()
     }
@@ -277,16 +324,27 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let is_short = self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS);
-        is_short.then(|| self.staged.encode_compact().ok()).flatten()
+        let is_short =
+            self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS) && !is_tree(bytes);
+        is_short.then(|| self.encode_staged(usize::MAX).ok()?).flatten()
     }
 
-    fn encode_staged(&self) -> Result<Option<Vec<u8>>, EncodeError> {
-        if self.staged.is_empty() { Ok(None) } else { self.encode(&self.staged).map(Some) }
+    fn encode_staged(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError> {
+        self.encode(&self.staged, self.is_compact, max_bytes)
+    }
+
+    fn has_nothing_staged(&self) -> bool {
+        self.staged.is_empty()
+    }
+
+    fn in_old_format(&self, bytes: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
+        // Version 6 is not much longer than the old format. This saves decoding a large update for each old peer.
+        let delta = (bytes.len() / 4 <= max_bytes).then(|| self.decode(bytes, &Limits::TRUSTED).ok())??;
+        self.encode(&delta, false, max_bytes).ok()?
     }
 
     fn staged_dots(&self, to: &mut Vec<Dot>) {
-        to.extend(self.staged.entries().iter().map(|(dot, _)| *dot));
+        to.extend(self.staged.first_dots());
     }
 
     fn staged_unreadable(&self) -> Option<(usize, Unreadable)> {
@@ -311,18 +369,25 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        self.decode(bytes, limits).map(drop)
+        if is_tree(bytes) { Delta::<T>::check(bytes, limits) } else { self.decode(bytes, limits).map(drop) }
     }
 
     fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>> {
         let decode = |bytes: &&[u8]| self.decode(bytes, limits).ok();
-        self.encode(&join_all(deltas.iter().map(decode).collect::<Option<_>>()?)).ok()
+        let joined = join_all(deltas.iter().map(decode).collect::<Option<_>>()?);
+        self.encode(&joined, self.is_compact, limits.max_bytes).ok()?
     }
 
-    fn begin_transfer(&mut self, receiver: &CausalContext, keep_at_most: usize) -> TransferId {
+    fn begin_transfer(
+        &mut self,
+        receiver: &CausalContext,
+        keep_at_most: usize,
+        most: MaxChunk,
+    ) -> TransferId {
         self.last_transfer += 1;
         let (id, transfer) = (TransferId(self.last_transfer), self.doc.walk(receiver, keep_at_most));
-        self.transfers.push(Passage { id, transfer, is_overflown: false });
+        let transfer = if most.is_compact { transfer.in_runs() } else { transfer };
+        self.transfers.push(Passage { id, transfer, is_overflown: false, most, names: 0 });
         id
     }
 
@@ -352,16 +417,33 @@ impl<T: Wire> Document for Typed<T> {
         max_entries: usize,
         max_bytes: usize,
     ) -> Option<Result<Chunk, EncodeError>> {
-        let (transfer, doc) = self.passing(transfer);
-        let mut bytes = Writer::default();
+        let at = self.transfers.iter().position(|passage| passage.id == transfer)?;
+        let (Passage { transfer, most, names, .. }, doc) = (&mut self.transfers[at], &self.doc);
+        let is_compact = T::SHARES_PATHS && most.is_compact;
+        let (mut scale, mut bytes, room) =
+            (is_compact.then(Scale::default), Writer::default(), most.bytes / 4);
         let weigh = |entry: &T::Entry| {
+            if let Some(scale) = scale.as_mut().filter(|_| T::SHARES_PATHS) {
+                let content = scale.add::<T>(entry);
+                return if scale.total() < room { content } else { room };
+            }
             let before = bytes.len();
             // This cannot fail, because the entry was decoded, or checked when it was written.
             let _ = T::encode_entry(entry, &mut bytes);
             bytes.len() - before
         };
+        // With as much content as names, repeated paths cost a constant factor for any pattern of edits.
+        let compact =
+            (max_entries.saturating_mul(COMPACT_CHUNK).min(room / 8), max_bytes.max(*names).min(room));
+        let (max_entries, max_bytes) = if is_compact { compact } else { (max_entries, max_bytes) };
         let delta = transfer.next_chunk(doc, max_entries, max_bytes, weigh)?;
-        Some(self.encode(&delta).map(|bytes| Chunk { bytes, entries: delta.entries().len() }))
+        let bytes = match self.encode(&delta, is_compact, usize::MAX) {
+            Ok(bytes) => bytes.unwrap_or_default(),
+            Err(error) => return Some(Err(error)),
+        };
+        // Half, because `content` is an estimate. Otherwise its error could add up from chunk to chunk.
+        self.transfers[at].names = scale.map_or(0, |scale| bytes.len().saturating_sub(scale.content()) / 2);
+        Some(Ok(Chunk { bytes, entries: delta.first_dots().len() }))
     }
 
     fn heap_bytes(&self) -> usize {

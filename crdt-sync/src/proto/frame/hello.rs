@@ -19,10 +19,14 @@
 //! - 4096: sends the frame *save* before it waits for the store of a peer, and accepts this frame
 //! - 8192: keeps the document without its type, and cannot change it
 //! - 16384: has no document, only the member list
+//! - 32768: accepts version 6 of the document format and the frame *stem*, if the bits 32 to 63 are equal on both sides.
+//!   They are a hash of the document's type. A node would keep an unknown field as one entry for each character.
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
 use crdt_core::clock::CausalContext;
+use crdt_core::codec::Shape;
+use siphasher::sip::SipHasher24;
 
 use super::{FrameError, Kind, VERSIONS};
 use crate::proto::config::{Config, PeerLimits};
@@ -55,6 +59,10 @@ pub(crate) const IS_UNTYPED: u64 = 8192;
 /// The node only keeps the member list.
 pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
 
+/// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
+const TAKES_TREES: u64 = 32768;
+const TYPE_HASH: u64 = u64::MAX << 32;
+
 /// All features that this version knows.
 const KNOWN: u64 = MOVES_RIGHTS
     | TAKES_GROUPS
@@ -67,7 +75,14 @@ const KNOWN: u64 = MOVES_RIGHTS
     | FEW_LINKS
     | ASKS_TO_SAVE
     | IS_UNTYPED
-    | HAS_NO_DOCUMENT;
+    | HAS_NO_DOCUMENT
+    | TAKES_TREES
+    | TYPE_HASH;
+
+/// Returns the features of a node that accepts version 6 for this type.
+pub(crate) fn tree_features(shape: &Shape) -> u64 {
+    TAKES_TREES | SipHasher24::new().hash(&shape.to_bytes()) & TYPE_HASH
+}
 
 /// The content of a compatible peer's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +104,11 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
+    /// Returns whether the peer accepts version 6 for this type.
+    pub(crate) fn takes_trees(&self, shape: &Shape) -> bool {
+        self.features & (TAKES_TREES | TYPE_HASH) == tree_features(shape)
+    }
+
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
         let mut to = Writer::default();
         to.u8(VERSIONS.0);

@@ -35,6 +35,7 @@
 //! | 26 | save | version vector of updates that the receiver should store at once |
 //! | 27 | buckets | hashes of the sender's version vector, see [`Buckets`] |
 //! | 28 | rest | the sender's version vector as the answer to *buckets*, see [`Rest`] |
+//! | 29 | stem | a frame of updates without the bytes that an earlier one had, see [`stems`] |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -49,6 +50,7 @@ mod hello;
 mod packed;
 mod short_ids;
 mod spans;
+mod stems;
 mod updates;
 
 use std::collections::BTreeSet;
@@ -60,11 +62,12 @@ pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER,
-    LIMITS_EACH_LINK, MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    LIMITS_EACH_LINK, MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, tree_features,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
 pub(super) use self::spans::max_spans;
+pub(super) use self::stems::Stems;
 pub(super) use self::updates::{Updates, UpdatesWriter};
 use super::config::{Config, PeerLimits};
 use super::error::{FrameError, PeerError};
@@ -109,6 +112,7 @@ pub(super) enum Kind {
     Save = 26,
     Buckets = 27,
     Rest = 28,
+    Stem = 29,
 }
 
 impl Kind {
@@ -142,6 +146,7 @@ impl Kind {
             Self::Save => "save",
             Self::Buckets => "buckets",
             Self::Rest => "rest",
+            Self::Stem => "stem",
         }
     }
 
@@ -174,6 +179,7 @@ impl Kind {
             26 => Self::Save,
             27 => Self::Buckets,
             28 => Self::Rest,
+            29 => Self::Stem,
             other => return Err(FrameError::Kind(other)),
         })
     }
@@ -400,7 +406,7 @@ impl<'a> Frame<'a> {
             Kind::Roster => Self::Roster(from.rest()),
             Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
             Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
-            Kind::Hello | Kind::Updates | Kind::Group | Kind::Digest => {
+            Kind::Hello | Kind::Updates | Kind::Group | Kind::Stem | Kind::Digest => {
                 return Err(PeerError::Unexpected { frame: kind.name() });
             }
         };

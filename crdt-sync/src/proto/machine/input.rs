@@ -22,8 +22,9 @@ const OFFERED_IDS: usize = 64;
 const KEPT_DOTS: usize = 1024;
 
 /// The limit for a frame in parts is the larger of two sizes. The first is this many frames of the maximum
-/// size.
+/// size, if they are small, and otherwise four.
 const JOINED_FRAMES: usize = 16;
+const SMALL_FRAMES: usize = 4 << 20;
 /// The second is this many bytes for each known replica id: three version vectors, and the same amount again.
 const JOINED_BYTES_EACH_ID: usize = 128;
 
@@ -75,8 +76,22 @@ impl Machine {
     ) -> Result<bool, PeerError> {
         match kind {
             Kind::Updates | Kind::Group => self.handle_updates(id, (kind, body), now),
+            Kind::Stem => self.handle_stem(id, body, now),
             _ => self.handle_other(id, Frame::decode(kind, body)?, now),
         }
+    }
+
+    /// Restores a frame of updates, and processes it.
+    fn handle_stem(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
+        let peer = self.peers.get_mut(&id).filter(|peer| peer.takes_trees);
+        let peer = peer.ok_or(PeerError::Unexpected { frame: Kind::Stem.name() })?;
+        let Some(frame) = peer.received_stems.restore(body)? else {
+            self.miss(id);
+            return Ok(false);
+        };
+        let brought = self.handle_updates(id, frame::open_joined(&frame)?, now)?;
+        // The limit for redundant traffic counts the restored bytes.
+        self.count(id, brought, frame.len()).map(|()| true)
     }
 
     /// Takes one part of a frame. After the last part, processes the whole frame.
@@ -87,7 +102,8 @@ impl Machine {
         // An honest peer knows about as many replicas as this node. If it knows more, this node is new and
         // the first size applies.
         let known = self.state.held().replicas().saturating_mul(JOINED_BYTES_EACH_ID);
-        let most = self.config.max_frame.saturating_mul(JOINED_FRAMES).max(known);
+        let frame = self.config.max_frame;
+        let most = (frame.min(SMALL_FRAMES) * JOINED_FRAMES).max(frame.saturating_mul(4)).max(known);
         let Some(frame) = peer.parts.add(last, bytes, most)? else { return Ok(false) };
         match frame::open_joined(&frame)? {
             (kind @ (Kind::Hello | Kind::Part), _) => Err(PeerError::Unexpected { frame: kind.name() }),
@@ -166,7 +182,7 @@ impl Machine {
         taken
     }
 
-    /// Handles an id prefix that matches no known replica id, or several. The rest of the frame is lost. The
+    /// Handles a missing stem, or an id prefix that matches no known replica id or several. The rest of the frame is lost. The
     /// next exchange repairs the loss and sends the peer all known ids.
     fn miss(&mut self, from: PeerId) {
         self.counters.unresolved += 1;

@@ -106,6 +106,7 @@ impl Machine {
         peer.takes_updates = hello.features & READ_ONLY == 0;
         peer.partial = hello.partial;
         peer.takes_groups = hello.features & TAKES_GROUPS != 0;
+        peer.takes_trees = self.state.doc().is_compact() && hello.takes_trees(&self.state.doc().shape());
         peer.asks_to_save = hello.features & ASKS_TO_SAVE != 0;
         peer.is_untyped = hello.features & IS_UNTYPED != 0;
         peer.has_no_document = hello.features & HAS_NO_DOCUMENT != 0;
@@ -117,6 +118,9 @@ impl Machine {
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());
         let (name, is_member) = (peer.name.clone(), peer.is_member());
+        if hello.features & VECTOR_FOLLOWS == 0 {
+            self.prefer_state(id);
+        }
         self.tell(Event::PeerUp { peer: id, name: name.clone() });
         if CAN_BE_MEMBER && is_member {
             self.greet_member(id, &name, hello.features, now);

@@ -26,7 +26,7 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crdt_core::codec::Wire;
+use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Delta, Doc, Dot};
 use rand::rngs::ChaCha12Rng;
 use rand::{Rng, SeedableRng};
@@ -125,7 +125,7 @@ impl Content {
 
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn new(config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
-        let doc = Typed::with_key(fingerprint_key(&config.cluster));
+        let doc = Typed::new(fingerprint_key(&config.cluster), config.store_format);
         Self::of(doc, config, seed, now)
     }
 
@@ -137,7 +137,7 @@ impl<T: Wire> Machine<Typed<T>> {
         now: Now,
         is_opaque: bool,
     ) -> Result<Self, ConfigError> {
-        let mut doc = Typed::with_key(fingerprint_key(&config.cluster));
+        let mut doc = Typed::new(fingerprint_key(&config.cluster), config.store_format);
         doc.set_form(match (is_opaque, T::IS_STRUCT) {
             (true, _) => Form::Opaque,
             (false, true) => Form::Short,
@@ -163,7 +163,7 @@ impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn delta_of(&self, update: Dot) -> Option<Delta<T>> {
         let update = self.any().state.log().find(update)?;
         // All updates in the log have been decoded or checked before.
-        Delta::decode(update.bytes, &self.config.update_limits()).ok()
+        Delta::decode(update.bytes, &Limits::TRUSTED).ok()
     }
 }
 
@@ -180,8 +180,9 @@ impl Machine<Nothing> {
 }
 
 impl<D> Machine<D> {
-    fn of(doc: D, config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
+    fn of(doc: D, mut config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
         config.validate()?;
+        config.max_update_bytes = config.update_bytes();
         let mut rng = ChaCha12Rng::from_seed(seed);
         let mut nonce = [0; 16];
         rng.fill_bytes(&mut nonce);

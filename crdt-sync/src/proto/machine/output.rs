@@ -1,15 +1,20 @@
 //! Frames and datagrams for peers.
 
+use std::borrow::Cow;
+
 use crdt_core::clock::CausalContext;
+use crdt_core::codec::stem_of;
 
 use super::Machine;
 use super::vectors::sample;
 use crate::proto::config::Config;
+use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{
     ASKS_TO_SAVE, Digest, Frame, Hello, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, UpdatesWriter,
-    VECTOR_FOLLOWS, group, is_told_by_short,
+    VECTOR_FOLLOWS, group, is_told_by_short, tree_features,
 };
+use crate::proto::log::Update;
 use crate::proto::peer::{Next, Peer, Phase, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
@@ -19,6 +24,8 @@ use crate::proto::wire::vector::{self, Run};
 /// The maximum number of runs in an offer. It only has to show the peer that updates are missing, not which
 /// ones.
 const OFFERED_RUNS: u64 = 256;
+/// Longer frames are sent in parts, if the peer accepts that. A WebSocket of a host takes no longer messages.
+const WHOLE_FRAME: usize = 4 << 20;
 
 impl Machine {
     pub(crate) fn poll_transmit(&mut self, peer: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
@@ -52,6 +59,7 @@ impl Machine {
             Phase::Live => {}
         }
         let (room, in_parts) = (peer.accepts.frame_bytes().min(self.config.max_frame), peer.limits_each_link);
+        let room = if in_parts { room.min(WHOLE_FRAME) } else { room };
         if let Some(part) = peer.parts.next(budget, room) {
             return Some(part);
         }
@@ -83,8 +91,10 @@ impl Machine {
         peer.told = if follows { CausalContext::default() } else { updates.clone() };
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
+        let doc = self.state.doc();
         let hello = Hello {
             features: self.features()
+                | if doc.is_compact() { tree_features(&doc.shape()) } else { 0 }
                 | self.member_features(id)
                 | self.roster_features()
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
@@ -207,8 +217,8 @@ impl Machine {
         peer.refresh_gap(log, self.state.lost(), self.state.claims());
         let budget = budget.min(self.config.batch_bytes).min(self.config.max_frame);
         let mut frame = UpdatesWriter::new();
-        let mut run = None;
-        loop {
+        let (mut run, mut stem) = (None, None);
+        while stem.is_none() {
             let (place, update) = match peer.next(log, self.now) {
                 Next::Send(place, update) => (place, update),
                 Next::NeedsTransfer if frame.count() == 0 => {
@@ -218,11 +228,16 @@ impl Machine {
                 }
                 Next::NeedsTransfer | Next::Nothing => break,
             };
+            let Some(bytes) = bytes_for(peer, &update, self.state.doc()) else {
+                update.add_to(&mut peer.skipped);
+                continue;
+            };
+            let (update, range) = (Update { bytes: &bytes, ..update }, stem_of(&bytes));
+            // A group or an update with a stem has its own frame. The updates before it are sent first.
+            if frame.count() > 0 && (update.group.is_some() || range.is_some()) {
+                break;
+            }
             if let Some(numbers) = update.group {
-                // A group has its own frame. The updates before it are sent first.
-                if frame.count() > 0 {
-                    break;
-                }
                 peer.pass((place, &update));
                 peer.sent_group(numbers);
                 peer.transfers.caught_up(peer.cursor);
@@ -234,11 +249,15 @@ impl Machine {
             }
             peer.pass((place, &update));
             Run::extend(&mut run, update.number).into_iter().for_each(|run| peer.sent(run));
+            stem = range.map(|range| (bytes.len() - range.start, range.len()));
         }
         run.into_iter().for_each(|run| peer.sent(run));
         peer.transfers.caught_up(peer.cursor);
         self.counters.sent += frame.count();
-        (frame.count() > 0).then(|| frame.finish())
+        let frame = (frame.count() > 0).then(|| frame.finish())?;
+        let Some((from_end, len)) = stem else { return Some(frame) };
+        let start = frame.len() - from_end;
+        Some(peer.sent_stems.shorten(frame, start..start + len))
     }
 
     pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
@@ -258,6 +277,16 @@ impl Machine {
     pub(crate) fn poll_event(&mut self) -> Option<Event> {
         self.events.pop()
     }
+}
+
+/// Returns the bytes of an update in a format that the peer reads, or `None` if these exceed its limit.
+fn bytes_for<'a>(peer: &Peer, update: &Update<'a>, doc: &dyn Document) -> Option<Cow<'a, [u8]>> {
+    let most = usize::try_from(peer.accepts.update_bytes).unwrap_or(usize::MAX);
+    if peer.takes_trees || !is_tree(update.bytes) {
+        return (update.bytes.len() <= most).then_some(update.bytes.into());
+    }
+    let ids = if update.group.is_some() { update.cost() - update.bytes.len() } else { 0 };
+    doc.in_old_format(update.bytes, most.saturating_sub(ids)).map(Cow::from)
 }
 
 /// Returns a request for as many of these rights as fit, and for at least one counter.

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use crdt_core::clock::CausalContext;
 
 use super::{Content, Machine};
+use crate::proto::config::StoreFormat;
 use crate::proto::error::RecoverError;
 use crate::proto::log::Position;
 use crate::proto::persist::snapshot::Saved;
@@ -34,8 +35,15 @@ impl Machine {
     }
 
     fn load(&mut self, content: Loaded<'_>, now: Now) -> Result<(), RecoverError> {
-        let sizes = self.state.recover(content, now, &self.config)?;
-        self.disk = Some(Disk::new(self.state.applied().as_ref().clone(), self.state.log().end(), sizes));
+        let stored = self.state.recover(content, now, &self.config)?;
+        let disk = self.disk.insert(Disk::new(
+            self.state.applied().as_ref().clone(),
+            self.state.log().end(),
+            stored,
+        ));
+        if self.config.store_format == StoreFormat::Old {
+            disk.convert(false);
+        }
         self.trim();
         // Data without a roster is from a version that kept none. Members of that time may be missing.
         if !self.state.applied().is_empty() {
@@ -175,6 +183,9 @@ impl Machine {
             return None;
         }
         let (state, disk) = (&mut self.state, self.disk.as_mut()?);
+        if state.doc().is_compact() && disk.cursor() < state.log().end() {
+            disk.convert(true);
+        }
         let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.claims(), &self.config);
         if first {
             disk.begins_snapshot();

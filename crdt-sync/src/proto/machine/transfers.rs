@@ -7,6 +7,7 @@ use crdt_core::clock::CausalContext;
 use rand::RngExt;
 
 use super::Machine;
+use crate::proto::document::MaxChunk;
 use crate::proto::error::PeerError;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::{AbortReason, max_spans};
@@ -18,10 +19,14 @@ use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 use crate::proto::transfer::places::Admission;
 use crate::proto::transfer::receiver::Step;
-use crate::proto::transfer::sender::MaxChunk;
 
 /// The pause before the next state transfer if the last one had data that is larger than the peer accepts.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
+
+/// A state of this many times `walk_entries` is small.
+const SMALL_STATE: usize = 64;
+/// A peer that lacks fewer bytes of the log gets them, which saves a round trip.
+const SHORT_BACKLOG: usize = 64 << 10;
 
 /// The receiver's side.
 impl Machine {
@@ -153,6 +158,27 @@ impl Machine {
 
 /// The donor's side.
 impl Machine {
+    /// Decides whether a peer that has just told its updates gets the state, although the log would do.
+    ///
+    /// The log has each removed value, and in texts and lists each path again. A first visitor must not see removed values.
+    pub(super) fn prefer_state(&mut self, id: PeerId) {
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.has_no_document) else { return };
+        let (doc, known) = (self.state.doc(), peer.holdings.known());
+        if !known.is_empty() && !peer.takes_trees {
+            return;
+        }
+        let is_first_visit = known.is_empty() && !peer.is_member();
+        let mut room = doc.live_len().saturating_mul(2).max(SHORT_BACKLOG);
+        let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
+        let is_long = lacking.any(|update| {
+            room = room.saturating_sub(update.cost());
+            room == 0
+        });
+        if is_long || is_first_visit && doc.context().len() > doc.live_len() as u64 {
+            peer.skipped = self.state.applied().difference(known);
+        }
+    }
+
     /// Starts a state transfer on a peer's request. The start scans the whole document, so the time between
     /// two starts for one peer is limited. A new request ends the previous transfer.
     pub(super) fn handle_request(&mut self, id: PeerId, transfer: u64, context: &CausalContext, now: Now) {
@@ -178,7 +204,7 @@ impl Machine {
         peer.transfers.undurable_until = undurable_until;
         let of = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
         let entries = if peer.limits_each_link { usize::MAX } else { of(peer.accepts.update_bytes) };
-        let most = MaxChunk { bytes: of(peer.accepts.chunk_bytes), entries };
+        let most = MaxChunk { bytes: of(peer.accepts.chunk_bytes), entries, is_compact: peer.takes_trees };
         self.state.give(id, transfer, (context, most), now, &self.config);
         self.counters.walks_out += 1;
         self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });
@@ -191,6 +217,10 @@ impl Machine {
         let served: Vec<PeerId> = served.filter(|other| is_member(other) == is_member(&id)).collect();
         if is_member(&id) {
             return served.len() < self.config.max_donor_walks;
+        }
+        // First visitors come in crowds, and a small state is sent at once.
+        if self.state.doc().live_len() <= self.config.walk_entries.saturating_mul(SMALL_STATE) {
+            return true;
         }
         let name_of = |id| self.peers.get(&id).map_or("", |peer| peer.name.as_str());
         let admission = self.receiver.guest_places.admit(id, &served, name_of, now.mono, &self.config);
@@ -228,6 +258,7 @@ impl Machine {
             peer.refresh_gap(log, lost, claims);
             peer.transfers.catching_up = Some(log.end());
             (peer.too_large, peer.stuck) = (None, None);
+            peer.skipped = CausalContext::default();
         }
         self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Complete);
         self.trim();
@@ -238,6 +269,10 @@ impl Machine {
         let Some(outgoing) = self.state.stop_giving(id) else { return };
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.waiting.abort = Some((outgoing.id, reason));
+            if reason == AbortReason::Overflow {
+                // The log may still work.
+                peer.skipped = CausalContext::default();
+            }
             if let Some(size) = outgoing.too_large() {
                 // A retry soon would give the same result, and each transfer scans the whole document.
                 peer.transfers.next_start = self.now.saturating_add(STUCK_PAUSE);

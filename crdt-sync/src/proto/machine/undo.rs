@@ -18,7 +18,7 @@ impl<T: Wire> Machine<Typed<T>> {
     ) -> Result<Written<R>, UpdateError> {
         let (mut edit, mut value) = (Some(edit), None);
         let (step, update) =
-            self.write_step(now, &mut |editor| value = edit.take().map(|edit| edit(editor)))?;
+            self.write_step(now, false, &mut |editor| value = edit.take().map(|edit| edit(editor)))?;
         log.record(step);
         Ok(Written::new(value.expect("the closure of an edit runs once"), self.any().token(), update))
     }
@@ -49,7 +49,7 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: &dyn Fn(T::Editor<'_>),
         written: &mut Option<Dot>,
     ) -> Result<UndoStep<T>, UpdateError> {
-        let (step, update) = self.write_step(now, &mut |editor| edit(editor))?;
+        let (step, update) = self.write_step(now, true, &mut |editor| edit(editor))?;
         *written = update;
         Ok(step)
     }
@@ -58,6 +58,7 @@ impl<T: Wire> Machine<Typed<T>> {
     fn write_step(
         &mut self,
         now: Now,
+        is_undo: bool,
         edit: &mut dyn FnMut(T::Editor<'_>),
     ) -> Result<(UndoStep<T>, Option<Dot>), UpdateError> {
         self.any_mut().begin_write(now)?;
@@ -67,6 +68,6 @@ impl<T: Wire> Machine<Typed<T>> {
             true
         });
         let step = doc.staged_step();
-        Ok((step, self.any_mut().finish_edit(drawn, now)?))
+        Ok((step, self.any_mut().finish_edit(drawn, is_undo, now)?))
     }
 }

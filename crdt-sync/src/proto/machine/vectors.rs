@@ -59,5 +59,6 @@ impl Machine {
             // The fingerprint in the hello can be older than this vector.
             peer.waiting.digest.get_or_insert(false);
         }
+        self.prefer_state(id);
     }
 }

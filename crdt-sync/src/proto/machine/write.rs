@@ -15,6 +15,9 @@ use crate::proto::state::Writer;
 use crate::proto::time::Now;
 use crate::proto::token::Written;
 
+/// The highest value of `max_update_bytes`.
+const MAX_UNDO_BYTES: usize = 1 << 30;
+
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn update<R>(
         &mut self,
@@ -55,7 +58,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
         let drawn = doc.edit(writer, observed, edit);
-        self.any_mut().finish_edit(drawn, now)
+        self.any_mut().finish_edit(drawn, false, now)
     }
 }
 
@@ -98,8 +101,16 @@ impl Machine {
     }
 
     /// Commits a staged edit of the application, like [`finish_write`](Self::finish_write).
-    pub(super) fn finish_edit(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
-        let written = self.finish_write(drawn, now);
+    ///
+    /// An undo can bring back more than one update may add. Peers then get it by a state transfer (I13).
+    pub(super) fn finish_edit(
+        &mut self,
+        drawn: Vec<Drawn>,
+        is_undo: bool,
+        now: Now,
+    ) -> Result<Option<Dot>, UpdateError> {
+        let max_bytes = if is_undo { MAX_UNDO_BYTES } else { self.config.max_update_bytes };
+        let written = self.commit(drawn, max_bytes, now);
         if !self.has_edited && matches!(written, Ok(Some(_))) {
             self.has_edited = true;
             self.keep_shape();
@@ -110,7 +121,11 @@ impl Machine {
     /// Commits the staged edit. `drawn` lists the rights that it used or lacked. Returns the update id, or
     /// `None` if nothing changed.
     pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
-        let written = self.state.commit_edit(now, &self.config);
+        self.commit(drawn, self.config.max_update_bytes, now)
+    }
+
+    fn commit(&mut self, drawn: Vec<Drawn>, max_bytes: usize, now: Now) -> Result<Option<Dot>, UpdateError> {
+        let written = self.state.commit_edit(now, max_bytes, &self.config);
         if let Ok(Some(update)) = written {
             self.counters.writes += 1;
             self.note_size(self.state.log().last_size());

@@ -20,7 +20,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3600);
 const MAX_DOCUMENTS: usize = 1_000_000;
 
 /// Bytes of recent updates in memory for each named document.
-const LOG_BYTES: usize = 256 << 10;
+const LOG_BYTES: usize = 1 << 20;
 
 /// Bytes of records in the store for each named document. A start replays them.
 const STORE_LOG_BYTES: usize = 64 << 10;
@@ -110,8 +110,7 @@ pub(crate) fn admit(is_known: bool, room: Room) -> Result<(), CloseReason<'stati
 /// Returns the configuration of a named document.
 pub(crate) fn named_config(config: &Config) -> Config {
     let config = config.clone();
-    // At least one update must fit.
-    let log_bytes = config.log_bytes.min(LOG_BYTES.max(config.max_update_bytes));
+    let log_bytes = config.log_bytes.min(LOG_BYTES);
     Config {
         // The document of the empty name keeps the member list. An engine without a name keeps none.
         name: String::new(),

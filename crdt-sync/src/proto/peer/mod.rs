@@ -15,7 +15,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId, Span};
 
 use super::config::PeerLimits;
-use super::frame::{AbortReason, Parts};
+use super::frame::{AbortReason, Parts, Stems};
 use super::log::{Log, Position, Update};
 use super::peer::known_updates::Holdings;
 use super::peer::rate_limit::Meter;
@@ -38,6 +38,12 @@ pub(super) struct Peer {
     pub(super) asks_to_save: bool,
     /// Whether it accepts updates merged into one.
     pub(super) takes_groups: bool,
+    /// Whether both nodes use version 6 of the document format.
+    pub(super) takes_trees: bool,
+    /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
+    pub(super) skipped: CausalContext,
+    pub(super) sent_stems: Stems,
+    pub(super) received_stems: Stems,
     /// Whether it keeps the document without its type.
     pub(super) is_untyped: bool,
     /// Whether it only keeps the member list, and has no document.
@@ -228,6 +234,10 @@ impl Peer {
             greeted: false,
             asks_to_save: false,
             takes_groups: false,
+            takes_trees: false,
+            skipped: CausalContext::default(),
+            sent_stems: Stems::default(),
+            received_stems: Stems::default(),
             is_untyped: false,
             has_no_document: false,
             limits_each_link: false,
@@ -276,14 +286,17 @@ impl Peer {
 
     /// Returns whether the log may contain updates that the peer does not accept.
     pub(super) fn is_limited(&self) -> bool {
-        !self.takes_groups || self.max_update.is_some()
+        !self.takes_groups || self.max_update.is_some() || !self.skipped.is_empty()
     }
 
     /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state
     /// transfer.
     pub(super) fn takes_update(&self, update: &Update<'_>) -> bool {
         let size = if update.group.is_some() { update.cost() } else { update.bytes.len() };
-        (update.group.is_none() || self.takes_groups) && self.max_update.is_none_or(|most| size <= most)
+        let is_skipped = !self.skipped.is_empty() && update.is_in(&self.skipped);
+        (update.group.is_none() || self.takes_groups)
+            && self.max_update.is_none_or(|most| size <= most)
+            && !is_skipped
     }
 
     /// Lets the vectors of this peer share memory with the vector of this node, if they have its packed updates.
@@ -304,6 +317,7 @@ impl Peer {
     /// Compares the whole log with the peer's vector again, after a loss.
     pub(super) fn rewind(&mut self, start: Position) {
         self.cursor = start;
+        self.sent_stems.forget();
         self.relay.rewind();
         self.claims_seen = None;
     }
@@ -332,7 +346,7 @@ impl Peer {
         while let Some((update, end)) = log.get(self.cursor) {
             if !update.is_in(known) {
                 self.gap = !self.takes_update(&update);
-                if self.gap && update.group.is_none() {
+                if self.gap && update.group.is_none() && !update.is_in(&self.skipped) {
                     let (number, size) = (Some(update.number), update.bytes.len());
                     if self.too_large.is_none_or(|known| known.update != number) {
                         self.too_large = Some(TooLarge { update: number, size, is_told: false });

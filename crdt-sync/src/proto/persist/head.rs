@@ -1,7 +1,7 @@
 //! The first piece of a stored state.
 //!
 //! ```text
-//! version   2 or 3
+//! version   2 or 3; or 4, which is version 2 for a store that can contain version 6 of the document format
 //! cluster   its name
 //! end       the number of updates that were applied before the state
 //! counts    only in version 3: the number of replicas in the document, then for each of them, ascending by id, a
@@ -23,6 +23,7 @@ use crate::proto::wire::{Reader, Writer};
 
 const WITH_IDS: u8 = 2;
 const WITH_COUNTS: u8 = 3;
+const COMPACT: u8 = 4;
 /// The default limit of replica ids in the first release.
 const OLD_LIMIT: usize = 16_384;
 
@@ -34,6 +35,8 @@ pub(in crate::proto) struct Head {
     pub(in crate::proto) updates: CausalContext,
     /// Updates of which the document may have only parts.
     pub(in crate::proto) parts: CausalContext,
+    /// Whether the pieces and the records can be in version 6 of the document format.
+    pub(in crate::proto) is_compact: bool,
 }
 
 /// A head whose version is right. Its vectors can be read after the document.
@@ -46,7 +49,8 @@ impl Head {
     /// Returns the bytes of the head. `seen` has the dots of the document in the snapshot.
     pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
         let has_many = self.updates.replicas() > config.max_replicas.max(OLD_LIMIT);
-        self.encode_as(if has_many { WITH_COUNTS } else { WITH_IDS }, seen, config)
+        let old = if has_many { WITH_COUNTS } else { WITH_IDS };
+        self.encode_as(if self.is_compact { COMPACT } else { old }, seen, config)
     }
 
     fn encode_as(&self, version: u8, seen: &CausalContext, config: &Config) -> Vec<u8> {
@@ -81,7 +85,7 @@ impl Head {
     pub(super) fn begin(bytes: &[u8]) -> Result<(&str, Opened<'_>), RecoverError> {
         let mut rest = Reader::new(bytes);
         let version = rest.u8().map_err(corrupt)?;
-        if version != WITH_IDS && version != WITH_COUNTS {
+        if !(WITH_IDS..=COMPACT).contains(&version) {
             return Err(RecoverError::Version { found: version });
         }
         let cluster = rest.str().map_err(corrupt)?;
@@ -114,7 +118,7 @@ impl Opened<'_> {
             }
         }
         updates.union_with(&vector::read(from)?);
-        Ok(Head { end, updates, parts: vector::read(from)? })
+        Ok(Head { end, updates, parts: vector::read(from)?, is_compact: self.version == COMPACT })
     }
 }
 
@@ -137,7 +141,7 @@ mod tests {
     fn a_head_comes_back_in_both_versions() {
         let updates = dots(&[(1, 1), (1, 2), (2, 1), (2, 3), (3, 1), (5, 2)]);
         let seen = dots(&[(1, 9), (2, 1), (4, 1), (5, 1)]);
-        let head = Head { end: 7, updates, parts: dots(&[(4, 1)]) };
+        let head = Head { end: 7, updates, parts: dots(&[(4, 1)]), is_compact: false };
         let config = Config { max_replicas: 1, ..Config::new("c") };
         assert_eq!(head.encode(&seen, &config)[0], WITH_IDS, "the first release can read it");
         for version in [WITH_IDS, WITH_COUNTS] {

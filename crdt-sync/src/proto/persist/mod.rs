@@ -135,6 +135,15 @@ pub(super) struct Whole {
     pub(super) bytes: usize,
 }
 
+/// The content of a store at a start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Content {
+    /// The size of the snapshot, and of the later records.
+    pub(super) state_bytes: usize,
+    pub(super) later_bytes: usize,
+    pub(super) is_compact: bool,
+}
+
 /// The largest number of runs of updates for which other nodes wait.
 const MAX_WANTED: usize = 1_024;
 
@@ -144,7 +153,7 @@ const LAST: Position = 8;
 /// After this many updates, the engine retries to write a state that could not be written.
 const PATIENCE: Position = 4_096;
 
-/// Beside a small state, records from before it may take [`Config::store_log_bytes`] divided by this.
+/// Records from before a state may take [`Config::store_log_bytes`] divided by this.
 const OLD_RECORDS_SHARE: usize = 8;
 
 /// They may always take this many bytes. A store allocates whole pages, so a lower limit would save little.
@@ -173,6 +182,8 @@ pub(super) struct Disk {
     /// The size of the records since the last snapshot, and the size of that snapshot, in bytes.
     logged: usize,
     snapshot_bytes: usize,
+    /// Whether that snapshot permits version 6 of the document format.
+    is_compact: bool,
     /// The value of `logged` when the current snapshot began.
     logged_before: usize,
     next_snapshot: NextSnapshot,
@@ -198,17 +209,17 @@ struct Flight {
     cursor: Position,
     /// The size of its records in bytes.
     bytes: usize,
-    /// The `claims` and the size of the state that this batch completes.
-    whole: Option<(u64, usize)>,
+    /// The `claims`, the size and the format of the state that this batch completes.
+    whole: Option<(u64, usize, bool)>,
     /// Whether that state replaces records that are not durable yet.
     skips_records: bool,
 }
 
 impl Disk {
-    /// Creates the state of a store. `durable` is its content. `stored` has the sizes of its snapshot and of
-    /// the later records.
-    pub(super) fn new(durable: CausalContext, end: Position, stored: Option<(usize, usize)>) -> Self {
-        let (snapshot_bytes, logged) = stored.unwrap_or_default();
+    /// Creates the state of a store. `durable` are its updates.
+    pub(super) fn new(durable: CausalContext, end: Position, stored: Option<Content>) -> Self {
+        let Content { state_bytes: snapshot_bytes, later_bytes: logged, is_compact } =
+            stored.unwrap_or_default();
         Self {
             volatile: false,
             durable: Arc::new(durable),
@@ -219,6 +230,7 @@ impl Disk {
             claims: stored.map(|_| 0),
             logged,
             snapshot_bytes,
+            is_compact,
             logged_before: 0,
             next_snapshot: NextSnapshot::InPieces,
             flight: None,
@@ -328,6 +340,13 @@ impl Disk {
         due && !waits
     }
 
+    /// Lets a snapshot in this format come before any further record, unless the store has the format.
+    pub(super) fn convert(&mut self, is_compact: bool) {
+        if self.is_compact != is_compact {
+            self.claims = None;
+        }
+    }
+
     /// Notes that a state starts to go to the store.
     pub(super) fn begins_snapshot(&mut self) {
         self.logged_before = self.logged;
@@ -376,8 +395,9 @@ impl Disk {
         let (records, bytes) = records(log, flight.cursor, usize::MAX, &mut flight.updates);
         flight.updates.union_with(&state.head.updates);
         (flight.cursor, flight.bytes) = (log.end(), flight.bytes + bytes);
-        flight.whole = Some((state.claims, state.bytes));
-        let keep_from = keep_from(log, state, config);
+        flight.whole = Some((state.claims, state.bytes, state.head.is_compact));
+        let changes_format = self.is_compact && !state.head.is_compact;
+        let keep_from = if changes_format { state.head.end } else { keep_from(log, state, config) };
         flight.skips_records = keep_from > self.cursor;
         Some((records, keep_from))
     }
@@ -391,9 +411,9 @@ impl Disk {
         }
         self.cursor = flight.cursor;
         self.logged += flight.bytes;
-        if let Some((claims, bytes)) = flight.whole {
+        if let Some((claims, bytes, is_compact)) = flight.whole {
             self.logged -= self.logged_before;
-            (self.snapshot_bytes, self.claims) = (bytes, Some(claims));
+            (self.snapshot_bytes, self.claims, self.is_compact) = (bytes, Some(claims), is_compact);
             self.next_snapshot = NextSnapshot::InPieces;
         }
         true
@@ -410,10 +430,10 @@ impl Disk {
 
 /// Returns the index of the first record that stays beside a new state.
 ///
-/// Records from before the state only serve peers after a restart. If they are larger than the state, a state transfer
-/// is cheaper. So the store keeps the latest of them, up to the size of the state or a small share of its log.
+/// Records from before the state only serve peers after a restart. The store keeps the latest few, for peers that
+/// were just behind. Others get a state transfer.
 fn keep_from(log: &Log, state: &Whole, config: &Config) -> Position {
-    let mut room = state.bytes.max(config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
+    let mut room = (config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
     let mut first = state.head.end;
     // Merged updates can reach back further. The store has or had their original updates.
     while first > log.start_as_came()

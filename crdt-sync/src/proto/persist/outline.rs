@@ -4,6 +4,7 @@ use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;
 
 use super::{Head, Stored};
+use crate::proto::document::is_tree;
 use crate::proto::error::{FrameError, RecoverError};
 use crate::proto::wire::Reader;
 
@@ -24,7 +25,8 @@ impl Stored {
             };
         };
         let mut seen = CausalContext::default();
-        for piece in pieces {
+        // Only a head of version 3 needs the ids, and its pieces are no trees.
+        for piece in pieces.iter().filter(|piece| !is_tree(piece)) {
             add_replicas(piece, &mut seen).map_err(|error| corrupt(&error.to_string()))?;
         }
         let Head { end, mut updates, .. } = Head::begin(head)?.1.read(&seen)?;
@@ -43,7 +45,7 @@ impl Stored {
     }
 }
 
-/// Adds one dot for each replica of a delta. Each [format](crdt_core::codec) of a delta begins with their ids.
+/// Adds one dot for each replica of a delta. Each old [format](crdt_core::codec) begins with their ids.
 fn add_replicas(delta: &[u8], seen: &mut CausalContext) -> Result<(), FrameError> {
     let mut from = Reader::new(delta);
     from.u8()?;

@@ -4,7 +4,7 @@ use crdt_core::clock::CausalContext;
 
 use super::{Head, Whole};
 use crate::proto::config::Config;
-use crate::proto::document::{Document, TransferId};
+use crate::proto::document::{Document, MaxChunk, TransferId};
 
 /// The state at the start of the saving, in pieces, while writes continue. It works like a state transfer to
 /// the node's own store.
@@ -31,7 +31,8 @@ pub(in crate::proto) enum Saved {
 
 impl Saving {
     pub(in crate::proto) fn begin(doc: &mut dyn Document, head: Head, claims: u64, config: &Config) -> Self {
-        let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash);
+        let most = MaxChunk { bytes: usize::MAX, entries: usize::MAX, is_compact: head.is_compact };
+        let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash, most);
         Self { transfer, whole: Whole { head, claims, bytes: 0 }, seen: doc.context(), is_unwritable: false }
     }
 

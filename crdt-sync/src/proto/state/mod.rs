@@ -15,7 +15,7 @@ use crdt_core::{Dot, Replica, ReplicaId, Span};
 use self::deferred::Frozen;
 pub(super) use self::recover::Loaded;
 use super::config::Config;
-use super::document::Document;
+use super::document::{Document, MaxChunk, is_tree};
 use super::error::UpdateError;
 use super::log::{Log, Position, Update};
 use super::peer::Peer;
@@ -24,7 +24,7 @@ use super::persist::Head;
 use super::persist::snapshot::{Saved, Saving};
 use super::state::compaction::Compaction;
 use super::time::{Now, Steps};
-use super::transfer::sender::{MaxChunk, OutgoingTransfer, Start};
+use super::transfer::sender::{OutgoingTransfer, Start};
 use super::wire::vector::{self, Packing};
 
 /// The state of one node.
@@ -129,7 +129,7 @@ impl State {
     /// Starts to save the current state to the store.
     pub(super) fn save(&mut self, config: &Config) {
         let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
-        let head = Head { end: self.applied_end(), updates, parts };
+        let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
         self.stop_saving();
         self.saving = Some(Saving::begin(&mut self.doc, head, self.claims, config));
     }
@@ -180,9 +180,17 @@ impl State {
     }
 
     /// Applies the staged edit under the next update id. On an error, nothing changes. An edit without
-    /// changes gets no id.
-    pub(super) fn commit_edit(&mut self, now: Now, config: &Config) -> Result<Option<Dot>, UpdateError> {
-        let Some(bytes) = encode_update(&self.doc, config)? else { return Ok(None) };
+    /// changes gets no id. The update may have `max_bytes`.
+    pub(super) fn commit_edit(
+        &mut self,
+        now: Now,
+        max_bytes: usize,
+        config: &Config,
+    ) -> Result<Option<Dot>, UpdateError> {
+        if self.doc.has_nothing_staged() {
+            return Ok(None);
+        }
+        let bytes = encode_update(&self.doc, max_bytes, config)?;
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
         let number = Dot::new(writer.replica.id(), writer.next);
         writer.next += 1;
@@ -190,8 +198,11 @@ impl State {
         Ok(Some(number))
     }
 
-    /// Decodes the next update into the staging area.
+    /// Decodes a delta of a peer into the staging area.
     pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        if is_tree(bytes) && !self.doc.is_compact() {
+            return Err(DecodeError::Version { found: bytes[0] });
+        }
         self.doc.stage(bytes, limits)
     }
 
@@ -240,9 +251,9 @@ impl State {
     }
 
     /// Returns whether the log exceeds `limit` bytes and can drop something. Deferred updates cannot be
-    /// dropped.
+    /// dropped, and the newest update stays.
     pub(super) fn may_trim(&self, limit: usize) -> bool {
-        self.log.bytes() > limit && self.log.start() < self.applied_end()
+        self.log.bytes() > limit && self.log.start() < self.applied_end() && self.log.len() > 1
     }
 
     /// Drops the oldest updates of a log that exceeds `limit` bytes. Returns how many it dropped.
@@ -459,18 +470,22 @@ impl Writer {
     }
 }
 
-/// Returns the staged edit as an update, or `None` if it changes nothing. It must be acceptable for every
-/// node, because a node that rejects it would never get its content.
-fn encode_update(doc: &dyn Document, config: &Config) -> Result<Option<Vec<u8>>, UpdateError> {
+/// Returns the staged edit as an update. Every node must be able to decode it, or else would never get its content.
+fn encode_update(doc: &dyn Document, allowed: usize, config: &Config) -> Result<Vec<u8>, UpdateError> {
     let refused = |reason: String| UpdateError::Unencodable { reason };
-    let bytes = doc.encode_staged().map_err(|error| refused(error.to_string()))?;
-    let Some(bytes) = bytes else { return Ok(None) };
-    let (size, allowed) = (bytes.len(), config.max_update_bytes);
-    if size > allowed {
-        return Err(UpdateError::TooLarge { size, allowed });
+    // The error has the size if it is known at a small cost.
+    let bytes = doc.encode_staged(allowed.saturating_mul(16)).map_err(|error| refused(error.to_string()))?;
+    let too_long = || {
+        let remedy = "raise that limit, or use the compact `store_format`";
+        refused(format!("its entries in full exceed the {allowed} bytes of `max_update_bytes`; {remedy}"))
+    };
+    let bytes = bytes.ok_or_else(too_long)?;
+    if bytes.len() > allowed {
+        return Err(UpdateError::TooLarge { size: bytes.len(), allowed });
     }
-    match doc.check(&bytes, &config.update_limits()) {
-        Ok(()) => Ok(Some(bytes)),
+    match doc.check(&bytes, &Limits { max_bytes: allowed, max_entries: allowed, ..config.update_limits() }) {
+        Ok(()) => Ok(bytes),
+        Err(DecodeError::TooLarge { limit: "max_bytes" }) => Err(too_long()),
         Err(error) => Err(refused(error.to_string())),
     }
 }
@@ -485,9 +500,9 @@ mod tests {
     #[test]
     fn a_transfer_ends_with_its_peer_or_its_snapshot() {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
-        let mut typed = State::new(Typed::<OrSet<u64>>::with_key([0; 16]));
+        let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
         let state: &mut State = &mut typed;
-        let most = MaxChunk { bytes: 1024, entries: 1024 };
+        let most = MaxChunk { bytes: 1024, entries: 1024, is_compact: false };
         for id in [1, 2] {
             state.give(peer, id, (&nothing, most), Now::default(), &config);
             state.save(&config);

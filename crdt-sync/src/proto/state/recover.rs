@@ -10,7 +10,7 @@ use super::State;
 use crate::proto::config::Config;
 use crate::proto::error::RecoverError;
 use crate::proto::log::{Log, Position, Update};
-use crate::proto::persist::{Head, Record};
+use crate::proto::persist::{Content, Head, Record};
 use crate::proto::time::Now;
 
 /// The content of a store. Each owned piece and record is freed after it was read, so that the growing document can use
@@ -23,14 +23,14 @@ pub(in crate::proto) struct Loaded<'a> {
 }
 
 impl State {
-    /// Loads the content of a store. Afterwards exactly the stored updates are applied. Returns the bytes of the state
-    /// and of the later records, or `None` if the store is empty.
+    /// Loads the content of a store. Afterwards exactly the stored updates are applied. Returns `None` if the store is
+    /// empty.
     pub(in crate::proto) fn recover(
         &mut self,
         Loaded { pieces, records, early }: Loaded<'_>,
         now: Now,
         config: &Config,
-    ) -> Result<Option<(usize, usize)>, RecoverError> {
+    ) -> Result<Option<Content>, RecoverError> {
         let mut records = records.peekable();
         let start = records.peek().map(|record| record.index);
         let Some(first) = pieces.next() else {
@@ -63,7 +63,7 @@ impl State {
         }
         self.find_lost();
         self.grown();
-        Ok(Some((state_bytes, later_bytes)))
+        Ok(Some(Content { state_bytes, later_bytes, is_compact: head.is_compact }))
     }
 
     /// Applies a record. If it is older than the snapshot, which ends at `end`, it only goes into the log for

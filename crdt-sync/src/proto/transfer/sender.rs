@@ -7,7 +7,7 @@ use crdt_core::clock::CausalContext;
 
 use super::receiver::PROGRESS;
 use crate::proto::config::Config;
-use crate::proto::document::{Chunk, Document, TransferId};
+use crate::proto::document::{Chunk, Document, MaxChunk, TransferId};
 use crate::proto::frame::{Frame, max_spans};
 use crate::proto::log::Position;
 
@@ -53,13 +53,6 @@ pub(in crate::proto) struct Start {
     pub(in crate::proto) most: MaxChunk,
 }
 
-/// The largest chunk that the receiver accepts.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::proto) struct MaxChunk {
-    pub(in crate::proto) bytes: usize,
-    pub(in crate::proto) entries: usize,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Begin,
@@ -82,7 +75,7 @@ impl OutgoingTransfer {
         deadline: Duration,
         config: &Config,
     ) -> Self {
-        let transfer = doc.begin_transfer(receiver, config.walk_stash);
+        let transfer = doc.begin_transfer(receiver, config.walk_stash, start.most);
         Self {
             transfer,
             id,
@@ -191,7 +184,8 @@ impl OutgoingTransfer {
     /// Reads the next chunk from the document. Returns false if there is no more data.
     fn next_chunk(&mut self, doc: &mut dyn Document, config: &Config) -> bool {
         // The dot of a removed entry takes one or two bytes. Frames with only a few of them would be slow.
-        let most = if self.is_bare { config.walk_entries.saturating_mul(BARE) } else { config.walk_entries };
+        let is_bare = self.is_bare && !self.most.is_compact;
+        let most = if is_bare { config.walk_entries.saturating_mul(BARE) } else { config.walk_entries };
         let next = doc.next_chunk(self.transfer, most, config.batch_bytes);
         let Some(chunk) = next else { return false };
         self.is_bare = chunk.as_ref().is_ok_and(|chunk| chunk.entries == 0);

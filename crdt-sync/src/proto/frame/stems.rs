@@ -1,0 +1,102 @@
+//! Frames that leave out the long path of an update, because an earlier frame of the connection had it.
+//!
+//! Updates at one deep place have nearly the same [stem](crdt_core::codec::stem_of). Both ends keep the last stems. The
+//! receiver restores the exact frame, so logs and stores see whole updates (I12). The fields are:
+//!
+//! - the serial number of the new stem, from 1, times four, plus the slot that it takes
+//! - how many stems ago the sender sent the one that this stem resembles, or 0
+//! - the position of the stem in the frame
+//! - the numbers of bytes that it takes from the beginning and from the end of that stem, and the number between them
+//! - the frame of updates without the taken bytes
+//!
+//! If the earlier frame was lost, this one is lost too. The next exchange repairs both.
+
+use std::ops::Range;
+
+use super::{FrameError, Kind, UPDATES, start};
+use crate::proto::wire::Reader;
+
+const SLOTS: usize = 4;
+/// A longer stem is sent whole.
+const MAX_BYTES: usize = 256 << 10;
+/// A stem replaces the one that it resembles if at most this many of its bytes are new.
+const NEAR: usize = 64;
+
+/// The last stems in one direction of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Stems {
+    /// Each with its serial number. The list is empty before the first one.
+    slots: Vec<(u64, Vec<u8>)>,
+    sent: u64,
+}
+
+impl Stems {
+    /// Returns the frame to send for a frame of updates with a stem in this range.
+    pub(crate) fn shorten(&mut self, frame: Vec<u8>, range: Range<usize>) -> Vec<u8> {
+        if range.len() > MAX_BYTES {
+            return frame;
+        }
+        self.slots.resize_with(SLOTS, Default::default);
+        self.sent += 1;
+        let stem = &frame[range.clone()];
+        let (mut base, mut head, mut tail, mut oldest) = (0, 0, 0, 0);
+        for (slot, (serial, old)) in self.slots.iter().enumerate() {
+            let first = old.iter().zip(stem).take_while(|(old, new)| old == new).count();
+            let last = old[first..]
+                .iter()
+                .rev()
+                .zip(stem[first..].iter().rev())
+                .take_while(|(old, new)| old == new)
+                .count();
+            if first + last > head + tail {
+                (base, head, tail) = (slot, first, last);
+            }
+            if *serial < self.slots[oldest].0 {
+                oldest = slot;
+            }
+        }
+        let (is_new, between) = (head + tail == 0, stem.len() - head - tail);
+        let slot = if is_new || between > NEAR { oldest } else { base };
+        let mut to = start(Kind::Stem);
+        to.number(self.sent * SLOTS as u64 + slot as u64);
+        to.number(if is_new { 0 } else { self.sent - self.slots[base].0 });
+        [range.start, head, tail, between].into_iter().for_each(|number| to.count(number));
+        for part in [&frame[..range.start], &stem[head..head + between], &frame[range.end..]] {
+            to.raw(part);
+        }
+        self.slots[slot] = (self.sent, stem.to_vec());
+        to.finish()
+    }
+
+    /// Forgets the stems that were sent, because the peer may lack them.
+    pub(crate) fn forget(&mut self) {
+        self.slots.clear();
+    }
+
+    /// Returns the frame of updates, or `None` if it needs a stem that did not arrive. `from` starts after the kind.
+    pub(crate) fn restore(&mut self, mut from: Reader<'_>) -> Result<Option<Vec<u8>>, FrameError> {
+        let (id, ago) = (from.number()?, from.number()?);
+        let (serial, slot) = (id / SLOTS as u64, (id % SLOTS as u64) as usize);
+        let [at, head, tail, between] = [from.number()?, from.number()?, from.number()?, from.number()?];
+        let (before, between) = (from.take(at)?, from.take(between)?);
+        self.slots.resize_with(SLOTS, Default::default);
+        let base = serial.checked_sub(ago).filter(|base| *base > 0).ok_or(FrameError::Number)?;
+        let old = match self.slots.iter().find(|(serial, _)| *serial == base) {
+            _ if ago == 0 => &[],
+            Some((_, old)) => &old[..],
+            None => return Ok(None),
+        };
+        let is_sound = head.saturating_add(tail) <= old.len() as u64
+            && (head + tail) as usize + between.len() <= MAX_BYTES
+            && before.first().is_some_and(|first| first & UPDATES != 0);
+        if !is_sound {
+            return Err(FrameError::Value);
+        }
+        let stem = [&old[..head as usize], between, &old[old.len() - tail as usize..]].concat();
+        let frame = [before, &stem, from.rest()].concat();
+        if serial > self.slots[slot].0 {
+            self.slots[slot] = (serial, stem);
+        }
+        Ok(Some(frame))
+    }
+}
