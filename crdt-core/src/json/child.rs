@@ -189,7 +189,7 @@ impl Routes {
 
 /// An entry below a [`Child`].
 #[derive(Clone, Debug)]
-pub struct ChildEntry(Box<JsonEntry>);
+pub struct ChildEntry(pub(super) Box<JsonEntry>);
 
 /// The changes of an edit below a [`Child`].
 #[derive(Default)]

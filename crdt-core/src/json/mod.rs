@@ -10,6 +10,7 @@ mod error;
 mod held;
 mod items;
 mod lazy;
+mod patch;
 mod path;
 mod set;
 mod value;
@@ -21,6 +22,7 @@ use core::fmt;
 use serde::{Serialize, Serializer};
 
 pub use error::Error;
+pub use patch::Patch;
 pub use value::{Number, Value};
 
 use crate::counter::PnCounter;
@@ -40,7 +42,7 @@ pub const MAX_DEPTH: usize = 64;
 /// The maximum length of a key in bytes.
 pub const MAX_KEY_BYTES: usize = 1 << 10;
 /// The maximum length of a plain string in bytes. A [text](Kind::Text) can be longer.
-pub const MAX_STRING_BYTES: usize = 1 << 19;
+pub const MAX_STRING_BYTES: usize = 1 << 24;
 
 /// A JSON document of maps, lists, texts, counters and plain values, nested in any way.
 ///

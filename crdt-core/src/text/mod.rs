@@ -74,6 +74,22 @@ impl Text {
         self.sequence.as_deref().unwrap_or(&EMPTY)
     }
 
+    /// Returns the indices from the first character of an entry to behind its last one. They need not be in the text.
+    #[cfg(feature = "derive")]
+    pub(crate) fn range_of(&self, dot: crate::dot::Dot, entry: &TextEntry) -> core::ops::Range<usize> {
+        let piece =
+            Piece::of_dots(0, entry.is_back, LocalDot::new(0, dot.seq), entry.characters.len() as u32);
+        let find = |key| {
+            self.sequence().find(&crate::sequence::Element {
+                path: entry.path.clone(),
+                replica: dot.replica,
+                key,
+            })
+        };
+        let (before_last, is_there) = find(piece.end() - 1);
+        find(piece.key).0..before_last + usize::from(is_there)
+    }
+
     /// Returns the number of characters.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -79,7 +79,11 @@ fn check_paths<T: Wire + Debug>(name: &str, doc: &Doc<T>, whole: &str) {
         let back = Doc::<T>::decode(&bytes, &Limits::default()).expect("what was written is read");
         assert!(back == *doc, "{name}");
         assert_eq!(shown(&back), shown(doc));
-        let forms = [("compact", back.to_delta().encode_old()), (whole, back.encode_old()), ("tree", back.to_delta().encode())];
+        let forms = [
+            ("compact", back.to_delta().encode_old()),
+            (whole, back.encode_old()),
+            ("tree", back.to_delta().encode()),
+        ];
         for (form, bytes) in forms {
             check_bytes(&format!("{name}-{form}"), doc, &bytes.expect("plain values have bytes"));
         }

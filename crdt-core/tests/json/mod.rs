@@ -3,6 +3,7 @@
 
 mod editing;
 mod merging;
+mod patches;
 mod whole;
 
 use crdt_core::json::Value;

@@ -16,8 +16,6 @@ fn writer(number: u128) -> Replica {
     Replica::new(ReplicaId::from_u128(number))
 }
 
-
-
 fn sent<T: Wire>(delta: &Delta<T>) -> Delta<T> {
     Delta::decode(&delta.encode().unwrap(), &Limits::default()).unwrap()
 }
@@ -199,7 +197,8 @@ fn many_entries_under_long_keys_load_and_pay_for_their_copies() {
 #[test]
 fn runs_merge_like_their_single_characters() {
     for seed in 0..scaled(120) {
-        let (mut doc, mut me, mut dice, mut deltas) = (Doc::<Text>::new(), writer(1), Dice::new(seed), Vec::new());
+        let (mut doc, mut me, mut dice, mut deltas) =
+            (Doc::<Text>::new(), writer(1), Dice::new(seed), Vec::new());
         for _ in 0..12 {
             let at = dice.below(doc.len() + 1);
             let to = at + dice.below(6).min(doc.len() - at);
