@@ -60,8 +60,8 @@
 // - `token`: the result of a write
 // - `error`: all errors
 // - `rights`: which node should have the rights of bounded counters
-// - `document`: the access to a document of any type
 // - `config`: limits and intervals
+// - `document`: the access to a document of any type
 // - `wire`: numbers, ids and version vectors as bytes
 // - `log`: recent updates
 // - `frame`: the frames and datagrams

@@ -73,7 +73,7 @@ async fn an_error_after_a_valid_hello_closes_only_that_connection_and_is_reporte
     };
     let undecodable = |error: &LinkError| matches!(error, LinkError::Protocol(PeerError::Undecodable { .. }));
     let too_long =
-        |error: &LinkError| *error == LinkError::FrameTooLong { len: 4_194_305, allowed: 4_194_304 };
+        |error: &LinkError| *error == LinkError::FrameTooLong { len: 17_825_793, allowed: 17_825_792 };
     let second_hello =
         |error: &LinkError| *error == LinkError::Protocol(PeerError::Unexpected { frame: "hello" });
     // The update is the last one in its frame. This variant contains its length, so that more can follow.
@@ -82,7 +82,7 @@ async fn an_error_after_a_valid_hello_closes_only_that_connection_and_is_reporte
     let sound = [&[0x89], &head[1..], &length(entry.len()), entry].concat();
     type Expected<'a> = &'a dyn Fn(&LinkError) -> bool;
     let cases: [(&str, Vec<u8>, Expected<'_>); 7] = [
-        ("one byte over the limit", length(4_194_305), &too_long),
+        ("one byte over the limit", length(17_825_793), &too_long),
         ("a frame that lacks its end", framed(&update[..update.len() - 1]), &undecodable),
         ("a frame that goes on behind its end", framed(&[&update[..], &[0]].concat()), &undecodable),
         ("a frame of its first byte alone", framed(&update[..1]), &truncated),
@@ -144,7 +144,7 @@ async fn bytes_that_are_no_frames_close_that_connection_alone() {
     let mallory = ca.issue("mallory").unwrap();
     let cases: Vec<(&str, Vec<u8>)> = vec![
         ("four gigabytes announced", vec![0xff; 4]),
-        ("one byte over the limit", length(4_194_305)),
+        ("one byte over the limit", length(17_825_793)),
         ("a length that is longer than it has to be", vec![0x81, 0]),
         ("a length without end", vec![0x80; 5]),
         ("an empty frame", framed(&[])),

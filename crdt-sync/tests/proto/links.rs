@@ -249,7 +249,7 @@ fn a_configuration_that_cannot_work_is_refused_by_field() {
     assert_eq!(refused(|config| config.cluster.clear()), Some("cluster"));
     assert_eq!(refused(|config| config.name = "n".repeat(256)), Some("name"));
     assert_eq!(refused(|config| config.max_update_bytes = 10), Some("max_update_bytes"));
-    assert_eq!(refused(|config| config.max_frame = config.max_update_bytes), Some("max_frame"));
+    assert_eq!(refused(|config| config.max_frame = 1 << 20), Some("max_frame"));
     assert_eq!(refused(|config| config.batch_bytes = 0), Some("batch_bytes"));
     assert_eq!(refused(|config| config.log_bytes = 10), Some("log_bytes"));
     assert_eq!(refused(|config| config.max_chunk_bytes = 10), Some("max_chunk_bytes"));

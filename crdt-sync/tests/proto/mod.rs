@@ -19,6 +19,7 @@ mod retire;
 mod rights;
 mod saving;
 mod transfers;
+mod trees;
 mod unreadable;
 mod upgrade;
 mod vectors;

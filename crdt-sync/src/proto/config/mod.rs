@@ -120,7 +120,7 @@ pub struct Config {
     /// Bytes of one chunk of a state transfer, at least `max_update_bytes`; *told*. All concurrent siblings
     /// of one path travel in one chunk, so this limits their total size. The chunk also has the removed dots
     /// that the receiver has seen. They take one or two bytes for each key that was written again since. The
-    /// receiver may have to buffer one chunk. Default 16 MiB.
+    /// receiver may have to buffer one chunk. Default 64 MiB.
     pub max_chunk_bytes: usize,
 
     /// State transfers that this node serves to members at the same time, at least 1. Each one keeps a part of the log
@@ -289,7 +289,7 @@ impl Config {
             walk_stash: 16_384,
             walk_entries: 64,
             walk_ranges: 1_024,
-            max_chunk_bytes: 16 * MIB,
+            max_chunk_bytes: 4 * DEFAULT_UPDATE_BYTES,
             max_donor_walks: 4,
             walk_timeout: Duration::from_secs(10),
             walk_retry: Duration::from_secs(1),
