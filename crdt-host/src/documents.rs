@@ -84,7 +84,7 @@ impl Documents {
 
     /// Returns the node of a document, or a draft that its first change makes a document. A draft takes a place below the
     /// limit, so that the change cannot exceed it.
-    async fn open_draft(&self, name: &str) -> Result<Node<Json>, Refused> {
+    pub(crate) async fn open_draft(&self, name: &str) -> Result<Node<Json>, Refused> {
         check_name(name)?;
         if self.host.contains(name) {
             return self.host.open(name).await.map_err(Refused::Host);

@@ -167,6 +167,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         invocation.read_option(words.first().map_or("a host", String::as_str), option, value)?;
     }
     if matches!(invocation.task, Task::Serve) {
+        invocation.settings.raise_defaults();
         invocation.settings.check_limits()?;
     }
     Ok(invocation)

@@ -56,6 +56,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
         "Data and HTTP",
         options! {
             "data" "DIR", data = path, "the directory for documents; default crdt-data";
+            "store-format" "FORMAT", config.store_format = store_format, "compact, or old for a way back to 0.1.1; default compact";
             "http" "ADDRESS", http = address, "where to serve HTTP; default 127.0.0.1:8080. Others than loopback need --tokens";
             "pages" "DIR", pages = path, "a folder with a web site. The host serves it to everybody who can connect";
             "tokens" "FILE", tokens = path, "the users; every request then needs a token";
@@ -100,9 +101,9 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
     (
         "Limits for replication (logs write these names with `_`)",
         options! {
-            "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 1048576";
-            "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 4194304";
-            "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 16777216";
+            "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 16777216, or 8 times --max-request";
+            "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 1 MiB more than a change";
+            "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 4 changes";
             "max-peers" "NUMBER", config.max_peers = count, "links; default 128";
             "max-members" "NUMBER", config.max_members = count, "names of members, with retired ones; default 10000";
             "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids in a document; default 16384";
@@ -110,7 +111,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "max-donor-walks" "NUMBER", config.max_donor_walks = count, "outgoing state transfers of a document; default 4";
             "max-chatter" "NUMBER", config.max_chatter = rate, "frames per second and peer without new data; default 20000";
             "max-drift" "SECONDS", config.max_drift = seconds, "how far a timestamp may be ahead; default 60";
-            "log-bytes" "BYTES", config.log_bytes = count, "recent updates in memory; one change must fit; default 67108864";
+            "log-bytes" "BYTES", config.log_bytes = count, "recent updates in memory; default 67108864";
             "pinned-bytes" "BYTES", config.pinned_bytes = count, "further updates during a state transfer; default 67108864";
             "awake-bytes" "BYTES", net.awake_bytes = count, "memory for documents that peers use; default 1073741824";
             "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
@@ -145,7 +146,7 @@ pub(crate) fn explain(error: ConfigError) -> String {
         "max_frame" if error.rule.starts_with("must hold") => {
             "is too small for max_update_bytes, max_replicas and max_runs; raise it, or lower them"
         }
-        "log_bytes" => "must be at least max_update_bytes",
+        "log_bytes" => "must be at least max_update_bytes or 1048576",
         _ => error.rule,
     };
     let text = format!("{} {rule}", error.field);
@@ -159,6 +160,14 @@ pub(crate) fn explain(error: ConfigError) -> String {
         }
     };
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
+fn store_format(value: &OsStr) -> Result<crdt_sync::StoreFormat, String> {
+    match value.to_str() {
+        Some("compact") => Ok(crdt_sync::StoreFormat::Compact),
+        Some("old") => Ok(crdt_sync::StoreFormat::Old),
+        _ => Err("the formats are compact and old".to_owned()),
+    }
 }
 
 fn path(value: &OsStr) -> Result<std::path::PathBuf, String> {

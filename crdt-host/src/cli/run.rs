@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crdt_core::Json;
 use crdt_host::certificates;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
 use crdt_host::http::{self, App, Backups, Options, Users};
 use crdt_host::signals::{Signal, Signals};
 use crdt_host::tls::Tls;
+use crdt_sync::StoreFormat;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Identity};
 use tokio::net::TcpListener;
@@ -52,6 +54,9 @@ async fn serve(
     let metrics = Figures::default();
     metrics::set_global_recorder(metrics.clone()).map_err(text)?;
     let host = start(settings, identity).await?;
+    if settings.config.store_format == StoreFormat::Old {
+        convert(&host).await?;
+    }
     let app = Arc::new(app(settings, &host, users, metrics));
     warn(settings);
     let http = listener.local_addr().map_err(text)?;
@@ -86,6 +91,14 @@ async fn start(settings: &Settings, identity: Identity) -> Result<Host, String> 
     }
     let store = RedbStore::options().longest_wait(settings.commit_interval).open(settings.store_file());
     builder.store(store.map_err(text)?).start().await.map_err(text)
+}
+
+/// Loads each document, so that the store gets it in the old format.
+async fn convert(host: &Host) -> Result<(), String> {
+    for name in host.documents() {
+        host.open::<Json>(&name).await.map_err(|error| format!("cannot convert {name:?}: {error}"))?;
+    }
+    Ok(())
 }
 
 fn app(settings: &Settings, host: &Host, users: Users, metrics: Figures) -> App {

@@ -164,6 +164,26 @@ impl Settings {
         })
     }
 
+    /// Raises the limits that have their defaults, so that every request fits into a change, and every change into a frame.
+    pub(crate) fn raise_defaults(&mut self) {
+        /// A list of digits takes five times as many bytes in a change as in JSON.
+        const GROWTH: usize = 8;
+        let (default, config) = (Self::default().config, &mut self.config);
+        let raise = |limit: &mut usize, default: usize, least: usize| {
+            if *limit == default {
+                *limit = least.max(default);
+            }
+        };
+        let request = self.limits.request_bytes.saturating_mul(GROWTH).min(1 << 30);
+        raise(&mut config.max_update_bytes, default.max_update_bytes, request);
+        raise(&mut config.max_frame, default.max_frame, config.max_update_bytes.saturating_add(1 << 20));
+        raise(
+            &mut config.max_chunk_bytes,
+            default.max_chunk_bytes,
+            config.max_update_bytes.saturating_mul(4),
+        );
+    }
+
     /// Checks the limits for replication against their ranges and each other.
     pub(crate) fn check_limits(&self) -> Result<(), String> {
         self.config.validate().and_then(|()| self.net.validate()).map_err(options::explain)

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::call::Call;
 use super::operation::{self, Operation};
 use super::problem::json_response;
-use super::{App, Commit, Problem, numbers};
+use super::{App, Commit, Problem, heavy, numbers};
 use crate::access::Right;
 use crate::documents::check_name;
 
@@ -36,7 +36,9 @@ pub(super) async fn read(call: Call) -> Result<Response, Problem> {
     let node = call.app.documents.find(&call.name).await?.ok_or_else(Problem::absent)?;
     let (found, seen) = node.read(|doc| {
         let found = doc.pointer(&call.parameters.at).filter(|json| json.kind().is_some());
-        (found.map(|json| json_response(StatusCode::OK, json)), doc.observe())
+        let answer = || found.map(|json| json_response(StatusCode::OK, json));
+        let is_small = found.is_none_or(|json| json.size() == 0) || doc.live_len() < heavy::ENTRIES;
+        (heavy::run(!is_small, answer), doc.observe())
     })?;
     let mut response = found.ok_or_else(Problem::absent)?;
     let seen = serde_json::to_string(&seen).ok().filter(|seen| seen.len() <= MAX_SEEN_BYTES);
@@ -49,21 +51,21 @@ pub(super) async fn read(call: Call) -> Result<Response, Problem> {
 
 /// Makes a document or a part of it equal to a JSON value.
 pub(super) async fn replace(call: Call, request: Request) -> Result<Response, Problem> {
-    let change = Change::new(call, request.headers())?;
+    let mut change = Change::new(call, request.headers())?;
     let value: Value = change.body(request).await?;
     change.write(&|json, at| Ok(json.at(at)?.set(value.clone())?)).await
 }
 
 /// Applies a JSON Merge Patch.
 pub(super) async fn patch(call: Call, request: Request) -> Result<Response, Problem> {
-    let change = Change::new(call, request.headers())?;
+    let mut change = Change::new(call, request.headers())?;
     let patch: Value = change.body(request).await?;
     change.write(&|json, at| Ok(json.at(at)?.merge_patch(&patch)?)).await
 }
 
 /// Performs operations, all or none.
 pub(super) async fn operate(call: Call, request: Request) -> Result<Response, Problem> {
-    let change = Change::new(call, request.headers())?;
+    let mut change = Change::new(call, request.headers())?;
     let operations: Vec<Operation> = change.body(request).await?;
     change.write(&|json, at| operation::perform(json.at(at)?, &operations)).await
 }
@@ -81,6 +83,8 @@ struct Change {
     call: Call,
     /// The state that the client has read. The change replaces and removes nothing newer.
     seen: Option<Observed>,
+    /// Whether the body is large.
+    is_heavy: bool,
 }
 
 impl Change {
@@ -95,11 +99,11 @@ impl Change {
             let text = format!("the header {SEEN} must be the one of an earlier answer");
             Problem::new(StatusCode::BAD_REQUEST, text)
         })?;
-        Ok(Self { call, seen })
+        Ok(Self { call, seen, is_heavy: false })
     }
 
     /// Reads the JSON body of the request.
-    async fn body<T: DeserializeOwned>(&self, request: Request<Body>) -> Result<T, Problem> {
+    async fn body<T: DeserializeOwned>(&mut self, request: Request<Body>) -> Result<T, Problem> {
         let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         let kind =
             kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
@@ -111,13 +115,29 @@ impl Change {
         let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time");
         let bytes = timeout(BODY, to_bytes(request.into_body(), most)).await.map_err(late)?;
         let bytes = bytes.map_err(|_| {
-            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, format!("a request has up to {most} bytes"))
+            Problem::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("a request has up to {most} bytes; `--max-request` raises that"),
+            )
         })?;
         let invalid = |reason: String| {
             Problem::new(StatusCode::BAD_REQUEST, format!("the body is not valid: {reason}"))
         };
-        let body = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
-        match numbers::first_inexact(&bytes) {
+        self.is_heavy = bytes.len() > heavy::BYTES;
+        let parse =
+            || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::copied_bytes(&bytes));
+        let (body, inexact, copied) = heavy::run(self.is_heavy, parse);
+        let body = body.map_err(|error| invalid(error.to_string()))?;
+        let values = bytes.len() / 2;
+        if copied.saturating_add(values.saturating_mul(self.call.parameters.at.len())) / heavy::COPIES > most
+        {
+            let text = format!(
+                "the body has too many values under long keys or at a great depth for a limit of {most} bytes; \
+                 send it in parts, or raise `--max-request`"
+            );
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        match inexact {
             Some(number) => {
                 Err(invalid(format!("the number {number:.40} would come back changed; send it as a string")))
             }
@@ -129,15 +149,21 @@ impl Change {
     async fn write(self, edit: Edit<'_>) -> Result<Response, Problem> {
         let Call { app, name, parameters, .. } = &self.call;
         check_name(name)?;
-        if !app.documents.host().contains(name) && !changes_empty_document(app, edit, &parameters.at)? {
+        let node = if self.is_heavy {
+            // A trial would take as long as the change.
+            app.documents.open_draft(name).await?
+        } else if app.documents.host().contains(name) || changes_empty_document(app, edit, &parameters.at)? {
+            app.documents.open(name).await?
+        } else {
             return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
-        }
-        let node = app.documents.open(name).await?;
-        let edit = |json: JsonEditor<'_>| edit(json, &parameters.at);
-        let written = match &self.seen {
-            Some(seen) => node.try_update_observed(seen, edit)?,
-            None => node.try_update(edit)?,
         };
+        let edit = |json: JsonEditor<'_>| edit(json, &parameters.at);
+        // A small request can remove or compare much.
+        let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
+        let written = heavy::run(is_heavy, || match &self.seen {
+            Some(seen) => node.try_update_observed(seen, edit),
+            None => node.try_update(edit),
+        })?;
         let commit = parameters.commit.unwrap_or(app.options.commit);
         Ok(acknowledge(&node, &written.token, commit, parameters.copies).await)
     }

@@ -1,23 +1,20 @@
 //! Changes as server-sent events.
 
-use std::collections::HashMap;
 use std::convert::Infallible;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
-use crdt_core::json::Value;
 use crdt_sync::{Node, Subscription};
 use futures_util::stream::unfold;
 use tokio::time::sleep;
 
 use super::call::Call;
-use super::difference::difference;
+use super::feed::Cursor;
 use super::followers::{Kind, Permit};
 use super::{App, Problem};
 use crate::access::Right;
@@ -41,12 +38,10 @@ pub(super) async fn follow(call: Call) -> Result<Response, Problem> {
     let permit = app.followers.admit(&caller.0.name, Kind::Stream);
     let permit = permit.map_err(|text| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?;
     let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
-    let last = if parameters.changes { Last::Value(None) } else { Last::Hash(None) };
-    let place = (name.clone(), parameters.at);
     let follower = Follower {
         document,
-        place,
-        last,
+        name: name.clone(),
+        cursor: app.feeds.follow(&name, parameters.at, parameters.changes),
         pause: Duration::ZERO,
         end: Box::pin(end(app.clone(), caller, name)),
         app,
@@ -62,11 +57,6 @@ pub(super) async fn follow(call: Call) -> Result<Response, Problem> {
     Ok((headers, events).into_response())
 }
 
-/// Escapes the characters of JSON strings that some clients take for the end of a line.
-fn one_line(json: &str) -> String {
-    json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
-}
-
 /// Returns when the host stops or the user may no longer read the document.
 async fn end(app: Arc<App>, caller: super::Caller, name: String) {
     tokio::select! {
@@ -75,46 +65,17 @@ async fn end(app: Arc<App>, caller: super::Caller, name: String) {
     }
 }
 
-/// The newest values that followers of changes have. Followers of one place share a value.
-#[derive(Debug, Default)]
-pub(super) struct Values(Mutex<HashMap<Place, Weak<Value>>>);
-
-/// A document name and a JSON Pointer.
-type Place = (String, String);
-
-impl Values {
-    /// Returns the same value, from another follower if it has this value already.
-    fn shared(&self, place: &Place, value: Value) -> Arc<Value> {
-        let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = values.get(place).and_then(Weak::upgrade).filter(|known| **known == value) {
-            return known;
-        }
-        values.retain(|_, value| value.strong_count() > 0);
-        let value = Arc::new(value);
-        values.insert(place.clone(), Arc::downgrade(&value));
-        value
-    }
-}
-
 /// A client that follows a value. It costs no queue: a slow client gets the newest value when it is ready.
 struct Follower {
     app: Arc<App>,
     /// `None` until the host has the document.
     document: Option<(Subscription<Json>, Node<Json>)>,
-    place: Place,
-    last: Last,
+    name: String,
+    cursor: Cursor,
     /// The time until the next event.
     pause: Duration,
     end: Pin<Box<dyn Future<Output = ()> + Send>>,
     _permit: Permit,
-}
-
-/// The last event. A change elsewhere in the document causes no event.
-enum Last {
-    /// The hash of a whole value.
-    Hash(Option<u64>),
-    /// The value that the client has after the last changes.
-    Value(Option<Arc<Value>>),
 }
 
 impl Follower {
@@ -126,7 +87,7 @@ impl Follower {
                     if let Some((changes, _)) = &mut self.document {
                         return changes.changed().await;
                     }
-                    let node = self.app.documents.wait_for(&self.place.0).await;
+                    let node = self.app.documents.wait_for(&self.name).await;
                     self.document = node.ok().map(|node| (node.subscribe(), node));
                     self.document.is_some()
                 };
@@ -138,43 +99,12 @@ impl Follower {
                 sleep(self.pause).await;
             }
             let begun = Instant::now();
-            let event = self.event()?;
+            let event = self.cursor.next(self.document.as_ref().map(|(_, node)| node)).await?;
             let bytes = event.as_ref().map_or(0, |(_, data)| data.len());
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             self.pause = PAUSE.max(SHARE * begun.elapsed()).max(bytes * BYTE);
             if let Some((name, data)) = event {
-                return Some(Event::default().event(name).data(one_line(&data)));
-            }
-        }
-    }
-
-    /// Returns the name and the data of an event if the value has changed. Returns `None` if the host has stopped.
-    fn event(&mut self) -> Option<Option<(&'static str, String)>> {
-        let at = &self.place.1;
-        let node = self.document.as_ref().map(|(_, node)| node);
-        match &mut self.last {
-            Last::Hash(last) => {
-                let value = match node {
-                    Some(node) => node.read(|doc| serde_json::to_string(&doc.pointer(at))).ok()?.ok()?,
-                    None => "null".to_owned(),
-                };
-                let mut hasher = DefaultHasher::new();
-                value.hash(&mut hasher);
-                let is_new = last.replace(hasher.finish()) != Some(hasher.finish());
-                Some(is_new.then_some(("value", value)))
-            }
-            Last::Value(last) => {
-                let value = match node {
-                    Some(node) => node.read(|doc| doc.pointer(at).map_or(Value::Null, Json::value)).ok()?,
-                    None => Value::Null,
-                };
-                let value = self.app.values.shared(&self.place, value);
-                let Some(before) = last.replace(value.clone()) else {
-                    return Some(Some(("value", serde_json::to_string(&*value).ok()?)));
-                };
-                let operations = difference(&before, &value);
-                let data = serde_json::to_string(&operations).ok()?;
-                Some((!operations.is_empty()).then_some(("changes", data)))
+                return Some(Event::default().event(name).data(data));
             }
         }
     }

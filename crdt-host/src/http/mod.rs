@@ -6,12 +6,13 @@ mod admin;
 mod backup;
 mod call;
 mod connections;
-mod difference;
 mod document;
 mod events;
+mod feed;
 mod files;
 mod followers;
 mod guard;
+mod heavy;
 mod monitoring;
 mod numbers;
 mod operation;
@@ -178,7 +179,7 @@ pub struct App {
     commands: tokio::sync::Mutex<()>,
     /// The errors of the last reload, by the kind of file.
     reload_errors: Mutex<BTreeMap<&'static str, String>>,
-    values: events::Values,
+    feeds: feed::Feeds,
     /// Signals that the tokens were read again.
     reloads: watch::Sender<()>,
     /// Becomes true when the host stops.
@@ -213,7 +214,7 @@ impl App {
             connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
             reload_errors: Mutex::default(),
-            values: events::Values::default(),
+            feeds: feed::Feeds::default(),
             reloads: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
         }

@@ -3,12 +3,12 @@
 use axum::http::StatusCode;
 use crdt_core::JsonEditor;
 use crdt_core::json::Value;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::Problem;
 
 /// A change in one place. `at` is a JSON Pointer. Missing maps on the way are created.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase", deny_unknown_fields)]
 pub(super) enum Operation {
     /// Makes a value equal to this one.

@@ -84,7 +84,11 @@ impl From<NodeError> for Problem {
             NodeError::Update(_) => StatusCode::PAYLOAD_TOO_LARGE,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Self::new(status, format!("nothing was written: {error}"))
+        let error = error.to_string().replace("`max_update_bytes`", "`--max-update-bytes`");
+        Self::new(
+            status,
+            format!("nothing was written: {}", error.replace("`store_format`", "`--store-format`")),
+        )
     }
 }
 

@@ -9,6 +9,7 @@ mod hosts;
 mod limits;
 mod monitoring;
 mod replicas;
+mod sizes;
 mod status;
 mod stop;
 
