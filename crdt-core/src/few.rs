@@ -150,6 +150,16 @@ impl<T, C: Carrier<T>> Few<T, C> {
 }
 
 impl<T> Few<T> {
+    /// Makes room for exactly one more item.
+    pub(crate) fn reserve_one(&mut self) {
+        if let Self::One(one) = self {
+            let mut items = Vec::with_capacity(2);
+            items.extend(one.take());
+            *self = Self::Many(items);
+        }
+        self.many().reserve_exact(1);
+    }
+
     /// Returns a list of copies, without spare room.
     pub(crate) fn from_slice(items: &[T]) -> Self
     where

@@ -1,17 +1,15 @@
 //! A node below another one.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 use core::cell::OnceCell;
 use core::fmt;
 
-use super::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot};
+use super::routes::{ChildSlot, Routes};
+use super::{Json, JsonEditor, JsonEntry, JsonScratch};
 use crate::clock::Stamp;
 #[cfg(feature = "codec")]
 use crate::codec::{self, DecodeError, EncodeError, NewText, Reader, Texts, Trace, Tree, Wire, Writer};
 use crate::dot::Dot;
-use crate::list::{ListPart, ListSlot};
-use crate::text::TextSlot;
 use crate::view::runs::span;
 use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Tx};
 
@@ -28,162 +26,6 @@ pub struct Child {
 impl fmt::Debug for Child {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.json.fmt(f)
-    }
-}
-
-/// The position of an entry below a [`Child`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ChildSlot {
-    /// The route to the node of the entry, or [`HERE`].
-    route: u32,
-    leaf: Leaf,
-}
-
-/// The route of a node to itself.
-const HERE: u32 = u32::MAX;
-
-/// The position of an entry in its node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Leaf {
-    Value,
-    Count,
-    Unknown,
-    Text(TextSlot),
-    /// A character whose path contains a list item.
-    TextInList(TextSlot),
-    /// The place of a list item.
-    Place {
-        item: u32,
-        branch: u32,
-    },
-}
-
-/// The routes to the nodes below one, by their numbers.
-///
-/// Each route is used by at least one entry. Entries that come in a row from one node share a route, so a
-/// text has a few routes and not one for each character.
-#[derive(Clone, Default)]
-struct Routes(Option<Box<Table>>);
-
-#[derive(Clone, Default)]
-struct Table {
-    routes: Vec<Route>,
-    /// The numbers without a route.
-    free: Vec<u32>,
-    /// The number of the route that was used last.
-    last: u32,
-}
-
-#[derive(Clone, Copy)]
-struct Route {
-    step: Step,
-    /// The route from there.
-    next: u32,
-    /// The number of dots that use it.
-    uses: u32,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    Key(u32),
-    Item(u32),
-}
-
-impl Routes {
-    /// Returns the number of a route for this many more dots.
-    fn add(&mut self, step: Step, next: u32, dots: u32) -> u32 {
-        let Table { routes, free, last } = &mut **self.0.get_or_insert_default();
-        if let Some(route) = routes.get_mut(*last as usize)
-            && (route.step, route.next) == (step, next)
-            && route.uses > 0
-        {
-            route.uses += dots;
-            return *last;
-        }
-        let route = Route { step, next, uses: dots };
-        *last = match free.pop() {
-            Some(number) => {
-                routes[number as usize] = route;
-                number
-            }
-            None => {
-                routes.push(route);
-                routes.len() as u32 - 1
-            }
-        };
-        *last
-    }
-
-    fn get(&self, number: u32) -> Route {
-        let table = self.0.as_deref().expect("an entry has a route");
-        table.routes[number as usize]
-    }
-
-    /// Forgets that this many dots use a route.
-    fn release(&mut self, number: u32, dots: u32) {
-        let table = self.0.as_deref_mut().expect("an entry has a route");
-        let route = &mut table.routes[number as usize];
-        route.uses -= dots;
-        if route.uses == 0 {
-            table.free.push(number);
-            if table.free.len() == table.routes.len() {
-                self.0 = None;
-            }
-        }
-    }
-
-    fn heap_bytes(&self) -> usize {
-        let size = |table: &Table| {
-            size_of::<Table>()
-                + table.routes.capacity() * size_of::<Route>()
-                + table.free.capacity() * size_of::<u32>()
-        };
-        self.0.as_deref().map_or(0, size)
-    }
-}
-
-impl Routes {
-    /// Returns the slot for this many new dots at this position.
-    fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
-        let here = |leaf| ChildSlot { route: HERE, leaf };
-        let (step, ChildSlot { route, leaf }) = match slot {
-            JsonSlot::Value(()) => return here(Leaf::Value),
-            JsonSlot::Count(()) => return here(Leaf::Count),
-            JsonSlot::Text(slot) => return here(Leaf::Text(slot)),
-            JsonSlot::Unknown => return here(Leaf::Unknown),
-            JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) }) => {
-                return here(Leaf::Place { item, branch });
-            }
-            JsonSlot::List(ListSlot { item, part: ListPart::Content(slot) }) => (Step::Item(item), slot),
-            JsonSlot::Map((key, slot)) => (Step::Key(key), slot),
-        };
-        let leaf = match (step, leaf) {
-            (Step::Item(_), Leaf::Text(slot)) => Leaf::TextInList(slot),
-            (_, leaf) => leaf,
-        };
-        // A text has less than 2^32 characters.
-        ChildSlot { route: self.add(step, route, dots as u32), leaf }
-    }
-
-    /// Returns the position of a slot.
-    fn unfold(&self, ChildSlot { route, leaf }: ChildSlot) -> JsonSlot {
-        if route == HERE {
-            return match leaf {
-                Leaf::Value => JsonSlot::Value(()),
-                Leaf::Count => JsonSlot::Count(()),
-                Leaf::Unknown => JsonSlot::Unknown,
-                Leaf::Text(slot) | Leaf::TextInList(slot) => JsonSlot::Text(slot),
-                Leaf::Place { item, branch } => {
-                    JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) })
-                }
-            };
-        }
-        let Route { step, next, .. } = self.get(route);
-        let slot = ChildSlot { route: next, leaf };
-        match step {
-            Step::Key(key) => JsonSlot::Map((key, slot)),
-            Step::Item(item) => JsonSlot::List(ListSlot { item, part: ListPart::Content(slot) }),
-        }
     }
 }
 
@@ -239,9 +81,7 @@ impl Crdt for Child {
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: ChildSlot) {
         self.json.take_out(at, dot, self.routes.unfold(slot));
-        if slot.route != HERE {
-            self.routes.release(slot.route, 1);
-        }
+        self.routes.release(slot, 1);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: ChildSlot) -> ChildEntry {
@@ -249,8 +89,7 @@ impl Crdt for Child {
     }
 
     fn is_same_slot(one: ChildSlot, other: ChildSlot) -> bool {
-        // Entries of unknown fields have one slot and different content, so they are no run.
-        one == other && one.leaf != Leaf::Unknown
+        one.joins(other)
     }
 
     fn joins(ChildEntry(one): &ChildEntry, ChildEntry(next): &ChildEntry) -> bool {
@@ -271,9 +110,7 @@ impl Crdt for Child {
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: ChildSlot) {
         self.json.take_out_run(at, first, count, self.routes.unfold(slot));
-        if slot.route != HERE {
-            self.routes.release(slot.route, count as u32);
-        }
+        self.routes.release(slot, count as u32);
     }
 
     fn run_at(
@@ -431,7 +268,7 @@ impl Wire for Child {
     const HAS_TEXTS: bool = true;
 
     fn is_character(slot: ChildSlot) -> bool {
-        matches!(slot.leaf, Leaf::Text(_))
+        slot.is_character()
     }
 
     fn texts<'a>(&'a self, to: &mut Texts<'a>) -> Result<(), EncodeError> {

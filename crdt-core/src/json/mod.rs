@@ -12,6 +12,7 @@ mod items;
 mod lazy;
 mod patch;
 mod path;
+mod routes;
 mod set;
 mod value;
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::pages::{Cell, NONE, PAGE, Pages};
-use crate::few::Few;
+use crate::few::{Few, push_tight};
 
 /// Up to this many slots, a search is as fast as reading an index.
 pub(super) const FEW: usize = 8;
@@ -34,6 +34,11 @@ pub(super) struct Large<T> {
     full: u32,
     /// The slots from `PAGE` on.
     pages: Pages<T>,
+}
+
+/// Returns whether spare room for such values costs more than growing in small steps. JSON has many small maps and lists.
+const fn is_wide<T>() -> bool {
+    size_of::<T>() > 96
 }
 
 impl<T> Default for Slab<T> {
@@ -140,6 +145,9 @@ impl<T> Slab<T> {
             return self.large().put_with(make);
         }
         if slot == cells.len() {
+            if is_wide::<T>() && slot > 0 {
+                cells.reserve_one();
+            }
             cells.push_with(|| Cell::Full(make()));
         } else {
             cells[slot] = Cell::Full(make());
@@ -233,7 +241,11 @@ impl<T> Large<T> {
     #[inline]
     fn put_first(&mut self, make: impl FnOnce() -> T) -> u32 {
         let slot = if self.free == NONE {
-            self.first.push(Cell::Full(make()));
+            if is_wide::<T>() {
+                push_tight(&mut self.first, Cell::Full(make()));
+            } else {
+                self.first.push(Cell::Full(make()));
+            }
             self.first.len() as u32 - 1
         } else {
             let slot = self.free;
