@@ -11,6 +11,10 @@ use cli::{backup, certs, doctor, log, print, remote, run, status};
 use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
+/// A large change takes many times its size while it is made. This allocator returns that memory to the system.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let Invocation { task, settings, warnings } = match args::parse(std::env::args_os().skip(1)) {
         Ok(invocation) => invocation,
