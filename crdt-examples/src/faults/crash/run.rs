@@ -52,25 +52,25 @@ pub(crate) fn execute(plan: &Plan) -> Result<Report, String> {
     report
 }
 
-/// Waits for new durable writes. On a slow machine, a kill would otherwise put nothing at risk.
-fn await_writes(&mut self) -> Result<(), String> {
-    let (begun, before) = (Instant::now(), self.cluster.record().sums().durable);
-    while self.cluster.record().sums().durable < before + WRITES_BEFORE_A_KILL {
-        if begun.elapsed() > PATIENCE {
-            return Err(format!("the nodes acknowledged no durable writes for {PATIENCE:?}"));
-        }
-        sleep(PAUSE);
-        self.cluster.listen()?;
-    }
-    Ok(())
-}
-
 impl Run {
     fn new(dir: &Path, seed: u64) -> Result<Self, String> {
         let (cluster, dir) = (Cluster::new(&NAMES)?, dir.to_owned());
         let mut run = Self { cluster, dir, addresses: [None; 3], copied: [false; 3], dice: seed | 1 << 63 };
         (0..3).try_for_each(|node| run.start(node))?;
         Ok(run)
+    }
+
+    /// Waits for new durable writes. On a slow machine, a kill would otherwise put nothing at risk.
+    fn await_writes(&mut self) -> Result<(), String> {
+        let (begun, before) = (Instant::now(), self.cluster.record().sums().durable);
+        while self.cluster.record().sums().durable < before + WRITES_BEFORE_A_KILL {
+            if begun.elapsed() > PATIENCE {
+                return Err(format!("the nodes acknowledged no durable writes for {PATIENCE:?}"));
+            }
+            sleep(PAUSE);
+            self.cluster.listen()?;
+        }
+        Ok(())
     }
 
     fn execute(&mut self, plan: &Plan) -> Result<Report, String> {
