@@ -9,7 +9,7 @@ use core::fmt;
 ///
 /// The length of the input limits time and memory, even if the input claims to have more entries. One byte stands
 /// for at most one entry or one element of a value, and for a bounded number of bytes that entries share. So the defaults
-/// accept every saved document of up to 1 GiB. Set lower limits for bytes from strangers.
+/// accept saved documents of up to 1 GiB. Set lower limits for bytes from strangers.
 ///
 /// ```
 /// use crdt_core::{Delta, OrSet, codec::{DecodeError, Limits}};
@@ -23,7 +23,7 @@ pub struct Limits {
     /// The maximum length of the input in bytes. In the versions 2 to 4, it also limits the total length of the entries
     /// when each is written in full. The default is 1 GiB.
     pub max_bytes: usize,
-    /// The maximum number of entries. In version 6, a piece of a text counts once. By default, only the length limits them.
+    /// The maximum number of entries. In version 6, a piece of a text counts once. The default is 67,108,864.
     pub max_entries: usize,
     /// The maximum number of different replica ids. Each id uses memory forever. By default, only the length limits them.
     pub max_replicas: usize,
@@ -44,7 +44,7 @@ impl Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_bytes: 1 << 30, ..Self::TRUSTED }
+        Self { max_bytes: 1 << 30, max_entries: 1 << 26, ..Self::TRUSTED }
     }
 }
 

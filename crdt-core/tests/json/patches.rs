@@ -54,7 +54,7 @@ fn edit(json: JsonEditor<'_>, dice: &mut u64, depth: usize) {
             json.text().unwrap().replace(at..at + roll(dice, 30).min(size - at), text);
         }
         (Kind::Counter, 2..) => json.add(1).unwrap(),
-        (_, 0..3) => json.set(format!("{long}{}{long}", roll(dice, 3))).unwrap(),
+        (_, 0..4) => json.set(format!("{long}{}{long}", roll(dice, 3))).unwrap(),
         _ => json.clear(),
     }
 }

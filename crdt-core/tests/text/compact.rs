@@ -51,7 +51,7 @@ fn a_paste_at_a_nested_path_takes_its_own_size_and_its_removal_can_be_undone() {
     });
     assert!(note(&there) == Some(paste.clone()));
     assert!(heap.bytes_max < 30 * paste.len() as u64, "{} bytes", heap.bytes_max);
-    undo.undo(&mut here, &mut me).unwrap();
+    let _ = undo.undo(&mut here, &mut me).unwrap();
     assert_eq!(note(&here), None, "the step of the paste knows the new dots");
 }
 
