@@ -6,7 +6,7 @@ use std::fs;
 use std::io::Result;
 use std::path::Path;
 
-use crdt_core::{BoundedCounter, Delta, Doc, OrSet, Replica, ReplicaId};
+use crdt_core::{BoundedCounter, Delta, Doc, Json, OrSet, Replica, ReplicaId};
 use crdt_fuzz::bytes::random;
 use crdt_fuzz::decode::{self, Visit};
 use crdt_fuzz::history;
@@ -36,6 +36,7 @@ fn decode_seeds() -> Vec<(String, Vec<u8>)> {
         }
     }
     seeds.push(("06-rights".into(), [&[decode::BOUNDED, 0], &rights()[..]].concat()));
+    seeds.push(("08-stem".into(), [&[8, 0], &stem()[..]].concat()));
     let contexts = history::doc::<OrSet<u8>>().context();
     let two = rmp_serde::to_vec(&(&contexts, &contexts)).expect("a set has bytes");
     seeds.push(("04-contexts".into(), [&[decode::CONTEXTS, 0], &two[..]].concat()));
@@ -56,6 +57,19 @@ fn rights() -> Vec<u8> {
         stock.sub(2)
     });
     made.expect("there are rights").1.encode().expect("it has bytes")
+}
+
+/// Returns an insertion at a deep place of a text.
+fn stem() -> Vec<u8> {
+    let mut me = Replica::new(ReplicaId::from_u128(3));
+    let mut doc = Doc::<Json>::default();
+    let mut split = || {
+        doc.update(&mut me, |json| {
+            let text = json.entry("a").and_then(|value| value.text()).expect("it is a text");
+            text.insert(text.len() / 2, "ab");
+        })
+    };
+    (0..48).map(|_| split()).reduce(|_, newer| newer).expect("48 deltas").encode().expect("it has bytes")
 }
 
 /// Bytes in which every step and every edit occurs. Any bytes are a program.
@@ -83,9 +97,14 @@ impl Visit for Honest {
             ("write", bytes(write)),
             ("group", bytes(group)),
             ("compact", state.encode_compact().expect("it has bytes")),
-            ("state", bytes(state)),
+            ("state", state.encode_old().expect("it has bytes")),
             ("removal", bytes(removal)),
         ];
+        let many = doc.update(&mut me, |editor| (0..4).for_each(|salt| T::scribble(&editor, salt)));
+        let old = known.encode_old().expect("it has bytes");
+        if state.encode().expect("it has bytes")[0] == 6 {
+            seeds.extend([("many", bytes(many)), ("old-document", old)]);
+        }
         let document = known.encode().expect("it has bytes");
         // Versions that only documents have: for entries with the same key, and for texts.
         seeds.extend((document[0] > 2).then_some(("document", document)));

@@ -34,7 +34,7 @@ pub fn run(input: &[u8]) {
 }
 
 /// The number of kinds of input. Kinds without a name here are those of [`with_type`].
-pub const KINDS: u8 = 8;
+pub const KINDS: u8 = 9;
 /// A struct with a field of every type.
 pub const SHOP: u8 = 0;
 /// A struct that a newer and an older build read.
@@ -64,6 +64,8 @@ pub fn with_type<V: Visit>(kind: u8, visit: V) -> Option<V::Output> {
         // These are not in a struct, so their entries have no field.
         1 => visit.visit::<OrSet<u8>>(),
         2 => visit.visit::<OrMap<bool, PnCounter>>(),
+        // A type that contains itself, with decoders of its own.
+        8 => visit.visit::<crdt_core::Json>(),
         _ => return None,
     })
 }
@@ -126,17 +128,21 @@ fn digest(bytes: &[u8], knobs: Knobs) {
 fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     let limits = knobs.limits();
     let Ok(delta) = Delta::<T>::decode(bytes, &limits) else { return };
-    assert!(bytes.len() <= limits.max_bytes && delta.entries().len() <= limits.max_entries);
+    // In version 6, a piece of a text counts as one entry.
+    assert!(
+        bytes.len() <= limits.max_bytes && (bytes[0] >= 5 || delta.entries().len() <= limits.max_entries)
+    );
     assert!(delta.context().replicas() <= limits.max_replicas);
     if bytes[0] >= 4 {
-        // A document with texts or with a shape has another envelope. The same delta has an envelope of version 1 or 2.
-        let bytes = delta.encode().expect("what was decoded has bytes");
-        return self::delta::<T>(&bytes, knobs.trusting());
+        // These versions have another envelope. The same delta has one of version 1 or 2, with single characters.
+        let old = delta.encode_old().expect("what was decoded has bytes");
+        alone(&delta, &Envelope::read(&old).expect("own bytes keep the rules"), bytes, knobs);
+        return self::delta::<T>(&old, knobs.trusting());
     }
 
     let envelope = Envelope::read(bytes).expect("what is decoded keeps the rules of the envelope");
-    let canonical = [delta.encode(), delta.encode_compact()];
-    let canonical = canonical.map(|bytes| bytes.expect("what was decoded has bytes"));
+    let canonical = [false, true].map(|is_measured| delta.encode_old_within(is_measured, usize::MAX));
+    let canonical = canonical.map(|bytes| bytes.ok().flatten().expect("what was decoded has bytes"));
     let [plain, compact] = &canonical;
     let own = if bytes[0] == 2 { compact } else { plain };
     assert_eq!(own[1..envelope.head], bytes[1..envelope.head], "an envelope has one form");
@@ -162,7 +168,8 @@ fn alone<T: Shape>(delta: &Delta<T>, envelope: &Envelope, bytes: &[u8], knobs: K
     assert_eq!(doc.context(), delta.context());
     assert!(delta.entries().iter().all(|(dot, _)| doc.is_live(*dot)));
     assert_eq!(&doc.to_delta(), delta, "a view gives back what it took in");
-    let whole = [doc.encode(), doc.encode_compact()].map(|bytes| bytes.expect("it has bytes"));
+    let whole =
+        [doc.encode(), doc.encode_compact(), doc.encode_old()].map(|bytes| bytes.expect("it has bytes"));
     let parts = [delta.encode(), delta.encode_compact()].map(|bytes| bytes.expect("it has bytes"));
     let (reading, fingerprint) = (doc.reading(), doc.fingerprint());
     for bytes in whole.iter().chain(&parts).map(Vec::as_slice).chain([bytes]) {
@@ -194,7 +201,7 @@ fn joined<T: Shape>(delta: &Delta<T>, envelope: &Envelope, base: &Doc<T>) {
 
     let bytes = doc.encode().expect("it has bytes");
     let dots = |doc: &Doc<T>| {
-        Envelope::read(&doc.to_delta().encode().expect("it has bytes")).expect("own bytes keep the rules")
+        Envelope::read(&doc.to_delta().encode_old().expect("it has bytes")).expect("own bytes keep the rules")
     };
     let (expected, found) = (dots(base).join(envelope), dots(&doc));
     assert_eq!((&found.live, &found.dead), (&expected.live, &expected.dead));
@@ -259,6 +266,9 @@ fn edited<T: Shape>(delta: &Delta<T>, bytes: &[u8], mut doc: Doc<T>, salt: u8) {
 /// Checks rights, which other replicas cannot remove.
 fn bounded(bytes: &[u8], knobs: Knobs) {
     let Ok(delta) = Delta::<BoundedCounter>::decode(bytes, &knobs.limits()) else { return };
+    if bytes[0] >= 4 {
+        return bounded(&delta.encode().expect("it has bytes"), knobs.trusting());
+    }
     let envelope = Envelope::read(bytes).expect("what is decoded keeps the rules of the envelope");
     let own = if bytes[0] == 2 { delta.encode_compact() } else { delta.encode() };
     assert!(bytes[0] == 3 || own.expect("it has bytes") == bytes, "equal deltas have equal bytes");

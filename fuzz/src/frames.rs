@@ -6,6 +6,7 @@
 //! It refuses everything beyond a limit, in every state.
 
 mod beyond;
+mod stems;
 
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ pub enum Step {
     Reconnect,
     /// Time passes.
     Later(u16),
+    /// Two other engines exchange updates of a text, of which these are changed or lost.
+    Stems([Option<(u8, u8)>; 3], u8),
 }
 
 /// The bytes that a stream accepts at once: more than a frame may hold.
@@ -119,6 +122,7 @@ impl Scene {
             Step::PeerFloods => {
                 (0..20).for_each(|element| drop(self.peer.update(self.now, |set| set.insert(element))));
             }
+            Step::Stems(changes, count) => stems::run(&changes[..usize::from(*count) % 4], self.now),
             Step::Reconnect => self.reconnect(),
             Step::Later(millis) => {
                 self.now = self.now.after(Duration::from_millis((*millis).into()));

@@ -1,6 +1,6 @@
-//! Texts and lists.
+//! Texts, lists and JSON.
 
-use crdt_core::{Dot, List, Side, Text};
+use crdt_core::{Dot, Json, List, Side, Text};
 
 use super::{Sample, Shape};
 
@@ -56,6 +56,32 @@ impl<V: Shape> Shape for List<V> {
         expected.rotate_left(1);
         let new = found.iter().position(Option::is_none).and_then(|at| after.get(at));
         found == expected && new.is_some_and(|new| V::shows(None, new, salt))
+    }
+}
+
+impl Shape for Json {
+    fn reading(&self) -> String {
+        format!("{:?} beside {:?}", self.value(), self.others())
+    }
+
+    /// Replaces one key by a list with a text and a counter.
+    fn scribble(editor: &Self::Editor<'_>, salt: u8) {
+        if editor.entry("a").is_err() {
+            editor.clear();
+        }
+        editor.remove(&String::sample(salt));
+        let write = || {
+            let list = editor.entry(&String::sample(salt))?;
+            list.push()?.add(1)?;
+            list.push()?.entry("text")?.text()?.push_str(&word(salt));
+            list.move_item(1, 0)
+        };
+        write().expect("the key is free");
+    }
+
+    fn shows(_before: Option<&Self>, after: &Self, salt: u8) -> bool {
+        let text = after.get(&String::sample(salt)).and_then(|list| list.pointer("/0/text")?.as_text());
+        text.is_some_and(|text| text.to_string() == word(salt))
     }
 }
 
