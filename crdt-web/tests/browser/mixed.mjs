@@ -1,4 +1,5 @@
-// Hosts and pages of an earlier release and of this commit edit one document. Then the earlier host is upgraded.
+// Hosts and pages of an earlier release and of this commit edit one document. Then the earlier host is upgraded,
+// and goes back.
 //
 //   node mixed.mjs RELEASED_HOST RELEASED_PACKAGE CURRENT_HOST CURRENT_PACKAGE
 //
@@ -118,4 +119,10 @@ page.document.add("/visits", -11_000);
 await assertAllShow([upgraded, page], { ...expected, visits: 111 });
 await page.document.close();
 await upgraded.stop();
+
+const converting = await startHost(currentHost, "tokyo", ["--store-format", "old"]);
+await converting.stop();
+const back = await startHost(releasedHost, "tokyo");
+assert.deepEqual(await back.read(), { ...expected, visits: 111 });
+await back.stop();
 console.log("hosts and pages of both releases showed the expected values");
