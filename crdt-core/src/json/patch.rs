@@ -222,16 +222,19 @@ impl Touched {
     }
 
     fn compare_keys(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
+        // Removals come first.
+        let mut writes = Vec::new();
         for (step, node) in &self.children {
             let Step::Key(key) = step else { continue };
             let at = format!("{at}/{}", key.replace('~', "~0").replace('/', "~1"));
             match (&node.before, json.get(key)) {
-                (Some(_), Some(json)) => node.compare(json, &at, patches),
+                (Some(_), Some(json)) => node.compare(json, &at, &mut writes),
                 (Some(_), None) => patches.push(Patch::Remove { at }),
-                (None, Some(json)) => patches.push(set(&at, json.value())),
+                (None, Some(json)) => writes.push(set(&at, json.value())),
                 (None, None) => {}
             }
         }
+        patches.append(&mut writes);
     }
 
     fn compare_items(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
