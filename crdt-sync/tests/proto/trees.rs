@@ -217,7 +217,7 @@ fn an_old_peer_gets_small_updates_in_its_format_and_large_ones_by_a_state_transf
     }
     let now = lab.now;
     let refused = lab.engine("old").update(now, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(&long));
-    assert!(refused.unwrap_err().to_string().contains("store_format"));
+    assert!(refused.unwrap_err().to_string().contains("`max_update_bytes`"));
 }
 
 #[test]
