@@ -27,7 +27,7 @@ fn apply(value: &mut Value, patches: &[Patch]) {
             ("remove", Value::Array(items)) => _ = items.remove(key.parse().unwrap()),
             ("remove", Value::Object(map)) => _ = map.remove(&key).unwrap(),
             ("insert", Value::Array(items)) => items.insert(key.parse().unwrap(), given),
-            other => panic!("{other:?}"),
+            other => unreachable!("{other:?}"),
         }
     }
 }

@@ -1,4 +1,5 @@
 //! Ordinary data takes about its own size, in version 6 of the format.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use crdt_core::codec::{DecodeError, Limits, Wire, stem_of};
 use crdt_core::json::Value;
@@ -77,7 +78,7 @@ fn texts_in_lists_take_their_own_size() {
 
 #[test]
 fn records_take_less_than_twice_their_json() {
-    let row = |n: u32| json!({"id": n, "name": format!("user {n}"), "done": n % 2 == 0, "at": [13.600000000000001, n]});
+    let row = |n: u32| json!({"id": n, "name": format!("user {n}"), "done": n.is_multiple_of(2), "at": [13.600000000000001, n]});
     let rows = json!({"rows": (0..1_000).map(row).collect::<Vec<_>>()});
     let mut doc = Doc::<Json>::new();
     let delta = doc.update(&mut writer(1), |doc| doc.set(value(&rows)).unwrap());

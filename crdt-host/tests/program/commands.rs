@@ -19,7 +19,10 @@ fn a_wrong_argument_is_named() {
         ("--max-documents 0", "at least 1"),
         ("--max-request 1MB", "without a unit"),
         ("--idle-timeout 4", "--keep-alive takes up to half of --idle-timeout"),
-        ("--max-replicas 30000 --max-frame 2000000", "--max-frame is too small for --max-update-bytes, --max-replicas and"),
+        (
+            "--max-replicas 30000 --max-frame 2000000",
+            "--max-frame is too small for --max-update-bytes, --max-replicas and",
+        ),
         ("--stop-timeout -1", "use 0 to"),
         ("--origin https://a.org/app", "without a path"),
         ("--renew", "--renew has no effect"),
