@@ -1,4 +1,5 @@
 //! Documents with texts and lists on links and in stores: they cost about their size, and old peers still get them.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
 
