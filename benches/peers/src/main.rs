@@ -8,6 +8,7 @@
 //!   --quick            10,000 keys, three repetitions, growth to 100,000, 100,000 come and go
 //!   --check            fail where ours is beyond a bound, or behind `crdts`
 //!   --trace FILE       only write the text of this editing trace; may be repeated
+//!   --nodes            only edit nested JSON through a node with a file, once; takes --trace and --quick
 //! ```
 //! The program fails if the final contents of a contender differ from the written ones. `benches/README.md`
 //! describes the method and the results. The tables go to stdout, and the progress to stderr.
@@ -17,6 +18,7 @@ mod contender;
 mod floor;
 mod items;
 mod measure;
+mod nodes;
 #[cfg(feature = "heavy")]
 mod others;
 mod ours;
@@ -87,6 +89,10 @@ fn main() -> ExitCode {
 
 /// Runs all measurements. Returns the failures of `--check`.
 fn compare() -> Result<Vec<String>, Box<dyn Error>> {
+    if std::env::args().any(|word| word == "--nodes") {
+        compare_nodes(std::env::args().skip(1))?;
+        return Ok(Vec::new());
+    }
     let options = Options::parse(std::env::args().skip(1))?;
     if !options.traces.is_empty() {
         texts::compare(&options.traces, options.repetitions)?;
@@ -106,6 +112,24 @@ fn compare() -> Result<Vec<String>, Box<dyn Error>> {
     }
     let beyond = reports.iter().flat_map(Report::beyond);
     Ok(if options.check { beyond.collect() } else { Vec::new() })
+}
+
+/// Runs the mode `--nodes`, which has options of its own.
+fn compare_nodes(mut words: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
+    let mut traces = Vec::new();
+    let mut divisor = 1;
+    while let Some(word) = words.next() {
+        match word.as_str() {
+            "--nodes" => {}
+            "--quick" => divisor = 10,
+            "--trace" => traces.push(texts::Trace::read(&words.next().ok_or("--trace wants a value")?)?),
+            _ => return Err(format!("{word} is not an option of --nodes; see src/main.rs").into()),
+        }
+    }
+    if traces.is_empty() {
+        traces.push(texts::Trace::own()?);
+    }
+    nodes::compare(&traces, divisor)
 }
 
 /// Measures the columns in turns, so that a change of the machine's speed affects all of them.

@@ -15,9 +15,18 @@ static HEAP: Cap<System> = Cap::new(System, usize::MAX);
 ///
 /// The caller drops the result, which is not part of the time.
 pub fn nanos<R>(work: impl FnOnce() -> R) -> (f64, R) {
-    let start = thread_time();
+    timed(ClockId::ThreadCPUTime, work)
+}
+
+/// Like [`nanos`], for all threads of the process.
+pub fn process_nanos<R>(work: impl FnOnce() -> R) -> (f64, R) {
+    timed(ClockId::ProcessCPUTime, work)
+}
+
+fn timed<R>(clock: ClockId, work: impl FnOnce() -> R) -> (f64, R) {
+    let start = time(clock);
     let result = black_box(work());
-    (thread_time() - start, result)
+    (time(clock) - start, result)
 }
 
 /// Returns the bytes on the heap of the result of `make`, and the result.
@@ -27,8 +36,8 @@ pub fn heap<R>(make: impl FnOnce() -> R) -> (f64, R) {
     (HEAP.allocated() as f64 - before as f64, made)
 }
 
-fn thread_time() -> f64 {
-    let now = clock_gettime(ClockId::ThreadCPUTime);
+fn time(clock: ClockId) -> f64 {
+    let now = clock_gettime(clock);
     now.tv_sec as f64 * 1e9 + now.tv_nsec as f64
 }
 

@@ -16,8 +16,7 @@ use crate::report::digits;
 #[cfg(feature = "heavy")]
 use heavy::columns as others;
 use together::Together;
-use trace::Edit;
-pub use trace::Trace;
+pub use trace::{Edit, Trace};
 
 /// A replicated text in the comparison.
 trait Author: Sized {

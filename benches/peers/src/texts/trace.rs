@@ -49,7 +49,8 @@ impl Trace {
         if trace.end.is_empty() { Err("the trace ends without text".into()) } else { Ok(trace) }
     }
 
-    fn new(name: &str, edits: Vec<Edit>) -> Result<Self, Box<dyn Error>> {
+    /// Makes the edits of one writer on a plain list of characters.
+    pub fn new(name: &str, edits: Vec<Edit>) -> Result<Self, Box<dyn Error>> {
         let mut end = Vec::new();
         for Edit { at, removed, text } in &edits {
             if at + removed > end.len() {
