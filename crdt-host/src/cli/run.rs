@@ -93,10 +93,15 @@ async fn start(settings: &Settings, identity: Identity) -> Result<Host, String> 
     builder.store(store.map_err(text)?).start().await.map_err(text)
 }
 
-/// Loads each document, so that the store gets it in the old format.
+/// Loads each document, and waits until the store has it in the old format.
 async fn convert(host: &Host) -> Result<(), String> {
-    for name in host.documents() {
-        host.open::<Json>(&name).await.map_err(|error| format!("cannot convert {name:?}: {error}"))?;
+    const LIMIT: Duration = Duration::from_secs(600);
+    for name in host.documents().into_iter().filter(|name| !name.starts_with("volatile/")) {
+        let converted = async {
+            let node = host.open::<Json>(&name).await.map_err(text)?;
+            node.durable(&node.token().map_err(text)?, LIMIT).await.map_err(text)
+        };
+        converted.await.map_err(|error| format!("cannot convert {name:?}: {error}"))?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Large and deep data, and its followers.
 
+use crdt_sync::store::{RedbStore, Store};
 use serde_json::{Value, json};
 
 use crate::{Dir, Host};
@@ -61,4 +62,20 @@ fn followers_of_different_places_get_their_own_changes() {
     assert_eq!(whole.next(), Some(json!([{ "op": "remove", "at": "/cards/0" }])));
     assert_eq!(second.next(), Some(json!([{ "op": "set", "at": "", "value": "c" }])));
     assert_eq!(cards.next(), Some(json!(["b", "c"])));
+}
+
+#[test]
+fn a_start_with_the_old_format_converts_documents_that_nobody_reads() {
+    let dir = Dir::new();
+    let version = || {
+        let mut store = RedbStore::open(dir.0.join("documents.redb")).unwrap();
+        store.load_document("a").unwrap().state[0][0]
+    };
+    let (host, value) = (Host::start(&dir.0, &[]), json!({ "cards": ["dig", "sow"] }));
+    host.change("PUT /documents/a", &value.to_string());
+    assert!(host.stop());
+    assert_eq!(version(), 4);
+    assert!(Host::start(&dir.0, &["--store-format", "old"]).stop());
+    assert_eq!(version(), 2);
+    assert_eq!(Host::start(&dir.0, &[]).get("/documents/a"), value);
 }

@@ -123,6 +123,9 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
     entry.loaded.is_draft.store(is_draft, Ordering::Release);
     let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);
+    if document.read(Machine::is_converting) {
+        hub.dirty.add(&document, true);
+    }
     if hub.reclaims_rights.load(Ordering::SeqCst) {
         document.input(hub, Machine::reclaim_rights);
     }

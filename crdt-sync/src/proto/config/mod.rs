@@ -250,7 +250,7 @@ pub enum StoreFormat {
     #[default]
     Compact,
     /// The format of release 0.1.1, in which each character repeats its keys and its path. A compact document is converted
-    /// when it is loaded. Use it during an upgrade that you may want to take back, or to take one back.
+    /// when it is loaded, and counts as durable only then. Use it during an upgrade that you may want to take back, or to take one back.
     Old,
 }
 

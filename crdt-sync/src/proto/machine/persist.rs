@@ -127,6 +127,11 @@ impl Machine {
         self.peers.values().any(|peer| peer.is_live() && !peer.asks_to_save)
     }
 
+    /// Returns whether the store is to have the old format, and does not have it yet. Nothing counts as stored until then.
+    pub(crate) fn is_converting(&self) -> bool {
+        self.config.store_format == StoreFormat::Old && self.disk.as_ref().is_some_and(Disk::is_compact)
+    }
+
     /// Returns the log position from which own updates wait until the store has them.
     pub(super) fn undurable_from(&self) -> Position {
         self.disk.as_ref().map_or(Position::MAX, Disk::undurable_from)
@@ -165,6 +170,7 @@ impl Machine {
         let blocks_peers = self.awaits_listing && !self.peers.is_empty();
         let is_urgent = || {
             blocks_peers
+                || self.is_converting()
                 || disk.is_awaited(self.state.held())
                 || self.may_peers_wait() && disk.lacks_others(log)
         };

@@ -126,11 +126,11 @@ impl Machine {
     }
 
     pub(crate) fn is_stored(&self) -> bool {
-        self.disk.as_ref().is_none_or(|disk| disk.holds(self.state.held()))
+        !self.is_converting() && self.disk.as_ref().is_none_or(|disk| disk.holds(self.state.held()))
     }
 
     pub(crate) fn covers_durably(&self, token: &Token) -> bool {
-        self.durable().is_some_and(|durable| durable.is_superset(token.updates()))
+        !self.is_converting() && self.durable().is_some_and(|durable| durable.is_superset(token.updates()))
     }
 
     pub(crate) fn replicas_covering(&self, token: &Token) -> usize {

@@ -327,6 +327,10 @@ impl Disk {
         log.since(self.cursor).all(fits)
     }
 
+    pub(super) fn is_compact(&self) -> bool {
+        self.is_compact
+    }
+
     pub(super) fn is_writing(&self) -> bool {
         self.flight.is_some()
     }
