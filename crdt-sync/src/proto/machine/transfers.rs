@@ -160,21 +160,21 @@ impl Machine {
 impl Machine {
     /// Decides whether a peer that has just told its updates gets the state, although the log would do.
     ///
-    /// The log has each removed value, and in texts and lists each path again. A first visitor must not see removed values.
+    /// The log has each removed value, and in texts and lists each path again. A new replica must not see removed values.
     pub(super) fn prefer_state(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.has_no_document) else { return };
         let (doc, known) = (self.state.doc(), peer.holdings.known());
         if !known.is_empty() && !peer.takes_trees {
             return;
         }
-        let is_first_visit = known.is_empty() && !peer.is_member();
+        let is_new = known.is_empty() && (peer.takes_trees || !peer.is_member());
         let mut room = doc.live_len().saturating_mul(2).max(SHORT_BACKLOG);
         let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
         let is_long = lacking.any(|update| {
             room = room.saturating_sub(update.cost());
             room == 0
         });
-        if is_long || is_first_visit && doc.context().len() > doc.live_len() as u64 {
+        if is_long || is_new && doc.context().len() > doc.live_len() as u64 {
             peer.skipped = self.state.applied().difference(known);
         }
     }
