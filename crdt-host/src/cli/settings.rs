@@ -56,6 +56,7 @@ pub(crate) struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let mut net = NetConfig::default();
+        net.block_in_place = true;
         net.drain_timeout = Duration::from_secs(5);
         Self {
             data: "crdt-data".into(),

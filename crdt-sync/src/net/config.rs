@@ -72,6 +72,11 @@ pub struct NetConfig {
     /// How long [`shutdown`](crate::Node::shutdown) waits for peers to receive the remaining data. Default 2
     /// s.
     pub drain_timeout: Duration,
+
+    /// Whether a task that waits long for a busy document first hands the other tasks of its thread to a new one, with
+    /// tokio's `block_in_place`. One large change then does not stall other documents. Leave it off if you call the node
+    /// inside a `LocalSet`, where tokio panics at that call. It has no effect on a runtime with one thread. Default `false`.
+    pub block_in_place: bool,
 }
 
 impl Default for NetConfig {
@@ -88,6 +93,7 @@ impl Default for NetConfig {
             rest_after: Duration::from_secs(30),
             awake_bytes: 1 << 30,
             drain_timeout: Duration::from_secs(2),
+            block_in_place: false,
         }
     }
 }

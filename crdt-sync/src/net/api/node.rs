@@ -261,12 +261,14 @@ impl<T: Replicated> Node<T> {
         hub.check_running()?;
         loaded.check_open()?;
         loaded.visited();
+        loaded.await_engine();
         Ok(loaded.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
     }
 
     fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
         let _inside = Inside::enter(self.loaded())?;
         self.loaded().visited();
+        self.loaded().await_engine();
         Ok(read(&self.inner.document.engine.read()))
     }
 

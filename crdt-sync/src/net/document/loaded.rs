@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
@@ -18,6 +19,9 @@ use crate::net::status::notice::Notice;
 use crate::net::status::totals::Totals;
 use crate::proto::Status;
 use crate::proto::{Machine, ParkedWriter, PeerError, PeerId, Token, UpdateError};
+
+/// The time for which an ordinary change can lock an engine.
+const MOMENT: Duration = Duration::from_millis(2);
 
 /// The other end of one peer of an engine, such as a QUIC link.
 pub(in crate::net) trait PeerSink: Send + Sync {
@@ -52,6 +56,8 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_draft: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
+    /// The value of [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
+    pub(in crate::net) blocks_in_place: AtomicBool,
     /// The number of updates that the backlogs of the peers include.
     pub(in crate::net) tracked: Mutex<u64>,
     /// The updates that the host hands over. It is set during its stop.
@@ -108,6 +114,7 @@ impl Loaded {
             is_quiet: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
+            blocks_in_place: AtomicBool::new(false),
             tracked: Mutex::default(),
             at_stop: OnceLock::new(),
             totals: Mutex::default(),
@@ -257,7 +264,24 @@ impl Loaded {
 
     /// Reads the engine.
     pub(in crate::net) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+        self.await_engine();
         read(&*self.engine.read())
+    }
+
+    /// Returns whether a change of the engine does not end within a moment.
+    pub(in crate::net) fn is_busy(&self) -> bool {
+        self.engine.is_locked_exclusive() && self.engine.try_read_for(MOMENT).is_none()
+    }
+
+    /// Waits for the end of a long change, without blocking other tasks. Call it before locking the engine.
+    pub(in crate::net) fn await_engine(&self) {
+        let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+        if self.blocks_in_place.load(Ordering::Relaxed)
+            && self.is_busy()
+            && Handle::try_current().is_ok_and(has_threads)
+        {
+            tokio::task::block_in_place(|| drop(self.engine.read()));
+        }
     }
 
     /// Reads the engine, or returns `None` if its lock is not free within the limit.

@@ -71,6 +71,7 @@ impl Loaded {
     pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         let engine = self.engine.try_write().unwrap_or_else(|| {
             let _waits = hub.inbound.wait();
+            self.await_engine();
             self.engine.write()
         });
         self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
@@ -150,6 +151,7 @@ impl Loaded {
 
     /// Takes an output from the engine. A waiting thread gets the lock next.
     pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        self.await_engine();
         let mut guard = self.engine.write();
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());

@@ -125,6 +125,8 @@ impl Hub {
         (has_root, keeps_all, access): (bool, bool, Option<Rule>),
     ) -> Self {
         let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
+        let root = Arc::new(Loaded::new("", false, engine));
+        root.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
         let few_links = config.few_links;
         // Members that both use a document may have no link to each other.
         let keeps_all = keeps_all || few_links && store_handle.has_names;
@@ -144,7 +146,7 @@ impl Hub {
             trust,
             runtime: Handle::current(),
             max_frame: config.max_frame,
-            root: Arc::new(Loaded::new("", false, engine)),
+            root,
             documents: Documents::default(),
             documents_changed: Notify::new(),
             dirty: DirtySet::default(),

@@ -120,6 +120,7 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
     let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
     *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
+    entry.loaded.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
     entry.loaded.is_draft.store(is_draft, Ordering::Release);
     let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);

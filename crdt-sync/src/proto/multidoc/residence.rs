@@ -22,6 +22,9 @@ const MAX_DOCUMENTS: usize = 1_000_000;
 /// Bytes of recent updates in memory for each named document.
 const LOG_BYTES: usize = 1 << 20;
 
+/// Bytes of one named document in a batch. Other documents wait while these are encoded.
+const STORE_BATCH_BYTES: usize = 256 << 10;
+
 /// Bytes of records in the store for each named document. A start replays them.
 const STORE_LOG_BYTES: usize = 64 << 10;
 
@@ -121,6 +124,7 @@ pub(crate) fn named_config(config: &Config) -> Config {
         hello_timeout: HELLO_TIMEOUT,
         log_bytes,
         store_log_bytes: config.store_log_bytes.min(STORE_LOG_BYTES),
+        store_batch_bytes: config.store_batch_bytes.min(STORE_BATCH_BYTES),
         ..config
     }
 }

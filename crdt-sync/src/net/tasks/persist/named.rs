@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use tokio::time::sleep;
 
@@ -15,6 +16,9 @@ use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
 /// The bytes of a batch after which no further document is added.
 const BYTES: usize = 4 << 20;
+
+/// The pause while only busy documents wait.
+const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Writes all changes until the host ends.
 pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
@@ -44,10 +48,13 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
 async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
     loop {
         let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut has_rest = false;
         for name in hub.dirty.take() {
             let Some(document) = hub.find(&name) else { continue };
-            if bytes > BYTES {
+            // A long change of one document must not delay the others.
+            if bytes > BYTES || !*hub.ended().borrow() && document.is_busy() {
                 hub.dirty.put_back(name);
+                has_rest = true;
                 continue;
             }
             document.is_dirty.store(false, Ordering::Release);
@@ -58,7 +65,10 @@ async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
                 .push((NamedBatch::new(name, DocumentInfo::new(state, document.is_struct), batch), document));
         }
         if durable.is_empty() && volatile.is_empty() {
-            return Ok(());
+            if !has_rest {
+                return Ok(());
+            }
+            sleep(BUSY_PAUSE).await;
         }
         let in_memory = commit_all(hub, volatile).await;
         commit_all(hub, durable).await.and(in_memory)?;
