@@ -127,13 +127,20 @@ impl Change {
         let parse =
             || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::copied_bytes(&bytes));
         let (body, inexact, copied) = heavy::run(self.is_heavy, parse);
-        let body = body.map_err(|error| invalid(error.to_string()))?;
+        let body = body.map_err(|error| match error.to_string() {
+            // The parser gives up at twice the permitted depth.
+            text if text.starts_with("recursion limit") => {
+                invalid(format!("{text}: {}", crdt_core::json::Error::TooDeep))
+            }
+            text => invalid(text),
+        })?;
         let values = bytes.len() / 2;
-        if copied.saturating_add(values.saturating_mul(self.call.parameters.at.len())) / heavy::COPIES > most
-        {
+        let copied = copied.saturating_add(values.saturating_mul(self.call.parameters.at.len()));
+        if copied / heavy::COPIES > most {
             let text = format!(
-                "the body has too many values under long keys or at a great depth for a limit of {most} bytes; \
-                 send it in parts, or raise `--max-request`"
+                "the body has too many values under long keys or at a great depth: their paths take {copied} bytes, \
+                 and the limit is {} times the {most} bytes of `--max-request`; raise that, or send the body in parts",
+                heavy::COPIES
             );
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }

@@ -84,7 +84,10 @@ impl From<NodeError> for Problem {
             NodeError::Update(_) => StatusCode::PAYLOAD_TOO_LARGE,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        let error = error.to_string().replace("`max_update_bytes`", "`--max-update-bytes`");
+        let error = error
+            .to_string()
+            .replace("; nothing was written", "")
+            .replace("`max_update_bytes`", "`--max-update-bytes`");
         Self::new(
             status,
             format!("nothing was written: {}", error.replace("`store_format`", "`--store-format`")),

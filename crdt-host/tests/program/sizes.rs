@@ -32,7 +32,7 @@ fn a_refusal_names_the_limit_and_its_option() {
     for (body, text) in [
         (json!("x".repeat(100_000)), "100000 bytes; `--max-request`"),
         (json!("x".repeat(30_000)), "`--max-update-bytes` allows only 20000"),
-        (deep, "long keys"),
+        (deep, "1024 times the 100000 bytes of `--max-request`"),
     ] {
         let (status, answer) = host.ask("PUT /documents/a", &body.to_string());
         assert!(status == 413 && answer["error"].as_str().unwrap().contains(text), "{status}: {answer}");
