@@ -149,8 +149,8 @@ impl Settings {
     pub(crate) fn builder(&self, identity: Identity) -> Result<HostBuilder, String> {
         let mut config = self.config.clone();
         identity.cluster().clone_into(&mut config.cluster);
-        let builder = Host::builder().identity(identity).config(config).net(self.net.clone()).keep_all();
-        let builder = builder.count_conflicts::<Json>();
+        let builder = Host::builder().identity(identity).config(config).net(self.net.clone());
+        let builder = builder.keep_all_as::<Json>();
         let builder = if self.must_join { builder.must_join() } else { builder };
         Ok(builder
             .allow_from(&self.allowed)

@@ -64,6 +64,8 @@ pub(in crate::net) struct Settings {
     frozen: bool,
     few_links: bool,
     pub(in crate::net) keeps_all: bool,
+    /// The type for documents that only peers open, and whether it is a struct.
+    pub(in crate::net) kept_type: Option<(Make, bool)>,
     pub(in crate::net) must_join: bool,
     pub(in crate::net) assumed_type: Option<Make>,
     pub(in crate::net) access: Option<Rule>,
@@ -269,6 +271,7 @@ impl Settings {
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         *hub.join.lock() = Join::new(is_empty, self.must_join);
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
+        hub.documents.assume(self.kept_type);
         if let Some(make) = self.assumed_type {
             spawn(&hub, count_conflicts(hub.clone(), make));
         }

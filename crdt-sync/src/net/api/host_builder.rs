@@ -93,6 +93,16 @@ impl HostBuilder {
         self
     }
 
+    /// Like [`keep_all`](Self::keep_all) with [`count_conflicts`](Self::count_conflicts), for a program that opens documents
+    /// of this type only. Texts and lists then take about their own size, which needs the type.
+    ///
+    /// If the data of a document does not fit the type, the host refuses it once. It keeps the document without a type
+    /// when the peer tries again.
+    pub fn keep_all_as<T: Replicated>(mut self) -> Self {
+        self.node.settings.kept_type = Some((make::<T>, T::IS_STRUCT));
+        self.keep_all().count_conflicts::<T>()
+    }
+
     /// Also counts the open conflicts of documents that no program has opened since the start, if they have this type.
     ///
     /// The host reads each stored document once after the start, and again when it has left memory. This takes up to a

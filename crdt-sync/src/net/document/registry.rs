@@ -44,6 +44,10 @@ struct Table {
     /// The documents that wait for this count, and whether the host counts at all.
     uncounted: BTreeSet<Key>,
     counts_conflicts: bool,
+    /// The type for documents that only peers open, and whether it is a struct.
+    kept_type: Option<(Make, bool)>,
+    /// The documents whose data did not fit that type.
+    foreign: BTreeSet<Key>,
     /// The figures of all engines that have left memory.
     past: Totals,
     /// About the size of the conflict records of evicted documents.
@@ -260,10 +264,25 @@ impl Documents {
         self.table().evicted.get_mut(key)?.parked.take().map(|parked| *parked)
     }
 
-    /// Returns the function that loads an evicted document, with its type if the program has opened it.
-    pub(in crate::net) fn maker(&self, key: &Key) -> Option<Make> {
+    /// Sets the type for documents that only peers open.
+    pub(in crate::net) fn assume(&self, kept_type: Option<(Make, bool)>) {
+        self.table().kept_type = kept_type;
+    }
+
+    /// Notes that a document has another type than the assumed one. Returns whether that is news.
+    pub(in crate::net) fn note_foreign(&self, key: Key) -> bool {
+        let mut table = self.table();
+        table.kept_type.is_some() && table.foreign.insert(key)
+    }
+
+    /// Returns the function that loads a document for a peer, with its type if that is known. `is_struct` applies to a new one.
+    pub(in crate::net) fn maker(&self, key: &Key, is_struct: bool) -> Make {
         let table = self.table();
-        table.evicted.get(key).map(|evicted| evicted.make.unwrap_or(make_untyped(evicted.info.is_struct)))
+        let evicted = table.evicted.get(key);
+        let is_struct = evicted.map_or(is_struct, |evicted| evicted.info.is_struct);
+        let assumed = table.kept_type.filter(|kept| kept.1 == is_struct).map(|kept| kept.0);
+        let typed = evicted.and_then(|evicted| evicted.make).or(assumed);
+        typed.filter(|_| !table.foreign.contains(key)).unwrap_or(make_untyped(is_struct))
     }
 
     /// Returns a loaded document.
@@ -377,6 +396,7 @@ impl Documents {
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
+        table.foreign.remove(key);
         let share = loaded.as_ref().map(|entry| table.add_past(entry));
         if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {
             table.subtract(share);

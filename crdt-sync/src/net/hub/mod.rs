@@ -284,6 +284,9 @@ impl Hub {
 
     /// Ends the exchange of a document with a peer that its engine refuses.
     pub(in crate::net) fn refuse(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
+        if !document.is_root() && matches!(error, PeerError::Undecodable { .. }) {
+            self.documents.note_foreign(self.key_of(&document.name));
+        }
         let Some((name, address)) = sink.refuse(error) else { return };
         let error = LinkError::Protocol(error.clone());
         if !document.is_root() {

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::timers;
 use crate::net::document::registry::DocumentGuard;
-use crate::net::document::typed::{AnyDocument, Entry, Make, make_untyped};
+use crate::net::document::typed::{AnyDocument, Entry, Make};
 use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::{NodeError, OpenError};
@@ -99,11 +99,15 @@ pub(in crate::net) async fn find_or_load(
     if let Some(document) = hub.find(name) {
         return Ok(document);
     }
-    let evicted = hub.documents.maker(&hub.key_of(name));
+    let key = hub.key_of(name);
     let room = Room { keeps_all: hub.keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
-    admit(evicted.is_some(), room)?;
-    let make = evicted.unwrap_or(make_untyped(theirs.is_struct));
-    load(hub, name, make, false).await.map_err(|error| {
+    admit(hub.documents.contains(&key), room)?;
+    let attempt = || load(hub, name, hub.documents.maker(&key, theirs.is_struct), false);
+    let loaded = match attempt().await {
+        Err(OpenError::Recover { .. }) if hub.documents.note_foreign(key) => attempt().await,
+        loaded => loaded,
+    };
+    loaded.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
         CloseReason::Absent
     })
