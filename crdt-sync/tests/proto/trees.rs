@@ -169,6 +169,11 @@ fn a_new_member_and_a_store_get_about_one_state() {
     assert_eq!(lab.at("b", "/tasks"), tasks.value());
     lab.recover("a", &config, &stored);
     assert_eq!(lab.at("a", "/tasks"), tasks.value());
+
+    lab.edit("a", |doc| _ = doc.remove("tasks"));
+    lab.save("a", &mut stored);
+    // Up to 8 KiB of old records stay for peers.
+    assert!(size(&stored) < 9 << 10 && state > 16 << 10, "{} bytes after the removal", size(&stored));
 }
 
 #[test]

@@ -41,6 +41,7 @@ impl Machine {
             self.state.log().end(),
             stored,
         ));
+        disk.note_live(self.state.doc().live_len(), &self.config);
         if self.config.store_format == StoreFormat::Old {
             disk.convert(false);
         }
@@ -191,6 +192,9 @@ impl Machine {
         let (state, disk) = (&mut self.state, self.disk.as_mut()?);
         if state.doc().is_compact() && disk.cursor() < state.log().end() {
             disk.convert(true);
+            if !state.is_saving() {
+                disk.note_live(state.doc().live_len(), &self.config);
+            }
         }
         let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.claims(), &self.config);
         if first {

@@ -182,6 +182,8 @@ pub(super) struct Disk {
     /// The size of the records since the last snapshot, and the size of that snapshot, in bytes.
     logged: usize,
     snapshot_bytes: usize,
+    /// The largest number of live entries since the last large removal.
+    most_live: usize,
     /// Whether that snapshot permits version 6 of the document format.
     is_compact: bool,
     /// The value of `logged` when the current snapshot began.
@@ -230,6 +232,7 @@ impl Disk {
             claims: stored.map(|_| 0),
             logged,
             snapshot_bytes,
+            most_live: 0,
             is_compact,
             logged_before: 0,
             next_snapshot: NextSnapshot::InPieces,
@@ -348,6 +351,14 @@ impl Disk {
     pub(super) fn convert(&mut self, is_compact: bool) {
         if self.is_compact != is_compact {
             self.claims = None;
+        }
+    }
+
+    /// Notes the number of live entries. Asks for a snapshot if most of a large store is removed data.
+    pub(super) fn note_live(&mut self, live: usize, config: &Config) {
+        self.most_live = self.most_live.max(live);
+        if live < self.most_live / 2 && self.snapshot_bytes + self.logged > config.store_log_bytes {
+            (self.claims, self.most_live) = (None, live);
         }
     }
 
