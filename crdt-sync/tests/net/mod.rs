@@ -20,6 +20,7 @@ mod pipe;
 mod proxy;
 mod raw;
 mod refused;
+mod sizes;
 mod status;
 pub(crate) mod support;
 mod told;
