@@ -184,7 +184,10 @@ fn input_in_another_than_the_canonical_form_is_refused() {
 fn claims_of_size_allocate_nothing() {
     // A hundred million live dots in 30 bytes, and a string of four gigabytes.
     let claim = |rest: &[u8]| decode(&[&[1, 1][..], &[7; 16], rest].concat());
-    assert_eq!(claim(&[1, 0, 0xff, 0xc1, 0xd7, 0x2f, 0, 0xa1]), Err(DecodeError::Truncated));
+    assert_eq!(
+        claim(&[1, 0, 0xff, 0xc1, 0xd7, 0x2f, 0, 0xa1]),
+        Err(DecodeError::TooLarge { limit: "max_entries" })
+    );
     assert_eq!(claim(&[1, 0, 0xff, 0x7f, 0, 0xa1]), Err(DecodeError::Truncated));
     assert_eq!(claim(&[1, 0, 0, 0, 0xdb, 0xff, 0xff, 0xff, 0xff]), Err(DecodeError::Truncated));
     assert_eq!(decode(&[1, 0xff, 0xff, 0xff, 0xff, 0x0f]), Err(DecodeError::Truncated));
