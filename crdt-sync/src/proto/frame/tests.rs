@@ -33,8 +33,8 @@ fn hex(bytes: &[u8]) -> String {
 const ID_1: &str = "00000000000000000000000000000001";
 const ID_2: &str = "00000000000000000000000000000002";
 
-/// 1 MiB, 16 MiB, 16,384 and 32,768.
-const LIMITS: &str = "80804080808008808001808002";
+/// 16 MiB, 64 MiB, 16,384 and 32,768.
+const LIMITS: &str = "8080800880808020808001808002";
 
 /// Every frame except hello and updates, with its bytes.
 fn golden() -> Vec<(Frame<'static>, String)> {
@@ -132,7 +132,7 @@ fn features_that_are_not_known_here_are_no_obstacle() {
     bytes[3] = 0x04;
     assert_eq!(Hello::decode(&bytes, "tokyo", &config().accepts(), &config()), Ok(hello()));
     bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
-    let both = Hello { features: 0x7cfb, ..hello() };
+    let both = Hello { features: 0xffff_ffff_0000_fcfb, ..hello() };
     assert_eq!(
         Hello::decode(&bytes, "tokyo", &config().accepts(), &config()),
         Ok(both.clone()),
