@@ -4,8 +4,11 @@
 
 mod admin;
 mod backup;
+mod body;
 mod call;
+mod change;
 mod connections;
+mod deletion;
 mod document;
 mod events;
 mod feed;
@@ -16,6 +19,7 @@ mod heavy;
 mod monitoring;
 mod numbers;
 mod operation;
+mod patch;
 mod problem;
 mod rate;
 mod replica;
@@ -276,9 +280,9 @@ impl App {
 pub fn router(app: Arc<App>) -> Router {
     let document = get(document::read)
         .put(document::replace)
-        .patch(document::patch)
+        .patch(patch::patch)
         .post(document::operate)
-        .delete(document::remove);
+        .delete(deletion::remove);
     Router::new()
         .route("/documents", get(monitoring::documents))
         .route("/documents/{*name}", document)
