@@ -52,6 +52,6 @@ fn read(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
     let config = config.with_protocol_versions(&[&TLS13]).map_err(|error| error.to_string())?;
     let config = config.with_no_client_auth().with_single_cert(chain, secret);
     let mut config = config.map_err(|error| fault(cert, &error))?;
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

@@ -16,21 +16,23 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep, timeout};
+use tokio_rustls::TlsAcceptor;
 
-use super::{App, router};
+use super::{App, http2, router};
 use crate::tls::Tls;
 
 /// The time for the head of a request. It also ends idle connections.
-const HEAD: Duration = Duration::from_secs(60);
+pub(super) const HEAD: Duration = Duration::from_secs(60);
 /// The time for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// A client that takes no byte of an answer for this time is gone.
-const STALLED: Duration = Duration::from_secs(30);
+pub(super) const STALLED: Duration = Duration::from_secs(30);
 /// The largest head of a request, and the largest part of an answer that waits for the client.
-const BUFFER: usize = 64 << 10;
+pub(super) const BUFFER: usize = 64 << 10;
 
 /// Serves requests until `stop` ends. Then it waits for the running ones, at most for
-/// [`Options::last_requests`](super::Options::last_requests). With `tls`, it serves HTTPS.
+/// [`Options::last_requests`](super::Options::last_requests). With `tls`, it serves HTTPS. Clients choose between
+/// HTTP/1.1 and HTTP/2.
 pub async fn serve(
     listener: TcpListener,
     app: Arc<App>,
@@ -52,23 +54,17 @@ pub async fn serve(
         };
         match accepted {
             Ok((stream, _)) => {
-                let allowance = Allowance::unlimited();
                 let stream = Connection {
                     stream,
                     stalled: None,
-                    allowance: allowance.clone(),
+                    allowance: Allowance::unlimited(),
                     _place: (place.ok(), app.connections.clone()),
                 };
                 let (routes, acceptor) = (routes.clone(), tls.as_ref().map(|tls| tls.acceptor()));
                 let app = app.clone();
                 tokio::spawn(async move {
-                    match acceptor {
-                        None => converse(stream, routes, allowance, &app).await,
-                        Some(acceptor) => match timeout(HANDSHAKE, acceptor.accept(stream)).await {
-                            Ok(Ok(stream)) => converse(stream, routes, allowance, &app).await,
-                            Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
-                            Err(_) => tracing::debug!("TLS handshake timed out"),
-                        },
+                    if let Err(error) = attend(stream, acceptor, routes, &app).await {
+                        tracing::debug!(%error, "connection ended");
                     }
                 });
             }
@@ -87,13 +83,46 @@ pub async fn serve(
     }
 }
 
-/// Answers the requests of one connection.
+/// Finds the protocol of a connection, and answers its requests.
+async fn attend(
+    stream: Connection,
+    acceptor: Option<TlsAcceptor>,
+    routes: Router,
+    app: &App,
+) -> hyper::Result<()> {
+    // Otherwise a small frame waits for the acknowledgement of the one before. A failure shows at the next read.
+    let _ = stream.stream.set_nodelay(true);
+    let allowance = stream.allowance.clone();
+    let Some(acceptor) = acceptor else {
+        let is_http2 = tokio::select! {
+            biased;
+            is_http2 = timeout(HEAD, http2::has_preface(&stream.stream)) => is_http2,
+            () = app.stopped() => return Ok(()),
+        };
+        return match is_http2 {
+            Ok(Ok(true)) => http2::converse(stream, routes, app).await,
+            Ok(Ok(false)) => converse(stream, routes, allowance, app).await,
+            _ => Ok(()),
+        };
+    };
+    match timeout(HANDSHAKE, acceptor.accept(stream)).await {
+        Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
+            return http2::converse(stream, routes, app).await;
+        }
+        Ok(Ok(stream)) => return converse(stream, routes, allowance, app).await,
+        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
+        Err(_) => tracing::debug!("TLS handshake timed out"),
+    }
+    Ok(())
+}
+
+/// Answers the requests of one connection with HTTP/1.1.
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
     allowance: Allowance,
     app: &App,
-) {
+) -> hyper::Result<()> {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
     let routes = TowerToHyperService::new(routes);
@@ -103,15 +132,12 @@ async fn converse(
     });
     let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     let mut connection = pin!(connection);
-    let ended = tokio::select! {
+    tokio::select! {
         ended = connection.as_mut() => ended,
         () = app.stopped() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "connection ended");
     }
 }
 

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
@@ -14,7 +14,7 @@ use futures_util::stream::unfold;
 use tokio::time::sleep;
 
 use super::call::Call;
-use super::feed::Cursor;
+use super::feed::{Cursor, News};
 use super::followers::{Kind, Permit};
 use super::{App, Problem};
 use crate::access::Right;
@@ -30,18 +30,19 @@ const BYTE: Duration = Duration::from_micros(1);
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
 /// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
-/// document that does not exist yet is `null`.
-pub(super) async fn follow(call: Call) -> Result<Response, Problem> {
+/// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has.
+pub(super) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
     let Call { app, caller, name, parameters } = call;
     caller.check(&name, Right::Read)?;
     check_name(&name)?;
     let permit = app.followers.admit(&caller.0.name, Kind::Stream);
     let permit = permit.map_err(|text| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?;
     let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
+    let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
     let follower = Follower {
         document,
         name: name.clone(),
-        cursor: app.feeds.follow(&name, parameters.at, parameters.changes),
+        cursor: app.feeds.follow(&name, parameters.at, parameters.changes, last_id),
         pause: Duration::ZERO,
         end: Box::pin(end(app.clone(), caller, name)),
         app,
@@ -68,7 +69,7 @@ async fn end(app: Arc<App>, caller: super::Caller, name: String) {
 /// A client that follows a value. It costs no queue: a slow client gets the newest value when it is ready.
 struct Follower {
     app: Arc<App>,
-    /// `None` until the host has the document.
+    /// `None` while the host does not have the document.
     document: Option<(Subscription<Json>, Node<Json>)>,
     name: String,
     cursor: Cursor,
@@ -82,30 +83,51 @@ impl Follower {
     /// Returns the next event, or `None` when the stream ends.
     async fn next(&mut self) -> Option<Event> {
         loop {
-            if !self.pause.is_zero() {
-                let changed = async {
-                    if let Some((changes, _)) = &mut self.document {
-                        return changes.changed().await;
-                    }
-                    let node = self.app.documents.wait_for(&self.name).await;
-                    self.document = node.ok().map(|node| (node.subscribe(), node));
-                    self.document.is_some()
-                };
-                tokio::select! {
-                    biased;
-                    () = &mut self.end => return None,
-                    is_running = changed => if !is_running { return None },
-                }
-                sleep(self.pause).await;
+            let is_first = self.pause.is_zero();
+            if !is_first {
+                self.wait().await?;
             }
             let begun = Instant::now();
-            let event = self.cursor.next(self.document.as_ref().map(|(_, node)| node)).await?;
-            let bytes = event.as_ref().map_or(0, |(_, data)| data.len());
+            let Ok(news) = self.cursor.next(self.document.as_ref().map(|(_, node)| node)).await else {
+                // The node has stopped. The next round finds out why.
+                self.pause = PAUSE;
+                continue;
+            };
+            let bytes = news.as_ref().map_or(0, |news| news.data.len());
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             self.pause = PAUSE.max(SHARE * begun.elapsed()).max(bytes * BYTE);
-            if let Some((name, data)) = event {
-                return Some(Event::default().event(name).data(data));
+            match news {
+                Some(News { id, name, data }) => return Some(Event::default().id(id).event(name).data(data)),
+                // Some clients and proxies report an open stream only after its first bytes.
+                None if is_first => return Some(Event::default().comment("unchanged")),
+                None => {}
             }
         }
+    }
+
+    /// Waits for a change, and then for the pause. Returns `None` when the stream ends.
+    async fn wait(&mut self) -> Option<()> {
+        let changed = async {
+            let documents = &self.app.documents;
+            let node = match &mut self.document {
+                None => Some(documents.wait_for(&self.name).await.ok()?),
+                Some((changes, _)) => {
+                    if changes.changed().await {
+                        return Some(());
+                    }
+                    // The document was deleted, or the host has stopped.
+                    documents.find(&self.name).await.ok()?
+                }
+            };
+            self.document = node.map(|node| (node.subscribe(), node));
+            Some(())
+        };
+        tokio::select! {
+            biased;
+            () = &mut self.end => return None,
+            changed = changed => changed?,
+        }
+        sleep(self.pause).await;
+        Some(())
     }
 }

@@ -2,22 +2,37 @@
 //!
 //! A feed has a copy of the document. It merges the difference into the copy, and gets patches from that merge. So an
 //! event costs about the size of the change, and the document is locked only for the difference.
+//!
+//! The id of an event is `HASH` or, in a stream of changes, `HASH.PLACE.VERSION`. The hash of the value is equal on all
+//! hosts. The rest names a position in one feed of one process.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 
 use crdt_core::{Doc, Json};
-use crdt_sync::Node;
+use crdt_sync::{Node, NodeError};
+use ring::digest::{SHA256, digest};
+use tokio::sync::Semaphore;
 
 use super::heavy;
 
 /// A place keeps this many bytes of earlier patches. A follower that is further behind gets the whole value.
 const RECENT_BYTES: usize = 256 << 10;
+/// The id of a change has a hash only if the value has at most about this size. Hashing costs the size of the value.
+const HASHED_BYTES: usize = 16 << 10;
+/// A feed stays for this time after a follower of changes has left, so that it can continue.
+const LINGER: Duration = Duration::from_secs(60);
+/// The number of followers for which feeds stay. Each can keep a copy of a document.
+const LINGERING: usize = 256;
 
 /// The feeds of all documents with followers.
-#[derive(Debug, Default)]
-pub(super) struct Feeds(Mutex<HashMap<String, Weak<tokio::sync::Mutex<Feed>>>>);
+#[derive(Debug)]
+pub(super) struct Feeds {
+    by_name: Mutex<HashMap<String, Weak<tokio::sync::Mutex<Feed>>>>,
+    lingering: Arc<Semaphore>,
+}
 
 #[derive(Debug, Default)]
 struct Feed {
@@ -27,8 +42,10 @@ struct Feed {
     places: HashMap<String, Place>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Place {
+    /// A random number. It tells the versions of this place from those of other places and processes.
+    id: u64,
     followers: Weak<()>,
     /// The number of changes so far.
     version: u64,
@@ -36,85 +53,154 @@ struct Place {
     recent: VecDeque<String>,
     recent_bytes: usize,
     /// The present value as JSON and its hash, once a follower has needed them.
-    value: Option<(Arc<str>, u64)>,
+    value: Option<(Arc<str>, u128)>,
+    /// The size of the last value that a follower has needed, and of all patches since.
+    value_bytes: usize,
 }
 
 /// The position of one follower in a feed.
 pub(super) struct Cursor {
     feed: Arc<tokio::sync::Mutex<Feed>>,
+    lingering: Arc<Semaphore>,
     at: String,
     wants_changes: bool,
+    /// The last event that the client got on an earlier connection.
+    last_id: Option<String>,
     /// Keeps the place in the feed.
     follower: Option<Arc<()>>,
     version: Option<u64>,
     /// The hash of the last whole value.
-    hash: Option<u64>,
+    hash: Option<u128>,
+}
+
+/// One event.
+pub(super) struct News {
+    pub(super) id: String,
+    pub(super) name: &'static str,
+    pub(super) data: Arc<str>,
+}
+
+impl Default for Feeds {
+    fn default() -> Self {
+        Self { by_name: Mutex::default(), lingering: Arc::new(Semaphore::new(LINGERING)) }
+    }
 }
 
 impl Feeds {
-    pub(super) fn follow(&self, name: &str, at: String, wants_changes: bool) -> Cursor {
-        let mut feeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn follow(
+        &self,
+        name: &str,
+        at: String,
+        wants_changes: bool,
+        last_id: Option<String>,
+    ) -> Cursor {
+        let mut feeds = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
         let feed = feeds.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let feed = Arc::default();
             feeds.retain(|_, feed| feed.strong_count() > 0);
             feeds.insert(name.to_owned(), Arc::downgrade(&feed));
             feed
         });
-        Cursor { feed, at, wants_changes, follower: None, version: None, hash: None }
+        let lingering = self.lingering.clone();
+        Cursor { feed, lingering, at, wants_changes, last_id, follower: None, version: None, hash: None }
     }
 }
 
 impl Cursor {
-    /// Returns the name and the data of an event if the value has changed. Returns `None` if the host has stopped.
-    pub(super) async fn next(
-        &mut self,
-        node: Option<&Node<Json>>,
-    ) -> Option<Option<(&'static str, Arc<str>)>> {
-        let mut feed = self.feed.lock().await;
-        if let Some(node) = node {
-            feed.refresh(node)?;
+    /// Returns an event if the value has changed.
+    ///
+    /// # Errors
+    /// If the node has stopped.
+    pub(super) async fn next(&mut self, node: Option<&Node<Json>>) -> Result<Option<News>, NodeError> {
+        let feed = self.feed.clone();
+        let mut feed = feed.lock().await;
+        match node {
+            Some(node) => feed.refresh(node)?,
+            None => feed.replace(None),
         }
         let Feed { copy, places } = &mut *feed;
         if self.follower.is_none() {
             places.retain(|_, place| place.followers.strong_count() > 0);
         }
-        let place = places.entry(self.at.clone()).or_default();
+        let place = places.entry(self.at.clone()).or_insert_with(Place::new);
         place.followers = Arc::downgrade(self.follower.insert(place.followers.upgrade().unwrap_or_default()));
+        if let Some(id) = self.last_id.take() {
+            self.resume(&id, place, copy.as_ref());
+        }
+        Ok(self.advance(place, copy.as_ref()))
+    }
+
+    /// Continues after the event with this id. After an unknown id, the follower begins with the whole value.
+    fn resume(&mut self, id: &str, place: &mut Place, doc: Option<&Doc<Json>>) {
+        let (hash, position) = id.split_once('.').unwrap_or((id, ""));
+        let version = position.strip_prefix(&format!("{:x}.", place.id)).and_then(|rest| rest.parse().ok());
+        self.hash = u128::from_str_radix(hash, 16).ok();
+        if self.hash.is_some_and(|hash| hash == place.value(doc, &self.at).1) {
+            self.version = Some(place.version);
+        } else {
+            self.version = version.filter(|version| self.wants_changes && *version <= place.version);
+        }
+    }
+
+    fn advance(&mut self, place: &mut Place, doc: Option<&Doc<Json>>) -> Option<News> {
         let behind = self.version.replace(place.version).map(|last| (place.version - last) as usize);
-        Some(match behind {
-            Some(0) => None,
+        let (name, data) = match behind {
+            Some(0) => return None,
             Some(behind) if self.wants_changes => {
                 let patches = match place.recent.len().checked_sub(behind) {
                     Some(from) => place.recent.make_contiguous()[from..].join(","),
-                    None => format!(
-                        r#"{{"op":"set","at":"","value":{}}}"#,
-                        place.value(copy.as_ref(), &self.at).0
-                    ),
+                    None => format!(r#"{{"op":"set","at":"","value":{}}}"#, place.value(doc, &self.at).0),
                 };
-                Some(("changes", format!("[{patches}]").into()))
+                ("changes", format!("[{patches}]").into())
             }
             _ => {
-                let (value, hash) = place.value(copy.as_ref(), &self.at);
-                (self.hash.replace(hash) != Some(hash)).then_some(("value", value))
+                let (value, hash) = place.value(doc, &self.at);
+                if self.hash.replace(hash) == Some(hash) {
+                    return None;
+                }
+                ("value", value)
             }
-        })
+        };
+        let mut id = String::new();
+        if place.value.is_some() || place.value_bytes <= HASHED_BYTES {
+            id = format!("{:032x}", place.value(doc, &self.at).1);
+        }
+        if self.wants_changes {
+            id = format!("{id}.{:x}.{}", place.id, place.version);
+        }
+        Some(News { id, name, data })
+    }
+}
+
+impl Drop for Cursor {
+    fn drop(&mut self) {
+        if self.wants_changes
+            && let Ok(permit) = self.lingering.clone().try_acquire_owned()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let kept = (permit, self.feed.clone(), self.follower.take());
+            runtime.spawn(async move {
+                let _kept = kept;
+                tokio::time::sleep(LINGER).await;
+            });
+        }
     }
 }
 
 impl Feed {
-    /// Brings the copy up to date, and records the patches. Returns `None` if the host has stopped.
-    fn refresh(&mut self, node: &Node<Json>) -> Option<()> {
-        let Some(copy) = &mut self.copy else {
-            self.copy = Some(heavy::run(true, || node.read(Doc::clone)).ok()?);
-            // A draft has no value yet.
-            if self.copy.as_ref().is_some_and(|copy| copy.kind().is_some()) {
-                self.places.values_mut().for_each(Place::replace);
-            }
-            return Some(());
+    /// Brings the copy up to date, and records the patches.
+    fn refresh(&mut self, node: &Node<Json>) -> Result<(), NodeError> {
+        // After a deletion, the name can belong to a new document, which does not continue the copy.
+        let news = |copy: &Doc<Json>| {
+            node.read(|doc| doc.context().is_superset(&copy.context()).then(|| doc.difference(copy)))
         };
-        let delta = node.read(|doc| doc.difference(copy)).ok()?;
+        let delta = self.copy.as_ref().map(news).transpose()?.flatten();
+        let (Some(copy), Some(delta)) = (&mut self.copy, delta) else {
+            self.replace(Some(heavy::run(true, || node.read(Doc::clone))?));
+            return Ok(());
+        };
         if delta.is_empty() {
-            return Some(());
+            return Ok(());
         }
         self.places.retain(|_, place| place.followers.strong_count() > 0);
         let (pointers, places): (Vec<_>, Vec<_>) =
@@ -124,14 +210,36 @@ impl Feed {
             all.filter(|(patches, _)| !patches.is_empty())
                 .for_each(|(patches, place)| place.push(&one_line(&patches)));
         });
-        Some(())
+        Ok(())
+    }
+
+    /// Takes another document, or none.
+    fn replace(&mut self, new: Option<Doc<Json>>) {
+        let old = std::mem::replace(&mut self.copy, new);
+        // A draft has no value yet.
+        if old.iter().chain(&self.copy).any(|doc| doc.kind().is_some()) {
+            self.places.values_mut().for_each(Place::replace);
+        }
     }
 }
 
 impl Place {
+    fn new() -> Self {
+        Self {
+            id: RandomState::new().hash_one(()),
+            followers: Weak::new(),
+            version: 0,
+            recent: VecDeque::new(),
+            recent_bytes: 0,
+            value: None,
+            value_bytes: 0,
+        }
+    }
+
     /// Notes a change without patches.
     fn replace(&mut self) {
-        *self = Self { followers: self.followers.clone(), version: self.version + 1, ..Self::default() };
+        *self =
+            Self { id: self.id, followers: self.followers.clone(), version: self.version + 1, ..Self::new() };
     }
 
     fn push(&mut self, list: &str) {
@@ -141,17 +249,21 @@ impl Place {
         let patches = &list[1..list.len() - 1];
         self.recent.push_back(patches.to_owned());
         self.recent_bytes += patches.len();
+        self.value_bytes = self.value_bytes.saturating_add(patches.len());
         (self.version, self.value) = (self.version + 1, None);
     }
 
-    fn value(&mut self, doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u64) {
+    fn value(&mut self, doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {
         let is_heavy = doc.is_some_and(|doc| doc.live_len() > heavy::ENTRIES);
         let value = || {
-            let (json, mut hasher) = (one_line(&doc.and_then(|doc| doc.pointer(at))), DefaultHasher::new());
-            hasher.write(json.as_bytes());
-            (json.into(), hasher.finish())
+            let json = one_line(&doc.and_then(|doc| doc.pointer(at)));
+            let hash =
+                *digest(&SHA256, json.as_bytes()).as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+            (json.into(), u128::from_be_bytes(hash))
         };
-        self.value.get_or_insert_with(|| heavy::run(is_heavy, value)).clone()
+        let (json, hash) = self.value.get_or_insert_with(|| heavy::run(is_heavy, value)).clone();
+        self.value_bytes = json.len();
+        (json, hash)
     }
 }
 

@@ -4,13 +4,14 @@ use std::path::{Component, Path};
 use std::sync::Arc;
 
 use axum::body::Body;
+use axum::extract::rejection::PathRejection;
 use axum::extract::{Path as Part, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tokio::fs::canonicalize;
 use tower_http::services::ServeDir;
 
-use super::{App, monitoring};
+use super::{App, description};
 
 /// The endings of stores, backups and keys. Such a file gets into the folder only by mistake.
 const PRIVATE: [&str; 2] = ["redb", "key"];
@@ -18,13 +19,19 @@ const PRIVATE: [&str; 2] = ["redb", "key"];
 /// Sends a file, or the list of routes if the host has no pages. A path that ends with a slash means its `index.html`.
 pub(super) async fn send(
     State(app): State<Arc<App>>,
-    path: Option<Part<String>>,
-    mut request: Request,
+    path: Result<Option<Part<String>>, PathRejection>,
+    request: Request,
 ) -> Response {
-    let Some(folder) = &app.pages else {
-        return monitoring::index(if path.is_none() { StatusCode::OK } else { StatusCode::NOT_FOUND });
-    };
-    let mut path = path.map(|Part(path)| path).unwrap_or_default();
+    match (&app.pages, path) {
+        (Some(folder), Ok(path)) => {
+            send_page(folder, path.map(|Part(path)| path).unwrap_or_default(), request).await
+        }
+        (None, Ok(None)) => description::INDEX.into_response(),
+        _ => description::no_route().into_response(),
+    }
+}
+
+pub(super) async fn send_page(folder: &Path, mut path: String, mut request: Request) -> Response {
     if request.uri().path().ends_with('/')
         && let Ok(uri) = format!("{}index.html", request.uri().path()).parse()
     {
@@ -48,7 +55,7 @@ pub(super) async fn send(
 
 /// Returns whether a path and its compressed forms may be sent. Hidden and private files, and links that lead to them or
 /// out of the folder, look as if they did not exist.
-async fn is_public(folder: &Path, path: &str) -> bool {
+pub(super) async fn is_public(folder: &Path, path: &str) -> bool {
     let Ok(folder) = canonicalize(folder).await else { return false };
     if !is_visible(Path::new(path)) {
         return false;

@@ -7,8 +7,10 @@ mod backup;
 mod body;
 mod call;
 mod change;
+mod compression;
 mod connections;
 mod deletion;
+mod description;
 mod document;
 mod events;
 mod feed;
@@ -16,6 +18,10 @@ mod files;
 mod followers;
 mod guard;
 mod heavy;
+mod http2;
+mod json_patch;
+mod listing;
+mod media;
 mod monitoring;
 mod numbers;
 mod operation;
@@ -32,8 +38,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
-use axum::routing::{get, post};
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::routing::{any, get, post};
 use crdt_sync::Config;
 use tokio::sync::watch;
 
@@ -284,9 +290,6 @@ pub fn router(app: Arc<App>) -> Router {
         .post(document::operate)
         .delete(deletion::remove);
     Router::new()
-        .route("/documents", get(monitoring::documents))
-        .route("/documents/{*name}", document)
-        .route("/events/{*name}", get(events::follow))
         .route("/replicas/{*name}", get(replica::attach))
         .route("/ready", get(monitoring::ready))
         .route("/live", get(monitoring::live))
@@ -301,9 +304,17 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/admin/cut", post(admin::cut))
         .route("/admin/cut/{name}", post(admin::cut))
         .route("/admin/heal", post(admin::heal))
+        // Each layer applies to the routes above it.
+        .route_layer(from_fn(description::without_parameters))
+        .route("/documents", get(listing::list))
+        .route("/documents/", any(description::no_name))
+        .route("/documents/{*name}", document)
+        .route("/events/{*name}", get(events::follow))
+        .route("/openapi.json", get(description::openapi))
+        .route_layer(from_fn(compression::compress))
         .route("/", get(files::send))
         .route("/{*file}", get(files::send))
-        .method_not_allowed_fallback(monitoring::method)
+        .method_not_allowed_fallback(description::no_method)
         .layer(from_fn_with_state(app.clone(), site::check))
         .layer(from_fn_with_state(app.clone(), traffic::observe))
         .with_state(app)

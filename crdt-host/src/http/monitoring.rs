@@ -10,28 +10,7 @@ use serde_json::{Value, json};
 use super::followers::Kind;
 use super::problem::json_response;
 use super::{App, Caller, Problem, site, traffic};
-use crate::access::Right;
 use crate::health;
-
-const INDEX: &str = "\
-GET     /documents               the names of the documents that you may read
-GET     /documents/NAME          a document as JSON; ?at=/a/b for a part
-PUT     /documents/NAME          make it equal to a JSON value
-PATCH   /documents/NAME          apply a JSON Merge Patch
-POST    /documents/NAME          perform operations on counters, lists and texts
-DELETE  /documents/NAME          remove the content; ?at=/a/b for a part
-GET     /events/NAME             the value and each new one, as server-sent events; ?changes=true for changes
-GET     /replicas/NAME           a WebSocket for the npm package crdt-web
-GET     /ready                   200 if requests may be sent here, 503 if not
-GET     /live                    503 if only a restart helps
-GET     /status                  everything about the host, as JSON
-GET     /metrics                 metrics for Prometheus
-GET     /backup                  a copy of all documents, as a file
-POST    /admin/retire/NAME       make all hosts refuse a member that has stopped forever
-POST    /admin/revoke/NAME       make this host refuse a member; /admin/reinstate/NAME ends that
-POST    /admin/add-peer/ADDRESS  dial a peer until the next start; /admin/remove-peer/ADDRESS ends that
-POST    /admin/cut               block all links for a drill, or one with /admin/cut/NAME; /admin/heal ends that
-";
 
 /// Answers a load balancer. Operators also get the reasons.
 pub(super) async fn ready(State(app): State<Arc<App>>, request: Request) -> Response {
@@ -53,13 +32,6 @@ pub(super) async fn live(State(app): State<Arc<App>>) -> (StatusCode, &'static s
         return (StatusCode::SERVICE_UNAVAILABLE, "needs a restart\n");
     }
     (StatusCode::OK, "live\n")
-}
-
-/// Lists the documents that the user may read.
-pub(super) async fn documents(State(app): State<Arc<App>>, caller: Caller) -> Response {
-    let mut names = app.documents.host().documents();
-    names.retain(|name| caller.0.right(name) >= Right::Read);
-    json_response(StatusCode::OK, &names)
 }
 
 pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
@@ -92,16 +64,4 @@ pub(super) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Resu
     traffic::measure(&app).await;
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, app.metrics.text()).into_response())
-}
-
-/// Lists the routes.
-pub(super) fn index(status: StatusCode) -> Response {
-    (status, INDEX).into_response()
-}
-
-pub(super) async fn method() -> Problem {
-    Problem::new(
-        StatusCode::METHOD_NOT_ALLOWED,
-        "this path does not support the method; see `/` for the list",
-    )
 }

@@ -57,7 +57,7 @@ pub(super) async fn check(State(app): State<Arc<App>>, request: Request, next: N
 
 /// Returns the site that may read the answer, if the request names one, or the reason for a refusal.
 fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'static str> {
-    let host = text(parts, "host");
+    let host = host(parts);
     let has_tokens = matches!(app.users, Users::File { .. });
     // Load balancers send their probes with any name, and often with HTTP/1.0.
     let is_probe = matches!(parts.uri.path(), "/ready" | "/live");
@@ -92,7 +92,7 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
 /// can lead to this machine, too.
 pub(super) fn is_unchecked_proxy(app: &App, parts: &Parts) -> bool {
     matches!(app.users, Users::Local(_))
-        && (!is_local(text(parts, "host")) || is_proxied(parts) && !app.options.trusts_proxy)
+        && (!is_local(host(parts)) || is_proxied(parts) && !app.options.trusts_proxy)
 }
 
 /// Returns whether a request shows signs of a proxy. By default, nginx adds no header but uses HTTP/1.0.
@@ -105,6 +105,14 @@ fn is_proxied(parts: &Parts) -> bool {
     parts.version == Version::HTTP_10 || parts.headers.keys().any(is_sign)
 }
 
+/// Returns the name under which the client addresses this host. HTTP/2 has it in the target, and needs no header `Host`.
+fn host(parts: &Parts) -> &str {
+    match parts.uri.authority() {
+        Some(authority) if parts.version == Version::HTTP_2 => authority.as_str(),
+        _ => text(parts, "host"),
+    }
+}
+
 fn text<'a>(parts: &'a Parts, name: &str) -> &'a str {
     parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
@@ -115,8 +123,11 @@ fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     let texts: [(HeaderName, &str); 4] = [
         (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE"),
-        (header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, content-type, crdt-seen"),
-        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "crdt-seen"),
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            "authorization, content-encoding, content-type, crdt-seen, last-event-id",
+        ),
+        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "crdt-seen, link"),
         (header::ACCESS_CONTROL_MAX_AGE, "600"),
     ];
     for (name, text) in texts {

@@ -23,7 +23,7 @@ fn a_request_beyond_a_limit_is_refused_with_the_limit() {
     host.change("PUT /documents/a", "1");
     refused("PUT /documents/a", &format!("\"{}\"", "x".repeat(10_000)), 413, "10000 bytes");
     refused("PUT /documents/a", &format!("{}1{}", "[".repeat(70), "]".repeat(70)), 413, "64 levels");
-    refused("PUT /documents/a", &format!("{}1{}", "[".repeat(4000), "]".repeat(4000)), 400, "64 levels");
+    refused("PUT /documents/a", &format!("{}1{}", "[".repeat(4000), "]".repeat(4000)), 413, "64 levels");
     refused("PUT /documents/a", "{", 400, "not valid");
     refused(&format!("PUT /documents/{}", "n".repeat(256)), "1", 400, "255 bytes");
     refused("PUT /documents/a%0Ab", "1", 400, "control characters");

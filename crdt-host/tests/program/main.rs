@@ -5,10 +5,15 @@ mod access;
 mod backups;
 mod commands;
 mod documents;
+mod encodings;
+mod events;
 mod hosts;
+mod http2;
 mod limits;
 mod monitoring;
+mod patches;
 mod replicas;
+mod routes;
 mod sizes;
 mod status;
 mod stop;
@@ -77,6 +82,11 @@ fn token(file: &str, name: &str, rights: &[&str]) -> String {
     String::from_utf8(made.stdout).unwrap().trim().to_owned()
 }
 
+/// Returns a header of an answer.
+fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+}
+
 /// A running host.
 struct Host {
     process: Child,
@@ -113,17 +123,22 @@ impl Host {
 
     /// Sends a request and returns the open connection.
     fn send(&self, line: &str, headers: &str, body: &str) -> TcpStream {
+        self.send_bytes(line, headers, body.as_bytes())
+    }
+
+    fn send_bytes(&self, line: &str, headers: &str, body: &[u8]) -> TcpStream {
         let mut stream = TcpStream::connect(self.http).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         let host =
             if headers.contains("Host: ") { String::new() } else { format!("Host: {}\r\n", self.http) };
-        let kind = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };
+        let has_kind = body.is_empty() || headers.contains("Content-Type: ");
+        let kind = if has_kind { "" } else { "Content-Type: application/json\r\n" };
         let len = body.len();
         let head = format!(
             "{line} HTTP/1.1\r\n{host}{headers}{kind}Content-Length: {len}\r\nConnection: close\r\n\r\n"
         );
         // The host can refuse a large request before it has read all of it.
-        let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes()));
+        let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
         stream
     }
 
