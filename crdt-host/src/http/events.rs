@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use super::call::Call;
 use super::feed::{Cursor, News};
 use super::followers::{Kind, Permit};
+use super::json_patch::check_pointer;
 use super::{App, Problem};
 use crate::access::Right;
 use crate::documents::check_name;
@@ -35,6 +36,7 @@ pub(super) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, P
     let Call { app, caller, name, parameters } = call;
     caller.check(&name, Right::Read)?;
     check_name(&name)?;
+    check_pointer(&parameters.at)?;
     let permit = app.followers.admit(&caller.0.name, Kind::Stream);
     let permit = permit.map_err(|text| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?;
     let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));

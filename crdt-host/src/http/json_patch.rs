@@ -107,10 +107,7 @@ impl Operation {
 
 impl Pointer {
     fn parse(text: String) -> Result<Self, String> {
-        let has_valid_escapes = text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
-        if !(has_valid_escapes && (text.is_empty() || text.starts_with('/'))) {
-            return Err(json::Error::Pointer.to_string());
-        }
+        check_pointer(&text).map_err(|error| error.to_string())?;
         let steps = text.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
         Ok(Self { text, steps })
     }
@@ -255,6 +252,15 @@ impl<'v> Texts<'v> {
             }
         }
         Ok(())
+    }
+}
+
+pub(super) fn check_pointer(text: &str) -> Result<(), json::Error> {
+    let has_valid_escapes = text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
+    if has_valid_escapes && (text.is_empty() || text.starts_with('/')) {
+        Ok(())
+    } else {
+        Err(json::Error::Pointer)
     }
 }
 

@@ -63,6 +63,7 @@ fn a_refusal_outside_the_routes_is_json_too() {
         ("GET /documents/", 404),
         ("PUT /documents/", 404),
         ("GET /events/", 404),
+        ("GET /events/a?at=no-pointer", 400),
         ("GET /nothing", 404),
         ("GET /%ff", 404),
         ("GET /replicas/a", 400),
