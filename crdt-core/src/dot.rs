@@ -1,8 +1,10 @@
 //! Replica ids and dots.
 
+use alloc::string::String;
 use core::fmt;
+use core::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use uuid::Uuid;
 
 /// The id of one writer during one run of a program: 128 bits that are never used twice.
@@ -153,6 +155,16 @@ mod id_bytes {
 /// A dot names one entry permanently. An entry never changes. Each change is a new dot that supersedes the
 /// dots that its writer saw. Dots are ordered by replica id, then by number. Deltas and bytes use this order.
 /// (Almeida, Shoker, Baquero: *Delta state replicated data types*, section 7.)
+///
+/// A dot is also the [id](crate::List::id) of a list item. Its text fits into a URL or a JSON key.
+///
+/// ```
+/// use crdt_core::{Dot, ReplicaId};
+///
+/// let id = Dot::new(ReplicaId::from_u128(255), 7);
+/// assert_eq!(id.to_string(), "00000000-0000-0000-0000-0000000000ff.7");
+/// assert_eq!(id.to_string().parse(), Ok(id));
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
     /// The replica that created the dot.
@@ -171,6 +183,11 @@ impl Dot {
     pub const fn new(replica: ReplicaId, seq: u64) -> Self {
         Self { replica, seq }
     }
+
+    /// Returns the dot if a valid state can have it.
+    fn checked(replica: ReplicaId, seq: u64) -> Result<Self, ParseDotError> {
+        if (1..=Self::MAX_SEQ).contains(&seq) { Ok(Self { replica, seq }) } else { Err(ParseDotError) }
+    }
 }
 
 impl fmt::Debug for Dot {
@@ -178,3 +195,52 @@ impl fmt::Debug for Dot {
         write!(f, "{:?}.{}", self.replica, self.seq)
     }
 }
+
+/// Prints the replica id, a full stop and the number.
+impl fmt::Display for Dot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.replica, self.seq)
+    }
+}
+
+impl FromStr for Dot {
+    type Err = ParseDotError;
+
+    fn from_str(text: &str) -> Result<Self, ParseDotError> {
+        let (replica, seq) = text.split_once('.').ok_or(ParseDotError)?;
+        let replica = Uuid::try_parse(replica).map_err(|_| ParseDotError)?;
+        Self::checked(replica.into(), seq.parse().map_err(|_| ParseDotError)?)
+    }
+}
+
+/// As its text in formats for people, such as JSON. Other formats get the replica id and the number.
+impl Serialize for Dot {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        if to.is_human_readable() { to.collect_str(self) } else { (self.replica, self.seq).serialize(to) }
+    }
+}
+
+impl<'de> Deserialize<'de> for Dot {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let dot = if from.is_human_readable() {
+            String::deserialize(from)?.parse()
+        } else {
+            let (replica, seq) = Deserialize::deserialize(from)?;
+            Self::checked(replica, seq)
+        };
+        dot.map_err(de::Error::custom)
+    }
+}
+
+/// A text is not that of a [`Dot`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ParseDotError;
+
+impl fmt::Display for ParseDotError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("invalid dot: expected a UUID, a full stop and a number from 1 to 2^62")
+    }
+}
+
+impl core::error::Error for ParseDotError {}

@@ -237,7 +237,7 @@ pub use counter::{
 pub use doc::{
     Conflict, Delta, Digest, Disagreement, Doc, Holder, Observed, Past, Span, Stats, Walk, WalkOverflow,
 };
-pub use dot::{Dot, ReplicaId};
+pub use dot::{Dot, ParseDotError, ReplicaId};
 pub use flag::{DisabledFirst, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor};
 pub use id::{IdGen, ParseIdError, UniqueId};
 #[cfg(feature = "derive")]

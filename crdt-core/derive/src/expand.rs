@@ -4,7 +4,7 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 
 use crate::parse::{Member, Struct, shown};
-use crate::{runs, wire};
+use crate::{runs, undo, wire};
 
 /// Returns the companion types and the implementations.
 pub(crate) fn expand(of: &Struct) -> TokenStream {
@@ -198,7 +198,8 @@ fn crdt(of: &Struct) -> TokenStream {
     let (impls, types, bounds) = generics.split_for_impl();
     let arguments = generics.params.iter().map(argument);
     let [entry, slot, scratch, editor] = names(of);
-    let methods = [storing(of), runs::runs(of), finding(of), asking(of), editing(of), sharing(of)];
+    let methods =
+        [storing(of), runs::runs(of), finding(of), asking(of), editing(of), undo::undo(of), sharing(of)];
     let (.., calls) = parts(of);
     quote! {
         #[automatically_derived]
@@ -407,17 +408,6 @@ fn editing(of: &Struct) -> TokenStream {
 
         fn drain_as(scratch: &mut Self::Scratch, in_runs: bool, mut out: impl ::core::ops::FnMut(u64, Self::Entry)) {
             #(#calls::drain_as(&mut scratch.#names, in_runs, |seq, entry| out(seq, #entry::#variants(entry)));)*
-        }
-
-        fn take_back(editor: &Self::Editor<'_>, change: &#krate::view::Change<'_, Self>) {
-            #(#calls::take_back(&editor.#names, &change.part(|of| ::core::option::Option::Some(&of.#names)));)*
-        }
-
-        fn rename_items(entry: &mut Self::Entry, dot: #krate::Dot, names: &#krate::view::Renames) {
-            match entry {
-                #(#entry::#variants(entry) => #calls::rename_items(entry, dot, names),)*
-                #entry::Unknown(_) => {}
-            }
         }
     }
 }

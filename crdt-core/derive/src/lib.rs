@@ -3,6 +3,7 @@
 mod expand;
 mod parse;
 mod runs;
+mod undo;
 mod wire;
 
 use proc_macro::TokenStream;

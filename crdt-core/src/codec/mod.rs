@@ -144,6 +144,7 @@ mod texts;
 mod trace;
 mod tree;
 mod types;
+mod undo;
 mod unread;
 mod value;
 

@@ -326,13 +326,13 @@ pub(super) fn sum(shown: impl Iterator<Item = (u128, u128)>) -> (u128, u128) {
 }
 
 /// Returns the last record of a run.
-fn last_about(records: &[Record], run: Dot) -> Option<&Record> {
+pub(super) fn last_about(records: &[Record], run: Dot) -> Option<&Record> {
     let end = records.partition_point(|record| record.run <= run);
     records[..end].last().filter(|record| record.run == run)
 }
 
 /// Returns the records of a run.
-fn about(records: &[Record], run: Dot) -> &[Record] {
+pub(super) fn about(records: &[Record], run: Dot) -> &[Record] {
     let first = records.partition_point(|record| record.run < run);
     let last = records.partition_point(|record| record.run <= run);
     &records[first..last]
@@ -416,14 +416,16 @@ impl RunsEditor<'_> {
         if seen.is_empty() {
             return;
         }
-        for runs in seen.runs.chunk_by(|a, b| a.run == b.run) {
-            let run = runs[0].run;
-            let all = runs.iter().chain(about(&seen.taken, run));
-            all.clone().for_each(|record| self.supersede(record.dot));
-            let tally = all.map(|record| record.tally).max().unwrap_or_default();
-            let record = Record { run, tally, dot: self.tx.mint() };
-            self.scratch.borrow_mut().add(Kind::Taken, record);
-        }
+        seen.newest().for_each(|record| self.take(&seen, record.run));
+    }
+
+    /// Replaces the `seen` records of a run by one that takes all their increments away.
+    pub(super) fn take(self, seen: &Lists, run: Dot) {
+        let all = about(&seen.runs, run).iter().chain(about(&seen.taken, run));
+        all.clone().for_each(|record| self.supersede(record.dot));
+        let tally = all.map(|record| record.tally).max().unwrap_or_default();
+        let record = Record { run, tally, dot: self.tx.mint() };
+        self.scratch.borrow_mut().add(Kind::Taken, record);
     }
 
     /// Supersedes a record. The edit sees it, or only the writing replica still needed it.
@@ -516,6 +518,14 @@ macro_rules! counter_of_runs {
 
             fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
                 editor.runs.take_back(&change.part(|counter| Some(&counter.runs)), $can_fall);
+            }
+
+            fn standing(
+                view: Option<&Self>,
+                _entry: &RunEntry,
+                _dot: $crate::dot::Dot,
+            ) -> $crate::view::Standing {
+                $crate::view::Standing::first(view.is_none_or(|counter| counter.runs.is_empty()))
             }
         }
 

@@ -1,8 +1,10 @@
 //! Changes of counters that an undo takes back: it adds the opposite.
 
+use alloc::vec::Vec;
+
 use super::bounded::{BoundedCounter, BoundedCounterEditor};
 use super::pn::net;
-use super::runs::{Lists, Record, Runs, RunsEditor};
+use super::runs::{Lists, Record, Runs, RunsEditor, about, last_about, sum};
 use crate::dot::Dot;
 use crate::view::Change;
 
@@ -10,8 +12,13 @@ impl RunsEditor<'_> {
     /// Adds the opposite of a change, unless a removal has taken the change away. A counter that cannot fall
     /// keeps its increments.
     pub(super) fn take_back(self, change: &Change<'_, Runs>, can_fall: bool) {
-        let (added, removed) = (lists(change.added()), lists(change.removed()));
-        let seen = self.seen();
+        let (added, mut removed, seen) = (lists(change.added()), lists(change.removed()), self.seen());
+        if let Some(withheld) = change.withheld().filter(|withheld| !withheld.is_bottom()) {
+            // Removed increments stay away. A continued run still needs its old tally for the difference.
+            removed = lists(Some(withheld));
+            removed.runs.retain(|old| last_about(&added.runs, old.run).is_some());
+        }
+        let rivals = self.rival_removals(change, &added, &seen, &mut removed);
         let counts = |run: Dot, count: u64| {
             let now = change.name(run);
             // A later removal takes restored increments first, because they are at the start of their new
@@ -28,19 +35,67 @@ impl RunsEditor<'_> {
         if up > down && !can_fall {
             return;
         }
-        let is_ours = |record: &Record| added.newest().any(|run| change.name(run.run) == record.run);
-        if removed.is_empty() && seen.newest().all(is_ours) && net(seen.totals()) == net((up, down)) {
-            // There was nothing before, and others have added nothing.
-            return self.reset();
+        if let Some(runs) = whole_runs(change, [&added, &removed, &seen], net((up, down))) {
+            return runs.into_iter().for_each(|run| self.take(&seen, run));
         }
         // A removed counter with a sum of zero comes back too.
         let is_zero = up == down && seen.is_empty() && !removed.is_empty();
         let steps = if is_zero { (1, 1) } else { (down.saturating_sub(up), up.saturating_sub(down)) };
         let Some(new) = self.step_by(steps.0, steps.1) else { return };
         for record in removed.newest().filter(|old| added.newest().all(|new| new.run != old.run)) {
-            change.rename(record.run, new);
+            change.rename_run(record.run, new);
+        }
+        for run in rivals.into_iter().filter(|run| last_about(&seen.runs, *run).is_none()) {
+            self.take(&seen, run);
         }
     }
+
+    /// Returns the runs that another replica has removed too. Drops those from `removed` that its undo has brought back.
+    ///
+    /// Such an undo replaces the equal records of all removals by one of its own. So the increments come back once.
+    fn rival_removals(
+        self,
+        change: &Change<'_, Runs>,
+        added: &Lists,
+        seen: &Lists,
+        removed: &mut Lists,
+    ) -> Vec<Dot> {
+        let (mut rivals, mut restored) = (Vec::new(), Vec::new());
+        for own in &added.taken {
+            let is_own = |record: &Record| self.tx.ids().dot(record.dot) == change.added_dot(own.dot);
+            let equal = || about(&seen.taken, own.run).iter().filter(|record| record.tally == own.tally);
+            if equal().any(|record| !is_own(record)) {
+                (if equal().any(is_own) { &mut rivals } else { &mut restored }).push(own.run);
+            }
+        }
+        removed.runs.retain(|old| restored.binary_search(&old.run).is_err());
+        rivals
+    }
+}
+
+/// Returns the runs that an undo can take away whole. The counter then disappears if it was not there before.
+///
+/// `amount` is the sum of the change.
+fn whole_runs(
+    change: &Change<'_, Runs>,
+    [added, removed, seen]: [&Lists; 3],
+    amount: i128,
+) -> Option<Vec<Dot>> {
+    let is_taken = |record: &Record| record.tally.count <= seen.longest_taken(record.run).count;
+    let is_over = |old: &Record| is_taken(old) && last_about(&added.runs, old.run).is_some();
+    if added.runs.is_empty() || !(removed.is_empty() || removed.newest().all(is_over)) {
+        return None;
+    }
+    let shown = || seen.newest().filter(|record| !is_taken(record));
+    let is_first = added.runs.iter().any(|record| change.is_first(record.dot));
+    let runs: Vec<&Record> = if is_first && shown().all(|record| change.is_writer(record.run.replica)) {
+        // Later changes and their undos can be in other runs, for example after a restart.
+        shown().collect()
+    } else {
+        shown().filter(|record| last_about(&added.runs, record.run).is_some()).collect()
+    };
+    let totals = sum(runs.iter().map(|record| record.tally.without(seen.longest_taken(record.run))));
+    (!runs.is_empty() && net(totals) == amount).then(|| runs.iter().map(|record| record.run).collect())
 }
 
 fn lists(runs: Option<&Runs>) -> Lists {
@@ -50,7 +105,8 @@ fn lists(runs: Option<&Runs>) -> Lists {
 /// Returns sold units to the stock, and removes added ones. This replica removes only units that it has rights for.
 pub(super) fn take_back_rights(editor: &BoundedCounterEditor<'_>, change: &Change<'_, BoundedCounter>) {
     let totals = |counter: Option<&BoundedCounter>| counter.map_or((0, 0), BoundedCounter::totals);
-    let ((made, used), (old_made, old_used)) = (totals(change.added()), totals(change.removed()));
+    let ((made, used), (old_made, old_used)) =
+        (totals(change.added()), totals(change.removed()).max(totals(change.withheld())));
     let (made, used) = (made.saturating_sub(old_made), used.saturating_sub(old_used));
     let amount = |amount: u128| u64::try_from(amount).unwrap_or(u64::MAX);
     if used >= made {

@@ -11,7 +11,7 @@ use crate::clock::Stamp;
 use crate::codec::{self, DecodeError, EncodeError, NewText, Reader, Texts, Trace, Tree, Wire, Writer};
 use crate::dot::Dot;
 use crate::view::runs::span;
-use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Tx};
+use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Standing, Tx};
 
 /// A node in a map or a list of another node.
 ///
@@ -186,6 +186,10 @@ impl Crdt for Child {
 
     fn take_back(editor: &JsonEditor<'_>, change: &Change<'_, Self>) {
         Json::take_back(editor, &change.part(|of| Some(&of.json)));
+    }
+
+    fn standing(view: Option<&Self>, ChildEntry(entry): &ChildEntry, dot: Dot) -> Standing {
+        Json::standing(view.map(|child| &child.json), entry, dot)
     }
 
     fn rename_items(ChildEntry(entry): &mut ChildEntry, dot: Dot, names: &Renames) {

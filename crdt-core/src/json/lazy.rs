@@ -10,7 +10,7 @@ use crate::codec::{
     DecodeError, EncodeError, Group, NewText, Reader, Route, Texts, Trace, Tree, Wire, Writer,
 };
 use crate::dot::Dot;
-use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Tx};
+use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Standing, Tx};
 
 /// A value of another type in a box. There is no box while the value has no entries.
 #[derive(Clone)]
@@ -193,6 +193,10 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         if !change.is_empty() {
             T::take_back(&editor.open(), &change);
         }
+    }
+
+    fn standing(view: Option<&Self>, entry: &T::Entry, dot: Dot) -> Standing {
+        T::standing(view.and_then(Self::get), entry, dot)
     }
 
     fn rename_items(entry: &mut T::Entry, dot: Dot, names: &Renames) {

@@ -14,6 +14,7 @@ mod patch;
 mod path;
 mod routes;
 mod set;
+mod undo;
 mod value;
 
 use alloc::string::String;
@@ -104,7 +105,7 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// Values nest up to [`MAX_DEPTH`] levels. Keys have up to [`MAX_KEY_BYTES`], and plain strings up to
 /// [`MAX_STRING_BYTES`]. A change beyond these limits is an [`Error`] and writes nothing.
 #[derive(Clone, crdt_core_derive::Crdt)]
-#[crdt(crate = crate)]
+#[crdt(crate = crate, __undo = undo)]
 #[doc(alias("dynamic", "schemaless", "object", "automerge"))]
 pub struct Json {
     value: Held,

@@ -206,15 +206,15 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Moves an item that was [lifted](Self::lift) to an old place. Returns the dot of the move.
     pub(super) fn put_down(&self, item: Dot, (place, old): (Spot, &[Spot])) -> Dot {
         let (base, tx) = (self.sequence(), self.tx);
-        let seq = self
-            .with(|places| self.place(places, item, |draft| draft.insert_again(base, tx, (place, old), 1)));
+        let seq =
+            self.with(|places| self.place(places, item, |draft| draft.insert_again(base, tx, (place, old))));
         Dot::new(self.tx.replica(), seq)
     }
 
     /// Inserts an item at an old place. Returns its id.
     pub(super) fn insert_at(&self, (place, old): (Spot, &[Spot])) -> Dot {
         self.with(|places| {
-            let (seq, _) = places.draft.insert_again(self.sequence(), self.tx, (place, old), 1);
+            let (seq, _) = places.draft.insert_again(self.sequence(), self.tx, (place, old));
             let item = Dot::new(self.tx.replica(), seq);
             places.add(item, None);
             item

@@ -22,7 +22,9 @@ pub use entry::{ListEntry, ListSlot};
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{Spot, Writer, key_of};
-use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Tx};
+use crate::view::{
+    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+};
 use entry::{ItemRef, Kind, Part, Place};
 use items::{Item, Items};
 
@@ -384,6 +386,10 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
         editor.take_back(change);
+    }
+
+    fn standing(view: Option<&Self>, entry: &Self::Entry, dot: Dot) -> Standing {
+        undo::standing(view, entry, dot)
     }
 
     fn rename_items(ListEntry(entry): &mut Self::Entry, dot: Dot, names: &Renames) {

@@ -3,15 +3,15 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::entry::Kind;
 use super::items::{Item, Items};
-use super::{List, ListEditor};
+use super::{List, ListEditor, ListEntry};
 use crate::dot::Dot;
 use crate::sequence::{Element, Spot};
-use crate::view::{Change, Crdt};
+use crate::view::{Change, Crdt, Presence, Standing};
 
-/// The effect of a change on one item: the added entries, the removed ones, and those that further undos will
-/// bring back.
-type Part<'a, V> = [Option<&'a Item<V>>; 3];
+/// The effect of a change on one item, in the order of [`Change::views`].
+type Part<'a, V> = [Option<&'a Item<V>>; 4];
 
 /// An item that goes back to an old place.
 struct Return {
@@ -19,6 +19,14 @@ struct Return {
     place: Spot,
     /// The moves to this place.
     moves: Vec<Dot>,
+    /// Whether the place is that of an item without a position, at the end of the list.
+    is_at_end: bool,
+}
+
+impl Return {
+    fn to(item: Dot, place: Spot) -> Self {
+        Self { item, place, moves: Vec::new(), is_at_end: false }
+    }
 }
 
 impl<V: Crdt> ListEditor<'_, V> {
@@ -26,42 +34,60 @@ impl<V: Crdt> ListEditor<'_, V> {
     ///
     /// An item that others have written to stays. A move stays if others have moved the item since.
     pub(super) fn take_back(&self, change: &Change<'_, List<V>>) {
-        let old = self.old_places(change);
         let (mut lost, mut returns) = (Vec::new(), Vec::new());
         for (item, part) in parts(change) {
-            let [was_inserted, was_removed, _] =
-                part.map(|part| part.is_some_and(|part| part.inserted.is_some()));
-            let Some(at) = self.index_of(item) else {
-                lost.extend(was_removed.then_some((item, part)));
-                continue;
-            };
-            V::take_back(&self.item(item), &change.of(part.map(value)));
-            if !was_inserted {
-                returns.extend(self.return_of(item, part, change));
-            } else if V::reads_empty(&self.item(item)) {
-                self.withdraw(at);
+            let content = change.of(part.map(value));
+            let was_removed = part[1].is_some_and(|removed| removed.inserted.is_some());
+            if let Some(at) = self.index_of(item) {
+                V::take_back(&self.item(item), &content);
+                if !is_created(part, change) {
+                    returns.extend(self.return_of(item, part, change));
+                } else if V::reads_empty(&self.item(item)) {
+                    self.withdraw(at);
+                }
+            } else if was_removed && self.stored(item).is_none_or(|(_, stored)| stored.value.is_empty()) {
+                lost.push((item, part));
+            } else if was_removed || change.has_emptied() {
+                // The item has no insertion. It shows again through its content, under the same id.
+                V::take_back(&self.item(item), &content);
+                if part[1].is_some() && !V::reads_empty(&self.item(item)) {
+                    returns.extend(self.way_back(item, part, change));
+                }
+            } else {
+                V::take_back(&self.item(item), &content.without_removed());
             }
         }
-        for (item, part) in lost {
-            returns.extend(self.insert_again((item, part), change, &old));
+        if !lost.is_empty() {
+            let old = self.old_places(change, &[]);
+            returns.extend(lost.into_iter().filter_map(|lost| self.insert_again(lost, change, &old)));
         }
-        let old = self.old_places(change);
+        if !returns.is_empty() {
+            self.move_back(returns, change);
+        }
+    }
+
+    fn move_back(&self, returns: Vec<Return>, change: &Change<'_, List<V>>) {
+        let old = self.old_places(change, &returns);
         returns.iter().for_each(|back| self.lift(back.item));
-        for Return { item, place, moves } in returns {
+        for Return { item, place, moves, .. } in returns {
             let new = self.put_down(item, (place, &old));
             moves.into_iter().for_each(|old| change.renew_dot(old, new));
         }
     }
 
     /// Returns all places to which this undo and further ones can bring items back, in their order.
-    fn old_places(&self, change: &Change<'_, List<V>>) -> Vec<Spot> {
+    fn old_places(&self, change: &Change<'_, List<V>>, returns: &[Return]) -> Vec<Spot> {
         let lists = [change.removed(), change.waiting()].into_iter().flatten();
         let removed = lists.flat_map(|list| {
             let items = list.items.all.heads().map(|(_, _, item)| item);
             let spots = items.flat_map(|item| item.inserted.iter().chain(item.moves.values()));
             spots.map(|spot| Element::new(list.items.sequence.nodes(), *spot))
         });
-        self.locate(removed, self.insertions())
+        let mut others = self.insertions();
+        // The next key can be the place of another item at the end.
+        let at_end = returns.iter().filter(|back| back.is_at_end);
+        others.extend(at_end.map(|back| Spot { key: back.place.key + 1, ..back.place }));
+        self.locate(removed, others)
     }
 
     /// Inserts a removed item where it was inserted. It gets a new id. Returns its way to where it was moved.
@@ -74,31 +100,55 @@ impl<V: Crdt> ListEditor<'_, V> {
         let place = self.place_of(part[1]?.inserted?, &change.removed()?.items);
         let item = self.insert_at((place, places));
         change.renew_dot(old, item);
-        change.rename(old, item);
+        change.rename_item(old, item);
         V::take_back(&self.item(item), &change.of(part.map(value)));
         self.moved(item, part, change)
     }
 
-    /// Returns the old position of an item that the change moved, if no replica has moved it since.
+    /// Returns the old position of an item that shows, if the change moved or removed it and no replica has moved it since.
     fn return_of(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
         let (_, stored) = self.stored(item)?;
-        let inserted = |place| Return { item, place, moves: Vec::new() };
-        if let Some(place) = part[1].and_then(|removed| removed.inserted) {
-            // Another replica has kept the item, at the end of the list.
-            let place = self.place_of(place, &change.removed()?.items);
-            return self.moved(item, part, change).or(Some(inserted(place)));
+        let [added, removed, ..] = part;
+        let own = || added.into_iter().flat_map(|added| added.moves.keys());
+        if removed.is_some_and(|removed| removed.inserted.is_some()) {
+            // Another replica has kept the item.
+            return self.way_back(item, part, change);
         }
-        let (_, last) = stored.moves.keys().next_back()?;
-        let is_ours = part[0]?.moves.keys().any(|(_, dot)| dot == last);
-        let before = || self.moved(item, part, change).or_else(|| stored.inserted.map(inserted));
-        if is_ours { before() } else { None }
+        let Some(last) = stored.moves.keys().next_back() else {
+            let is_kept = own().next().is_none() && stored.inserted.is_none();
+            return if is_kept { self.moved(item, part, change) } else { None };
+        };
+        if !own().any(|(_, dot)| *dot == last.1) {
+            return None;
+        }
+        let first = || stored.inserted.map_or_else(|| self.to_end(item), |place| Return::to(item, place));
+        Some(self.moved(item, part, change).unwrap_or_else(first))
+    }
+
+    /// Returns the way of a removed item to its last place. Returns `None` if the item still has that place.
+    fn way_back(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
+        if let Some(moved) = self.moved(item, part, change) {
+            return Some(moved);
+        }
+        if let Some(place) = part[1]?.inserted {
+            return Some(Return::to(item, self.place_of(place, &change.removed()?.items)));
+        }
+        let stored = self.stored(item);
+        let has_place =
+            stored.is_some_and(|(_, stored)| stored.inserted.is_some() || !stored.moves.is_empty());
+        (!has_place).then(|| self.to_end(item))
+    }
+
+    fn to_end(&self, item: Dot) -> Return {
+        let place = self.locate([Element::at_end(item)].into_iter(), Vec::new())[0];
+        Return { is_at_end: true, ..Return::to(item, place) }
     }
 
     /// Returns the way of an item to the place of the last move that the change superseded.
     fn moved(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
         let moves = &part[1]?.moves;
         let place = self.place_of(*moves.values().next_back()?, &change.removed()?.items);
-        Some(Return { item, place, moves: moves.keys().map(|(_, dot)| *dot).collect() })
+        Some(Return { moves: moves.keys().map(|(_, dot)| *dot).collect(), ..Return::to(item, place) })
     }
 
     /// Returns a place of another list as one of this list.
@@ -107,18 +157,37 @@ impl<V: Crdt> ListEditor<'_, V> {
     }
 }
 
+/// Returns the standing of an entry. Its item is a container.
+pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Entry>, dot: Dot) -> Standing {
+    let item = list.and_then(|list| list.items.all.find(&entry.item(dot))).map(|(_, item)| item);
+    let presence = match item.filter(|item| item.shown.is_some()) {
+        None => Presence::Absent,
+        Some(item) if item.is_at_end => Presence::Loose,
+        Some(_) => Presence::Firm,
+    };
+    let inner = match &entry.0 {
+        Kind::Insertion(_) => Standing::default(),
+        Kind::Move { .. } => Standing::first(matches!(presence, Presence::Absent)),
+        Kind::Content { entry, .. } => V::standing(value(item), entry, dot),
+    };
+    inner.inside(presence)
+}
+
+/// Returns whether the change brought an item into the list: by an insertion, or by a move and content.
+fn is_created<V>(part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
+    let Some((added, list)) = part[0].zip(change.added()) else { return false };
+    added.inserted.is_some()
+        || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot)))
+}
+
 fn value<V>(item: Option<&Item<V>>) -> Option<&V> {
     item.map(|item| &item.value)
 }
 
 /// Returns the parts of a change by the ids of their items.
 fn parts<'a, V: Crdt>(change: &Change<'a, List<V>>) -> BTreeMap<Dot, Part<'a, V>> {
-    let mut parts: BTreeMap<Dot, Part<'a, V>> = BTreeMap::new();
-    for (place, list) in [change.added(), change.removed(), change.waiting()].into_iter().enumerate() {
-        for (_, id, item) in list.into_iter().flat_map(|list| list.items.all.heads()) {
-            parts.entry(*id).or_default()[place] = Some(item);
-        }
-    }
-    parts.retain(|_, [added, removed, _]| added.is_some() || removed.is_some());
-    parts
+    let lists = [change.added(), change.removed()].into_iter().flatten();
+    let ids = lists.flat_map(|list| list.items.all.heads()).map(|(_, id, _)| *id);
+    let part = |id: Dot| change.views().map(|list| Some(list?.items.all.find(&id)?.1));
+    ids.map(|id| (id, part(id))).collect()
 }

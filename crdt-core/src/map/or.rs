@@ -9,8 +9,8 @@ use core::hash::Hash;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, Frozen, Keyed, LocalDot, Look, Positioned, Renames, Reset, Rights, Tx,
-    Unknown,
+    At, Change, Characters, Crdt, Frozen, Keyed, LocalDot, Look, Positioned, Presence, Renames, Reset,
+    Rights, Standing, Tx, Unknown,
 };
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
@@ -353,6 +353,13 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         for key in values.keys() {
             V::take_back(&editor.entry(key), &values.part(|values| values.find(key).map(|(_, value)| value)));
         }
+    }
+
+    fn standing(view: Option<&Self>, (key, entry): &Self::Entry, dot: Dot) -> Standing {
+        let stored = view.and_then(|map| map.values.find(key));
+        let shows = view.zip(stored).is_some_and(|(map, (slot, _))| map.shows(slot));
+        let inner = V::standing(stored.map(|(_, value)| value), entry, dot);
+        inner.inside(if shows { Presence::Firm } else { Presence::Absent })
     }
 
     fn rename_items((_, entry): &mut Self::Entry, dot: Dot, names: &Renames) {

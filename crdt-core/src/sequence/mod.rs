@@ -13,6 +13,7 @@
 
 mod between;
 mod branches;
+mod copies;
 mod cursor;
 mod draft;
 mod order;
@@ -82,9 +83,9 @@ impl Sequence {
     /// Inserts an element at the end. The position depends only on its dot, so it is the same on every
     /// replica.
     pub(crate) fn insert_at_end(&mut self, dot: Dot) -> Spot {
-        let path = Path::new(None, Few::One(Some(Step { after: END, rank: 0, owner: OWN })));
-        let branch = self.follow(&path, Writer::elsewhere(dot.replica));
-        let spot = Spot { branch, key: dot.seq as i64 };
+        let Element { path, replica, key } = Element::at_end(dot);
+        let branch = self.follow(&path, Writer::elsewhere(replica));
+        let spot = Spot { branch, key };
         self.insert(spot, &[]);
         self.branches.release(branch);
         spot
@@ -250,6 +251,12 @@ impl Element {
         Self { path: nodes.path(spot.branch), replica: writer.id, key: spot.key }
     }
 
+    /// Returns the element that [`Sequence::insert_at_end`] makes for a dot.
+    pub(crate) fn at_end(dot: Dot) -> Self {
+        let path = Path::new(None, Few::One(Some(Step { after: END, rank: 0, owner: OWN })));
+        Self { path, replica: dot.replica, key: dot.seq as i64 }
+    }
+
     /// Returns the position of the element. Adds branches that `base` lacks to `new`.
     fn locate(&self, new: &mut Branches, base: &Branches) -> Spot {
         let branch = new.reach(base, &self.path, Writer::elsewhere(self.replica));
@@ -259,10 +266,23 @@ impl Element {
 
 impl Sequence {
     /// Returns the number of elements before this one, and whether this one still exists.
+    #[cfg(feature = "derive")]
     pub(crate) fn find(&self, element: &Element) -> (usize, bool) {
         let mut new = Branches::on(&self.branches);
         let spot = element.locate(&mut new, &self.branches);
-        let gap = self.order.find(new.nodes_on(&self.branches), spot);
+        self.find_spot(new.nodes_on(&self.branches), spot)
+    }
+
+    /// Does the same for the [copy](copies) of the element, if an undo has brought it back.
+    pub(crate) fn find_anchor(&self, element: &Element) -> (usize, bool) {
+        let mut new = Branches::on(&self.branches);
+        let spot = element.locate(&mut new, &self.branches);
+        let nodes = new.nodes_on(&self.branches);
+        self.find_spot(nodes, self.follow_copies(nodes, spot))
+    }
+
+    fn find_spot(&self, nodes: Nodes<'_>, spot: Spot) -> (usize, bool) {
+        let gap = self.order.find(nodes, spot);
         (self.order.index_of(gap), self.order.around(gap).right == Some(spot))
     }
 }

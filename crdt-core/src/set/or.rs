@@ -7,7 +7,7 @@ use core::fmt;
 use core::hash::Hash;
 
 use crate::clock::Stamp;
-use crate::view::{At, Change, Crdt, Keyed, LocalDot, Look, Reset, Tx};
+use crate::view::{At, Change, Crdt, Keyed, LocalDot, Look, Reset, Room, Tx};
 
 /// A set that contains an element if one replica inserts it while another removes it.
 ///
@@ -279,10 +279,9 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     {
         let elements = change.part(|set| Some(&set.elements));
         for element in elements.keys() {
-            let is_back =
-                elements.clear_key(self.tx, element, self.base.map(|base| &base.elements), |dot| *dot);
+            let room = elements.clear_key(self.tx, element, self.base.map(|base| &base.elements), |dot| *dot);
             let mut old = elements.removed_at(element).peekable();
-            if is_back && old.peek().is_some() {
+            if room == Room::Free && old.peek().is_some() {
                 let new = self.tx.mint();
                 self.scratch.borrow_mut().elements.add_lacking(element.clone(), new);
                 old.for_each(|old| change.renew(self.tx, *old, new.seq()));

@@ -21,7 +21,8 @@ pub enum Side {
 /// A place between two characters that stays the same while others write: for a caret, a selection or a comment.
 ///
 /// An anchor is plain data. It can be stored and sent, and means the same at every replica that has the character
-/// it stays with. If that character is removed, the anchor stays where the character was.
+/// it stays with. If that character is removed, the anchor stays where the character was. If an undo brings the
+/// character back, the anchor is at the character again.
 ///
 /// ```
 /// use crdt_core::{Doc, Replica, Side, Text};
@@ -89,7 +90,7 @@ impl Text {
     /// Returns the index at which an anchor is now.
     #[must_use]
     pub fn index_of(&self, anchor: &Anchor) -> usize {
-        anchor.resolve(self.len(), |element| self.sequence().find(element))
+        anchor.resolve(self.len(), |element| self.sequence().find_anchor(element))
     }
 }
 

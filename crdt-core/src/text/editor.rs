@@ -290,7 +290,7 @@ impl<'a> TextEditor<'a> {
     #[must_use]
     pub fn index_of(&self, anchor: &Anchor) -> usize {
         self.with(|Changes { draft, .. }| {
-            anchor.resolve(draft.len(), |element| draft.find(self.base, element))
+            anchor.resolve(draft.len(), |element| draft.find_anchor(self.base, element))
         })
     }
 

@@ -17,10 +17,8 @@ impl TextEditor<'_> {
         let (old, waiting) = (removed.sequence(), change.waiting().map_or(&EMPTY, Text::sequence));
         for stretch in self.with(|changes| changes.draft.stretches(self.base, old, waiting)) {
             let (first, is_back) = self.with(|changes| {
-                changes.add(&removed.slice(stretch.range.clone()), |draft, characters, from| {
-                    let place = (stretch.last, stretch.limit.as_slice());
-                    draft.insert_again(self.base, self.tx, place, characters.len() - from)
-                })
+                let text = removed.slice(stretch.range.clone());
+                changes.add(&text, |draft, _, _| draft.insert_copy(self.base, self.tx, &stretch))
             });
             let mut done = 0;
             for piece in old.order.pieces_in(stretch.range.start, stretch.range.end) {

@@ -1,13 +1,14 @@
 //! A change that an undo takes back.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::fmt;
 use core::hash::Hash;
 
 use super::{Ids, Keyed, LocalDot, Tx};
-use crate::dot::Dot;
+use crate::clock::{CausalContext, Stamp};
+use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 
 /// The part of a change that concerns one value. [`Crdt::take_back`](super::Crdt::take_back) gets it.
@@ -18,6 +19,8 @@ pub struct Change<'a, T> {
     removed: Option<&'a T>,
     /// The entries that further undos will bring back.
     waiting: Option<&'a T>,
+    /// The removed entries that do not come back, because another writer has removed their container.
+    withheld: Option<&'a T>,
     names: &'a Names<'a>,
 }
 
@@ -27,14 +30,29 @@ pub(crate) struct Names<'a> {
     pub(crate) added: &'a Ids,
     /// The replica ids in the view of the removed entries.
     pub(crate) removed: &'a Ids,
-    pub(crate) renamed: &'a Renames,
+    pub(crate) lineage: &'a Lineage,
+    /// The added entries that began their container.
+    pub(crate) firsts: &'a CausalContext,
+    /// The entries of others that were beside the changed ones already.
+    pub(crate) spared: &'a CausalContext,
+    /// Whether the change itself made a key or an item disappear.
+    pub(crate) has_emptied: bool,
     pub(crate) renewed: RefCell<Renewed>,
 }
 
-/// The present names of list items and increments that came back after a removal. They have new dots.
+/// The data that all steps of a log share.
+#[derive(Default)]
+pub(crate) struct Lineage {
+    /// The present names of runs of increments.
+    pub(crate) runs: Renames,
+    /// The replica ids under which the user of the log has written.
+    pub(crate) writers: BTreeSet<ReplicaId>,
+}
+
+/// The present names of list items or increments that came back after a removal. They have new dots.
 #[derive(Clone, Debug, Default)]
 pub struct Renames {
-    names: BTreeMap<Dot, Dot>,
+    pub(crate) names: BTreeMap<Dot, Dot>,
 }
 
 impl Renames {
@@ -42,10 +60,6 @@ impl Renames {
     #[must_use]
     pub fn of(&self, old: Dot) -> Dot {
         self.names.get(&old).copied().unwrap_or(old)
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.names.is_empty()
     }
 
     /// Adds pairs of an old and a new name.
@@ -63,8 +77,32 @@ impl Renames {
 pub(crate) struct Renewed {
     /// Dots of entries.
     pub(crate) entries: Vec<Renewal>,
-    /// Dots that name the items of lists and the runs of counters.
-    pub(crate) names: Vec<(Dot, Dot)>,
+    /// Dots that name the items of lists.
+    pub(crate) items: Vec<(Dot, Dot)>,
+    /// Dots that name the runs of counters.
+    pub(crate) runs: Vec<(Dot, Dot)>,
+    /// The entries of others that the undo left at the places that it changed.
+    pub(crate) spared: CausalContext,
+}
+
+/// Tells which of the removed entries of a place come back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Room {
+    /// All of them.
+    Free,
+    /// Others have written at the same time as the change. They may have replaced the old entries too.
+    Shared,
+    /// None: others have written or removed since.
+    Taken,
+}
+
+impl Room {
+    /// Returns whether an entry with this stamp comes back. `latest` returns the largest stamp of the others.
+    ///
+    /// A writer with a smaller stamp has not seen the entry, and so has not replaced it.
+    pub(crate) fn admits(self, stamp: Option<Stamp>, latest: impl FnOnce() -> Option<Stamp>) -> bool {
+        self == Self::Free || (self == Self::Shared && stamp > latest())
+    }
 }
 
 /// Entries with consecutive dots that have new ones.
@@ -86,14 +124,14 @@ impl<T> fmt::Debug for Change<'_, T> {
 }
 
 impl<'a, T> Change<'a, T> {
-    pub(crate) fn new([added, removed, waiting]: [&'a T; 3], names: &'a Names<'a>) -> Self {
-        Self { added: Some(added), removed: Some(removed), waiting: Some(waiting), names }
+    pub(crate) fn new(views: [&'a T; 4], names: &'a Names<'a>) -> Self {
+        let [added, removed, waiting, withheld] = views.map(Some);
+        Self { added, removed, waiting, withheld, names }
     }
 
     /// Returns the change of a part of the value, such as a field or the value of a key.
     pub fn part<V>(&self, part: impl Fn(&'a T) -> Option<&'a V>) -> Change<'a, V> {
-        let [added, removed, waiting] = [self.added, self.removed, self.waiting].map(|of| of.and_then(&part));
-        Change { added, removed, waiting, names: self.names }
+        self.of(self.views().map(|of| of.and_then(&part)))
     }
 
     /// Returns whether the change does not concern the value.
@@ -110,9 +148,19 @@ impl<'a, T> Change<'a, T> {
         Self { added: None, ..*self }
     }
 
-    /// Returns a change of an item that consists of these views.
-    pub(crate) fn of<V>(&self, [added, removed, waiting]: [Option<&'a V>; 3]) -> Change<'a, V> {
-        Change { added, removed, waiting, names: self.names }
+    /// Returns the change with all removed entries withheld.
+    pub(crate) fn without_removed(&self) -> Self {
+        Self { removed: None, withheld: self.removed.or(self.withheld), ..*self }
+    }
+
+    /// Returns a change of an item that consists of these [views](Self::views).
+    pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
+        Change { added, removed, waiting, withheld, names: self.names }
+    }
+
+    /// Returns the added, removed, waiting and withheld entries.
+    pub(crate) fn views(&self) -> [Option<&'a T>; 4] {
+        [self.added, self.removed, self.waiting, self.withheld]
     }
 
     pub(crate) fn added(&self) -> Option<&'a T> {
@@ -128,27 +176,61 @@ impl<'a, T> Change<'a, T> {
         self.waiting
     }
 
-    /// Supersedes the entries at one place that the change added. Returns whether the removed ones come back.
+    /// Returns the removed entries that do not come back.
+    pub(crate) fn withheld(&self) -> Option<&'a T> {
+        self.withheld
+    }
+
+    /// Returns the whole dot of an added entry.
+    pub(crate) fn added_dot(&self, dot: LocalDot) -> Dot {
+        self.names.added.dot(dot)
+    }
+
+    /// Returns whether an added entry began a counter, a list item or a JSON container.
+    pub(crate) fn is_first(&self, dot: LocalDot) -> bool {
+        self.names.firsts.contains(self.added_dot(dot))
+    }
+
+    /// Returns whether the change itself made a key or an item disappear. The entries of those that others have removed
+    /// are then withheld.
+    pub(crate) fn has_emptied(&self) -> bool {
+        self.names.has_emptied
+    }
+
+    /// Returns whether the user of the log has written under this id.
+    pub(crate) fn is_writer(&self, replica: ReplicaId) -> bool {
+        self.names.lineage.writers.contains(&replica)
+    }
+
+    /// Supersedes the entries at one place that the change added. Returns which of the removed ones come back.
     ///
-    /// They come back if no other replica has since written there or removed the added entries. `there` are
-    /// the dots at this place in the document.
+    /// `there` are the dots at this place in the document.
     pub(crate) fn clear(
         &self,
         tx: &Tx<'_>,
         added: impl Iterator<Item = LocalDot>,
         there: impl Iterator<Item = LocalDot>,
-    ) -> bool {
-        let added: Vec<Dot> = added.map(|dot| self.names.added.dot(dot)).collect();
-        let (mut is_ours, mut is_free) = (added.is_empty(), true);
+    ) -> Room {
+        let added: Vec<Dot> = added.map(|dot| self.added_dot(dot)).collect();
+        let (mut is_ours, mut others) = (false, Vec::new());
         for dot in there.filter(|dot| !tx.is_superseded(*dot)) {
             if added.contains(&tx.ids().dot(dot)) {
                 tx.supersede(dot);
                 is_ours = true;
             } else {
-                is_free = false;
+                others.push(tx.ids().dot(dot));
             }
         }
-        is_ours && is_free
+        let is_free = others.iter().all(|dot| self.names.spared.contains(*dot));
+        let room = match (is_ours, is_free) {
+            (true, false) => Room::Shared,
+            (_, true) if is_ours || added.is_empty() => Room::Free,
+            _ => return Room::Taken,
+        };
+        for dot in others {
+            self.names.renewed.borrow_mut().spared.insert(dot);
+        }
+        room
     }
 
     /// Records that a removed entry has a new dot.
@@ -166,14 +248,19 @@ impl<'a, T> Change<'a, T> {
         self.names.renewed.borrow_mut().entries.push(run);
     }
 
-    /// Records that an item of a list, or a run of a counter, has a new name.
-    pub(crate) fn rename(&self, old: Dot, new: Dot) {
-        self.names.renewed.borrow_mut().names.push((old, new));
+    /// Records that an item of a list has a new id.
+    pub(crate) fn rename_item(&self, old: Dot, new: Dot) {
+        self.names.renewed.borrow_mut().items.push((old, new));
+    }
+
+    /// Records that a run of a counter has a new name.
+    pub(crate) fn rename_run(&self, old: Dot, new: Dot) {
+        self.names.renewed.borrow_mut().runs.push((old, new));
     }
 
     /// Returns the present name of a run of increments.
     pub(crate) fn name(&self, old: Dot) -> Dot {
-        self.names.renamed.of(old)
+        self.names.lineage.runs.of(old)
     }
 }
 
@@ -198,7 +285,7 @@ impl<'a, K: Hash + Eq, P> Change<'a, Keyed<K, P>> {
         key: &K,
         there: Option<&Keyed<K, P>>,
         dot: impl Fn(&P) -> LocalDot,
-    ) -> bool {
+    ) -> Room {
         let added =
             self.added.into_iter().flat_map(|added| added.chain_of(key)).map(|(_, payload)| dot(payload));
         let there = there.into_iter().flat_map(|there| there.chain_of(key)).map(|(_, payload)| dot(payload));

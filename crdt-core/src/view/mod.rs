@@ -22,13 +22,14 @@ mod rights;
 pub(crate) mod runs;
 mod siblings;
 mod slab;
+mod standing;
 mod table;
 mod through;
 mod tx;
 mod unknown;
 
 pub use change::{Change, Renames};
-pub(crate) use change::{Names, Renewal, Renewed};
+pub(crate) use change::{Lineage, Names, Renewal, Renewed, Room};
 pub use frozen::Frozen;
 pub use ids::{Ids, LocalDot};
 pub(crate) use kept::Kept;
@@ -36,6 +37,8 @@ pub use keyed::Keyed;
 pub use place::{Order, Place, PlaceEditor, PlaceScratch};
 pub use rights::Rights;
 pub use runs::{Characters, Positioned};
+pub(crate) use standing::Presence;
+pub use standing::Standing;
 pub(crate) use through::{take_back_through, view_through};
 pub use tx::Tx;
 pub(crate) use unknown::Unknown;
@@ -76,7 +79,8 @@ use crate::dot::{Dot, ReplicaId};
 /// whose replicas transfer rights to each other.
 ///
 /// # Optional: undo
-/// [`take_back`](Crdt::take_back) takes back a change, and [`rename_items`](Crdt::rename_items) supports it.
+/// [`take_back`](Crdt::take_back) takes back a change. [`standing`](Crdt::standing) and
+/// [`rename_items`](Crdt::rename_items) support it.
 ///
 /// # Optional: inspection
 /// [`heap_bytes`](Crdt::heap_bytes), [`contest`](Crdt::contest) and [`tombstones`](Crdt::tombstones) support
@@ -289,6 +293,13 @@ pub trait Crdt: Default + 'static {
     /// A type that consists of others calls their methods with the [parts](Change::part) of the change.
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
         let _ = (editor, change);
+    }
+
+    /// Returns which keys and items on the path of an entry are in a view. The entry itself need not be there. A type
+    /// with nested values returns the result of their methods. `dot` is the dot of the entry.
+    fn standing(view: Option<&Self>, entry: &Self::Entry, dot: Dot) -> Standing {
+        let _ = (view, entry, dot);
+        Standing::default()
     }
 
     /// Replaces the ids of list items in an entry by the ids that they got when an undo brought them back. A type

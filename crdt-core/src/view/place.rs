@@ -219,15 +219,15 @@ impl<E, O> PlaceEditor<'_, E, O> {
     }
 }
 
-impl<E: Clone, O> PlaceEditor<'_, E, O> {
+impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
     /// Removes the entries that the change wrote. The replaced entries come back with their old stamps.
     fn take_back(&self, change: &Change<'_, Place<E, O>>) {
         let added = change.added().into_iter().flat_map(Place::dots);
-        if !change.clear(self.tx, added, self.base.into_iter().flat_map(Place::dots)) {
-            return;
-        }
+        let room = change.clear(self.tx, added, self.base.into_iter().flat_map(Place::dots));
+        let latest = || self.fold_seen(None, |latest, (_, entry)| O::stamp(entry).max(latest));
+        let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
         // The first one gets the largest dot, so that they keep their order.
-        for (old, entry) in change.removed().into_iter().flat_map(|place| place.siblings.iter().rev()) {
+        for (old, entry) in removed.filter(|(_, entry)| room.admits(O::stamp(entry), latest)) {
             let new = self.tx.mint();
             change.renew(self.tx, *old, new.seq());
             self.scratch.entries.borrow_mut().insert(0, (new, entry.clone()));

@@ -1,7 +1,10 @@
-//! Undo and redo: examples for each type, and random histories of one writer and of two.
+//! Undo and redo: examples for each type, and random histories of one writer and of several.
 
 mod alone;
+mod cost;
 mod examples;
+mod merged;
+mod several;
 mod together;
 
 use crdt_core::{
@@ -45,6 +48,19 @@ struct Card {
 
 fn replica(id: u128) -> Replica {
     Replica::new(ReplicaId::from_u128(id))
+}
+
+/// Returns a replica whose clock stands at this time.
+fn replica_at(id: u128, millis: u64) -> Replica {
+    struct Fixed(u64);
+
+    impl crdt_core::clock::Clock for Fixed {
+        fn now_millis(&mut self) -> u64 {
+            self.0
+        }
+    }
+
+    Replica::with_clock(ReplicaId::from_u128(id), Fixed(millis))
 }
 
 /// Numbers that look random, the same in each run.

@@ -375,10 +375,10 @@ impl Draft {
         if spot.branch == BASE { base.order.at(spot.key as usize) } else { spot }
     }
 
-    /// Returns how many elements are before one that may have been removed, and whether it is there.
-    pub(crate) fn find(&mut self, base: &Sequence, element: &Element) -> (usize, bool) {
+    /// Works like [`Sequence::find_anchor`], with the changes so far.
+    pub(crate) fn find_anchor(&mut self, base: &Sequence, element: &Element) -> (usize, bool) {
         let spot = element.locate(&mut self.branches, &base.branches);
-        self.find_spot(base, spot)
+        self.find_spot(base, base.follow_copies(self.nodes(base), spot))
     }
 
     /// Returns the number among the new elements of the one whose dot has this number.

@@ -4,50 +4,97 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::{BASE, Draft, Seen};
-use crate::sequence::between::{Insertion, New};
-use crate::sequence::branches::{Nodes, Piece, Side, Spot};
+use crate::sequence::between::{Insertion, New, Target};
+use crate::sequence::branches::{Link, Nodes, Piece, Side, Spot};
+use crate::sequence::copies::{DEEPEST, MARK};
 use crate::sequence::order::Around;
 use crate::sequence::path::tag_of;
 use crate::sequence::{Element, Sequence};
 use crate::sort;
 use crate::view::Tx;
 
-/// Removed elements with nothing else between them.
+/// Removed elements with nothing else between them. They are one piece, unless they are too deep for a copy.
 pub(crate) struct Stretch {
     /// Their indices in the sequence of removed elements.
     pub(crate) range: Range<usize>,
-    pub(crate) last: Spot,
-    /// The next element that a further undo will bring back.
-    pub(crate) limit: Option<Spot>,
+    last: Spot,
+    /// The next element that this undo or a further one will bring back.
+    limit: Option<Spot>,
     /// The number of present elements before them.
     index: usize,
 }
 
 /// The draft is ready for use in all these methods.
 impl Draft {
-    /// Inserts new elements in place of removed ones, of which `last` is the last one. They come before all
-    /// positions in `old` that are after it.
+    /// Inserts a new element in place of the removed one at `last`. It comes before all positions in `old` that are
+    /// after that one.
     pub(crate) fn insert_again(
         &mut self,
         base: &Sequence,
         tx: &Tx<'_>,
         (last, old): (Spot, &[Spot]),
+    ) -> (u64, bool) {
+        let nodes = self.nodes(base);
+        let limit = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
+        self.insert_behind(base, tx, (last, limit), 1, false)
+    }
+
+    /// Inserts the [copy](crate::sequence::copies) of removed characters.
+    pub(crate) fn insert_copy(&mut self, base: &Sequence, tx: &Tx<'_>, stretch: &Stretch) -> (u64, bool) {
+        let is_piece = self.nodes(base).depth(stretch.last.branch) < DEEPEST;
+        self.insert_behind(base, tx, (stretch.last, stretch.limit), stretch.range.len(), is_piece)
+    }
+
+    fn insert_behind(
+        &mut self,
+        base: &Sequence,
+        tx: &Tx<'_>,
+        (last, limit): (Spot, Option<Spot>),
         len: usize,
+        is_copy: bool,
     ) -> (u64, bool) {
         let seq = tx.mint_run(len as u64);
         let gap = self.order().gap(self.find_spot(base, last).0);
         let right = self.resolve(base, self.order().around(gap)).right;
         let nodes = self.nodes(base);
-        let next = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
-        let right = right.into_iter().chain(next).min_by(|one, two| nodes.compare(*one, *two));
+        let right = right.into_iter().chain(limit).min_by(|one, two| nodes.compare(*one, *two));
         let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        let target = nodes.between(Around { left: Some(last), right }, || None, new, Insertion::Restored);
+        let copy = if is_copy { self.copy_between(base, (last, right), new) } else { None };
+        let around = Around { left: Some(last), right };
+        let target =
+            copy.unwrap_or_else(|| self.nodes(base).between(around, || None, new, Insertion::Restored));
         let piece = self.piece_at(base, tx, target, new);
         if let Seen::Parts(order) = &mut self.seen {
             order.insert(gap, piece, &[]);
         }
         self.cursor = None;
         (seq, piece.key < 0)
+    }
+
+    /// Returns the branch for the copy of a piece that ends at `last`, if there is one before `right`.
+    fn copy_between(
+        &mut self,
+        base: &Sequence,
+        (last, right): (Spot, Option<Spot>),
+        new: New,
+    ) -> Option<Target> {
+        let rank = i32::try_from(new.len).ok()?;
+        let copy_on = |parent| Link { parent, after: new.seq + new.len - 1, rank, owner: new.owner };
+        let nodes = self.nodes(base);
+        // A whole copy comes back beside itself. Undo and redo in turn would otherwise deepen the path each time.
+        let whole =
+            nodes.copy_steps(last.branch).filter(|(_, old)| (old.after, old.rank) == (last.key, rank));
+        let mark = Link { parent: nodes.main(last.branch), after: last.key, rank: MARK, owner: new.owner };
+        let mark = match base.branches.find_for_edit(mark, None) {
+            Some(branch) => branch,
+            None => self.branches.intern(Some(&base.branches), mark, None),
+        };
+        let nodes = self.nodes(base);
+        let beside =
+            whole.map(|(_, old)| copy_on(old.parent)).filter(|link| !nodes.is_link_before(*link, last));
+        let mut links = beside.into_iter().chain([copy_on(mark)]);
+        let link = links.find(|link| right.is_none_or(|right| nodes.is_link_before(*link, right)))?;
+        Some(Target { link, key: new.seq })
     }
 
     /// Finds the positions of elements that may have been removed.
@@ -109,11 +156,22 @@ impl Draft {
                 let len = others.map(|other| before(nodes, other, &rest)).min().unwrap_or(rest.len);
                 let (from, last) =
                     (stretches.last().map_or(0, |stretch| stretch.range.end), rest.at(len - 1));
+                let is_deep = |spot: Spot| nodes.depth(spot.branch) >= DEEPEST;
+                let goes_on = |end: Spot| {
+                    Spot { key: end.key + 1, ..end } == rest.at(0) || is_deep(end) && is_deep(last)
+                };
                 match stretches.last_mut() {
-                    Some(stretch) if (stretch.index, stretch.limit) == (index, limit) => {
+                    Some(stretch)
+                        if (stretch.index, stretch.limit) == (index, limit) && goes_on(stretch.last) =>
+                    {
                         (stretch.range.end, stretch.last) = (from + len as usize, last);
                     }
-                    _ => stretches.push(Stretch { range: from..from + len as usize, last, limit, index }),
+                    before => {
+                        if let Some(before) = before.filter(|before| before.limit == limit) {
+                            before.limit = Some(rest.at(0));
+                        }
+                        stretches.push(Stretch { range: from..from + len as usize, last, limit, index });
+                    }
                 }
                 rest = rest.from(len);
             }

@@ -265,7 +265,7 @@ impl<T: Replicated> Node<T> {
         Ok(loaded.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
     }
 
-    fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
+    pub(super) fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
         let _inside = Inside::enter(self.loaded())?;
         self.loaded().visited();
         self.loaded().await_engine();

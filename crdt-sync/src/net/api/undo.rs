@@ -25,6 +25,7 @@ impl<T: Replicated> Node<T> {
     /// node.update_undoable(&mut undo, |note| note.push_str("hello"))?;
     /// assert!(node.undo(&mut undo)?.is_some());
     /// assert!(node.read(|note| note.is_empty())?);
+    /// assert!(node.would_redo(&undo)? && !node.would_undo(&undo)?);
     /// node.redo(&mut undo)?;
     /// assert_eq!(node.read(|note| note.to_string())?, "hello");
     /// # Ok(())
@@ -56,5 +57,21 @@ impl<T: Replicated> Node<T> {
     /// As [`update`](Node::update). The change can then be made again later.
     pub fn redo(&self, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, NodeError> {
         self.write(|engine, now| engine.redo(now, log))?.map_err(NodeError::Update)
+    }
+
+    /// Returns whether [`undo`](Node::undo) would change the document now: see [`UndoLog::would_undo`].
+    ///
+    /// # Errors
+    /// As [`read`](Node::read).
+    pub fn would_undo(&self, log: &UndoLog<T>) -> Result<bool, NodeError> {
+        self.engine(|engine| log.would_undo(engine.doc(), engine.undo_writer()))
+    }
+
+    /// Returns whether [`redo`](Node::redo) would change the document now: see [`UndoLog::would_redo`].
+    ///
+    /// # Errors
+    /// As [`read`](Node::read).
+    pub fn would_redo(&self, log: &UndoLog<T>) -> Result<bool, NodeError> {
+        self.engine(|engine| log.would_redo(engine.doc(), engine.undo_writer()))
     }
 }

@@ -41,4 +41,16 @@ impl<T: Wire> Engine<T> {
     pub fn redo(&mut self, now: Now, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, UpdateError> {
         self.machine.redo(now, log)
     }
+
+    /// Returns whether [`undo`](Self::undo) would change the document now: see [`UndoLog::would_undo`].
+    #[must_use]
+    pub fn would_undo(&self, log: &UndoLog<T>) -> bool {
+        log.would_undo(self.doc(), self.machine.undo_writer())
+    }
+
+    /// Returns whether [`redo`](Self::redo) would change the document now: see [`UndoLog::would_redo`].
+    #[must_use]
+    pub fn would_redo(&self, log: &UndoLog<T>) -> bool {
+        log.would_redo(self.doc(), self.machine.undo_writer())
+    }
 }

@@ -1,7 +1,7 @@
 //! Writes that the user can undo.
 
 use crdt_core::codec::Wire;
-use crdt_core::{Dot, UndoLog, UndoStep};
+use crdt_core::{Dot, ReplicaId, UndoLog, UndoStep};
 
 use super::Machine;
 use crate::proto::document::Typed;
@@ -29,7 +29,7 @@ impl<T: Wire> Machine<Typed<T>> {
         log: &mut UndoLog<T>,
     ) -> Result<Option<Written<()>>, UpdateError> {
         let mut update = None;
-        let is_done = log.undo_by(|edit| self.write_again(now, edit, &mut update))?;
+        let is_done = log.undo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
         Ok(is_done.then(|| Written::new((), self.any().token(), update)))
     }
 
@@ -39,8 +39,13 @@ impl<T: Wire> Machine<Typed<T>> {
         log: &mut UndoLog<T>,
     ) -> Result<Option<Written<()>>, UpdateError> {
         let mut update = None;
-        let is_done = log.redo_by(|edit| self.write_again(now, edit, &mut update))?;
+        let is_done = log.redo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
         Ok(is_done.then(|| Written::new((), self.any().token(), update)))
+    }
+
+    /// Returns the id that an undo would use. Before the first write, the node holds no rights under any id.
+    pub(crate) fn undo_writer(&self) -> ReplicaId {
+        self.any().state.replica().unwrap_or(ReplicaId::from_u128(0))
     }
 
     fn write_again(
@@ -67,7 +72,9 @@ impl<T: Wire> Machine<Typed<T>> {
             edit(editor);
             true
         });
-        let step = doc.staged_step();
-        Ok((step, self.any_mut().finish_edit(drawn, is_undo, now)?))
+        let mut step = doc.staged_step();
+        let update = self.any_mut().finish_edit(drawn, is_undo, now)?;
+        step.observe(self.doc());
+        Ok((step, update))
     }
 }

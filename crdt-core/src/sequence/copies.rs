@@ -1,0 +1,80 @@
+//! Characters that an undo brings back, and the way of an anchor to them.
+//!
+//! The *copy* of a piece has new dots, and so new keys. Its path names the old keys in two steps:
+//!
+//! 1. A branch without elements stands after the last old key, with the rank [`MARK`].
+//! 2. The branch of the copy stands on that one. It stands after its own last key, and its rank is its length.
+//!
+//! These are ordinary steps, so the order of positions needs no rule for them.
+
+use super::Sequence;
+use super::branches::{Link, Nodes, ROOT, Spot};
+
+/// The rank of the first step. It is the lowest rank, so a copy stands directly behind the old piece (I41).
+pub(super) const MARK: i32 = i32::MIN;
+/// A piece at this depth comes back without the two steps, so that paths stay short. Its anchors do not follow.
+pub(super) const DEEPEST: u32 = 64;
+/// An anchor looks for a copy among this many pieces behind it. Concurrent insertions can stand between.
+const NEAR: usize = 32;
+
+impl Nodes<'_> {
+    /// Returns the two steps to a branch, if it is that of a copy.
+    pub(super) fn copy_steps(&self, branch: u32) -> Option<(Link, Link)> {
+        let copy = self.link(branch);
+        let mark = self.link(copy.parent);
+        (mark.rank == MARK && mark.parent != ROOT && copy.rank > 0).then_some((mark, copy))
+    }
+
+    /// Returns whether all elements of a branch that does not exist yet come before a position.
+    pub(super) fn is_link_before(&self, link: Link, spot: Spot) -> bool {
+        let branch = self.main(spot.branch);
+        match self.step(branch, link.parent) {
+            Some(step) => Self::compare_links(link, self.link(step)).is_lt(),
+            None if branch == link.parent => link.after < spot.key,
+            None => self.compare(Spot { branch: link.parent, key: link.after }, spot).is_lt(),
+        }
+    }
+
+    /// Returns the position of which this one is a copy.
+    fn original(&self, spot: Spot) -> Option<Spot> {
+        let (mark, copy) = self.copy_steps(spot.branch)?;
+        Some(Spot { branch: mark.parent, key: shift(spot.key, copy.after, mark.after, copy.rank)? })
+    }
+
+    /// Returns the copy of a position, if one is on the path to this branch.
+    fn copy_toward(&self, spot: Spot, toward: u32) -> Option<Spot> {
+        let toward = self.main(toward);
+        let branch = self.step(toward, self.step(toward, self.main(spot.branch))?)?;
+        let (mark, copy) = self.copy_steps(branch)?;
+        Some(Spot { branch, key: shift(spot.key, mark.after, copy.after, copy.rank)? })
+    }
+}
+
+/// Converts a key among the `len` keys up to `from` into the same one up to `to`.
+fn shift(key: i64, from: i64, to: i64, len: i32) -> Option<i64> {
+    let distance = from.checked_sub(key).filter(|distance| (0..i64::from(len)).contains(distance))?;
+    to.checked_sub(distance)
+}
+
+impl Sequence {
+    /// Returns the last copy of a removed element. Returns the position itself if the element is there or has no copy.
+    pub(super) fn follow_copies(&self, nodes: Nodes<'_>, mut spot: Spot) -> Spot {
+        loop {
+            let gap = self.order.find(nodes, spot);
+            if self.order.around(gap).right == Some(spot) {
+                return spot;
+            }
+            // A whole copy comes back beside itself, as another copy of its original.
+            let sources = [Some(spot), nodes.original(spot)];
+            let copy = self.order.pieces_from(gap).take(NEAR).find_map(|piece| {
+                let mut copies =
+                    sources.iter().filter_map(|source| nodes.copy_toward((*source)?, piece.branch));
+                copies.find(|copy| nodes.compare(spot, *copy).is_lt())
+            });
+            match copy {
+                Some(copy) => spot = copy,
+                None => return spot,
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The state of the containers around an entry, for an undo.
+
+/// Tells how many of the containers around an entry are in a view. [`Crdt::standing`](super::Crdt::standing) returns it.
+///
+/// An undo compares it with the standing directly after its change. If a container has gone since, another writer has
+/// removed it, and the entry does not come back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// The number of containers that show, from the outermost one on.
+    pub(crate) shown: u8,
+    /// The number of these before the first [loose](Presence::Loose) one.
+    pub(crate) firm: u8,
+    /// Whether a container does not show.
+    pub(crate) is_cut: bool,
+    /// Whether the entry would begin a counter, a list item or a JSON container that has no content yet.
+    pub(crate) is_first: bool,
+}
+
+/// The state of one container.
+#[derive(Clone, Copy)]
+pub(crate) enum Presence {
+    Absent,
+    /// It was removed, and shows only because of a concurrent edit.
+    Loose,
+    Firm,
+}
+
+impl Standing {
+    /// Returns the standing of an entry without a container.
+    pub(crate) fn first(is_first: bool) -> Self {
+        Self { is_first, ..Self::default() }
+    }
+
+    /// Adds a container on the outside.
+    pub(crate) fn inside(self, container: Presence) -> Self {
+        let (shown, firm) = (self.shown.saturating_add(1), self.firm.saturating_add(1));
+        match container {
+            Presence::Absent => Self { shown: 0, firm: 0, is_cut: true, ..self },
+            Presence::Loose => Self { shown, firm: 0, ..self },
+            Presence::Firm => Self { shown, firm, ..self },
+        }
+    }
+
+    /// Returns whether a container was removed since an earlier standing.
+    pub(crate) fn is_below(self, earlier: Self) -> bool {
+        self.shown < earlier.shown || self.firm < earlier.firm
+    }
+
+    /// Returns the standing with the containers that both have.
+    pub(crate) fn least(self, other: Self) -> Self {
+        let (shown, firm) = (self.shown.min(other.shown), self.firm.min(other.firm));
+        Self { shown, firm, is_cut: self.is_cut || other.is_cut, ..self }
+    }
+}

@@ -1,0 +1,330 @@
+//! Random histories of three writers who all undo. The oracles use only the values that the documents show.
+#![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
+
+use std::collections::BTreeSet;
+
+use crdt_core::codec::Limits;
+use crdt_core::json::{Error, Kind, Value};
+use crdt_core::{
+    Anchor, Crdt, Delta, Doc, Json, JsonEditor, List, ListEditor, LwwRegister, OrMap, PnCounter, Replica,
+    Side, Text, TextEditor, UndoLog,
+};
+use serde::Serialize;
+
+use super::{Dice, replica_at};
+
+const WRITERS: usize = 3;
+
+#[derive(Crdt, Serialize)]
+struct Board {
+    text: Text,
+    notes: List<Note>,
+    by_name: OrMap<char, Note>,
+    json: Json,
+}
+
+#[derive(Crdt, Serialize)]
+struct Note {
+    title: LwwRegister<char>,
+    body: Text,
+    votes: PnCounter,
+    tags: List<LwwRegister<char>>,
+}
+
+/// Makes random edits. Each written character is new, and its number tells its writer.
+struct Pen {
+    dice: Dice,
+    writer: usize,
+    written: usize,
+}
+
+impl Pen {
+    fn mark(&mut self) -> char {
+        self.written += 1;
+        char::from_u32((WRITERS * (7000 + self.written) + self.writer) as u32).unwrap()
+    }
+
+    fn edit(&mut self, board: &BoardEditor<'_>, part: u64) {
+        match part % 4 {
+            0 => self.text(&board.text),
+            1 => self.list(&board.notes, |pen, note| pen.note(&note)),
+            2 => self.map(board),
+            _ => self.json(board.json, 0).unwrap(),
+        }
+    }
+
+    fn text(&mut self, text: &TextEditor<'_>) {
+        let at = self.dice.below(text.len() + 1);
+        let to = text.len().min(at + self.dice.below(2) * self.dice.below(8));
+        let word: String = (0..self.dice.below(4)).map(|_| self.mark()).collect();
+        text.replace(at..to, &word);
+    }
+
+    fn list<'a, V: crdt_core::view::Reset>(
+        &mut self,
+        list: &ListEditor<'a, V>,
+        edit: fn(&mut Self, V::Editor<'a>),
+    ) {
+        let len = list.len();
+        match self.dice.below(if len == 0 { 1 } else { 6 }) {
+            0 => {
+                let item = list.insert(self.dice.below(len + 1));
+                edit(self, item);
+            }
+            1 => list.remove(self.dice.below(len)),
+            2 => list.move_to(self.dice.below(len), self.dice.below(len)),
+            _ => {
+                let item = list.entry(self.dice.below(len));
+                edit(self, item);
+            }
+        }
+    }
+
+    fn note(&mut self, note: &NoteEditor<'_>) {
+        match self.dice.below(8) {
+            0 | 1 => note.title.set(self.mark()),
+            2 => note.title.clear(),
+            3 | 4 => self.text(&note.body),
+            5 => note.votes.add(1 + self.dice.below(3) as u64),
+            _ => self.list(&note.tags, |pen, tag| tag.set(pen.mark())),
+        }
+    }
+
+    fn map(&mut self, board: &BoardEditor<'_>) {
+        let mut keys = board.by_name.keys();
+        keys.sort_unstable();
+        let key = keys.get(self.dice.below(keys.len().max(2))).copied().unwrap_or_else(|| self.mark());
+        if self.dice.below(5) == 0 {
+            board.by_name.remove(&key);
+        } else {
+            self.note(&board.by_name.entry(&key));
+        }
+    }
+
+    fn json(&mut self, node: JsonEditor<'_>, depth: usize) -> Result<(), Error> {
+        if depth > 0 && self.dice.below(6) == 0 {
+            node.clear();
+        }
+        let kinds = [Kind::Map, Kind::List, Kind::Text, Kind::Counter, Kind::Value];
+        let fresh = kinds[[0, self.dice.below(5), 2 + self.dice.below(3)][depth.min(2)]];
+        let (size, turn) = (node.size(), self.dice.below(6));
+        let at = self.dice.below(size.max(1));
+        match node.kind().unwrap_or(fresh) {
+            Kind::Map => {
+                let Value::Map(map) = node.value() else { return self.json(node.entry("a")?, depth + 1) };
+                let key =
+                    map.into_keys().nth(at).filter(|_| turn > 0).unwrap_or_else(|| self.mark().to_string());
+                if turn == 1 && size > 0 {
+                    _ = node.remove(&key)
+                } else {
+                    self.json(node.entry(&key)?, depth + 1)?
+                }
+            }
+            Kind::List if turn == 0 || size == 0 => self.json(node.insert(at)?, depth + 1)?,
+            Kind::List if turn == 1 => node.remove_item(at)?,
+            Kind::List if turn == 2 => node.move_item(at, self.dice.below(size))?,
+            Kind::List => self.json(node.item(at)?, depth + 1)?,
+            Kind::Text => self.text(&node.text()?),
+            Kind::Counter => node.add(1 + turn as i64)?,
+            _ => node.set(self.mark().to_string())?,
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct User {
+    doc: Doc<Board>,
+    log: UndoLog<Board>,
+    /// The containers that this copy has ever shown.
+    known: BTreeSet<String>,
+    /// The containers that an own change or undo has made disappear.
+    removed: BTreeSet<String>,
+}
+
+/// The visible data of a document.
+struct Screen {
+    value: serde_json::Value,
+    /// The keys of all maps, and the ids of the notes in the list.
+    containers: BTreeSet<String>,
+    /// The characters of all values.
+    marks: BTreeSet<char>,
+}
+
+impl Screen {
+    fn of(board: &Board) -> Self {
+        let value = serde_json::to_value(board).unwrap();
+        let containers = board.notes.ids().map(|id| id.to_string()).collect();
+        let mut screen = Self { value: value.clone(), containers, marks: BTreeSet::new() };
+        screen.read(&value);
+        screen
+    }
+
+    fn read(&mut self, value: &serde_json::Value) {
+        match value {
+            serde_json::Value::String(text) => self.marks.extend(text.chars()),
+            serde_json::Value::Array(items) => items.iter().for_each(|item| self.read(item)),
+            serde_json::Value::Object(map) => {
+                self.containers.extend(map.keys().filter(|key| !key.is_ascii()).cloned());
+                map.values().for_each(|value| self.read(value));
+            }
+            _ => {}
+        }
+    }
+}
+
+struct History {
+    seed: u64,
+    pen: Pen,
+    users: [User; WRITERS],
+    replicas: [Replica; WRITERS],
+    /// The steps so far, which a failed test prints.
+    story: Vec<String>,
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("seed {}\n{}", self.seed, self.story.join("\n"));
+        }
+    }
+}
+
+impl History {
+    /// Runs a history, and calls `check` now and then with a random writer.
+    fn run(seed: u64, check: fn(&mut Self)) {
+        let pen = Pen { dice: Dice(seed), writer: 0, written: 0 };
+        let replicas = [1, 2, 3].map(|id| replica_at(id, 1000));
+        let mut history = Self { seed, pen, users: Default::default(), replicas, story: Vec::new() };
+        for turn in 0..120 {
+            let writer = history.pen.dice.below(WRITERS);
+            history.pen.writer = writer;
+            match history.pen.dice.below(20) {
+                0..=7 => history.edit(),
+                8..=12 => history.pull(),
+                13 => _ = history.undo(),
+                14 => _ = history.redo(),
+                15 => history.restart(turn),
+                _ => check(&mut history),
+            }
+        }
+    }
+
+    fn edit(&mut self) {
+        let part = self.seed;
+        self.write("edit", |log, doc, me, pen| {
+            Some(log.update(doc, me, |board| (0..=pen.dice.below(2)).for_each(|_| pen.edit(&board, part))))
+        });
+    }
+
+    fn undo(&mut self) -> bool {
+        self.write("undo", |log, doc, me, _| log.undo(doc, me))
+    }
+
+    fn redo(&mut self) -> bool {
+        self.write("redo", |log, doc, me, _| log.redo(doc, me))
+    }
+
+    /// Makes an own change. Returns whether it wrote something.
+    fn write(
+        &mut self,
+        name: &str,
+        write: impl FnOnce(&mut UndoLog<Board>, &mut Doc<Board>, &mut Replica, &mut Pen) -> Option<Delta<Board>>,
+    ) -> bool {
+        let before = self.screen().containers;
+        let (user, me) = (&mut self.users[self.pen.writer], &mut self.replicas[self.pen.writer]);
+        let has_written = write(&mut user.log, &mut user.doc, me, &mut self.pen).is_some();
+        let after = Screen::of(&user.doc);
+        self.story.push(format!("{} {name}: {}", self.pen.writer, after.value));
+        user.removed.extend(before.difference(&after.containers).cloned());
+        user.known.extend(before);
+        has_written
+    }
+
+    fn pull(&mut self) {
+        let (to, from) = (self.pen.writer, (self.pen.writer + 1 + self.pen.dice.below(2)) % WRITERS);
+        let bytes = self.users[from].doc.difference(&self.users[to].doc).encode().unwrap();
+        self.users[to].known.extend(Screen::of(&self.users[to].doc).containers);
+        self.users[to].doc.merge(Delta::decode(&bytes, &Limits::default()).unwrap());
+        self.story.push(format!("{to} pulls from {from}: {}", self.screen().value));
+    }
+
+    /// Loads the document and the log from bytes, and takes a new replica id.
+    fn restart(&mut self, turn: u64) {
+        let user = &mut self.users[self.pen.writer];
+        let saved = rmp_serde::to_vec(&(&user.doc, &user.log)).unwrap();
+        (user.doc, user.log) = rmp_serde::from_slice(&saved).unwrap();
+        self.replicas[self.pen.writer] = replica_at(u128::from(10 + turn), 1000 + turn);
+    }
+
+    fn screen(&self) -> Screen {
+        Screen::of(&self.users[self.pen.writer].doc)
+    }
+
+    fn text(&self) -> &Text {
+        &self.users[self.pen.writer].doc.text
+    }
+}
+
+/// Returns the values at places with a conflict. An undo of the winner may show the other value there.
+fn contested(node: &Json) -> String {
+    if !node.others().is_empty() {
+        return serde_json::to_string(node).unwrap();
+    }
+    let values = node.keys().filter_map(|key| node.get(key));
+    values.chain((0..node.size()).filter_map(|at| node.item(at))).map(contested).collect()
+}
+
+fn histories(check: fn(&mut History)) {
+    (0..crate::size::scaled(100)).for_each(|seed| History::run(seed, check));
+}
+
+#[test]
+fn undos_directly_after_own_changes_lead_back_through_all_values_in_any_state() {
+    histories(|history| {
+        let seed = history.seed;
+        let sides = (0..=history.text().len()).flat_map(|at| [(at, Side::Before), (at, Side::After)]);
+        let anchors: Vec<(usize, Anchor)> =
+            sides.map(|(at, side)| (at, history.text().anchor(at, side))).collect();
+        let mut values = vec![history.screen().value];
+        for _ in 0..=history.pen.dice.below(3) {
+            history.edit();
+            // An undo may skip a change that nobody can see.
+            if values.last() == Some(&history.screen().value) {
+                return;
+            }
+            values.push(history.screen().value);
+        }
+        for pair in values.windows(2).rev() {
+            assert!(history.undo(), "seed {seed}");
+            assert_eq!(history.screen().value, pair[0], "seed {seed}, undo from {}", pair[1]);
+        }
+        assert!(anchors.iter().all(|(at, anchor)| history.text().index_of(anchor) == *at), "seed {seed}");
+        for pair in values.windows(2) {
+            assert!(history.redo(), "seed {seed}");
+            assert_eq!(history.screen().value, pair[1], "seed {seed}, redo from {}", pair[0]);
+        }
+    });
+}
+
+#[test]
+fn an_undo_hides_nothing_of_others_and_revives_nothing_that_others_removed() {
+    histories(|history| {
+        let (seed, writer, before) = (history.seed, history.pen.writer, history.screen());
+        let user = &history.users[writer];
+        let contested = contested(&user.doc.json);
+        let would_undo = user.log.would_undo(&user.doc, history.replicas[writer].id());
+        assert_eq!(history.undo(), would_undo, "seed {seed}");
+        let (after, user) = (history.screen(), &history.users[writer]);
+        let story = || format!("seed {seed}, writer {writer}: {}, then {}", before.value, after.value);
+        let mut gone = before.marks.difference(&after.marks).filter(|mark| !contested.contains(**mark));
+        assert_eq!(gone.find(|mark| **mark as usize % WRITERS != writer), None, "{}", story());
+        let mut back = after.containers.difference(&before.containers);
+        assert_eq!(
+            back.find(|name| user.known.contains(*name) && !user.removed.contains(*name)),
+            None,
+            "{}",
+            story()
+        );
+    });
+}
