@@ -77,6 +77,11 @@ pub struct NetConfig {
     /// tokio's `block_in_place`. One large change then does not stall other documents. Leave it off if you call the node
     /// inside a `LocalSet`, where tokio panics at that call. It has no effect on a runtime with one thread. Default `false`.
     pub block_in_place: bool,
+
+    /// How long a host keeps the tombstone of a [deleted](crate::Host::delete) document, from 1 s. It stays longer while a
+    /// member is away, or while the name has a new document. A guest or a backup that is older can no longer be checked
+    /// against it. Default 30 days.
+    pub keep_tombstones: Duration,
 }
 
 impl Default for NetConfig {
@@ -94,6 +99,7 @@ impl Default for NetConfig {
             awake_bytes: 1 << 30,
             drain_timeout: Duration::from_secs(2),
             block_in_place: false,
+            keep_tombstones: Duration::from_secs(30 * 24 * 3600),
         }
     }
 }
@@ -116,6 +122,7 @@ impl NetConfig {
         check("dial_backoff_max", max, "takes dial_backoff_min to 1 h")?;
         let rest = (Duration::from_millis(100)..=seconds(24 * 3600)).contains(&self.rest_after);
         check("rest_after", rest, "takes 100 ms to 24 h")?;
+        check("keep_tombstones", self.keep_tombstones >= seconds(1), "takes at least 1 s")?;
         check("handshakes_per_ip", self.handshakes_per_ip >= 1, "takes at least 1")?;
         check("subscriber_events", (1..=1 << 20).contains(&self.subscriber_events), "takes 1 to 1,048,576")
     }

@@ -142,6 +142,31 @@ pub enum NodeError {
     /// An operator has retired this node, and a peer has told it so. No write would reach the cluster.
     #[error("this node was retired; give it a new name and an empty store")]
     Retired,
+    /// The document was deleted, here or on another host. [`Host::open`](crate::Host::open) starts a new one.
+    #[error("the document was deleted; open its name again for a new one")]
+    Deleted,
+}
+
+/// The reason why a host did not delete a document, or did not set its expiry. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeleteError {
+    /// These members have not announced that they can delete. They have an older version, or a store without
+    /// [tombstones](crate::store::Store::tombstones).
+    #[error("these members cannot delete documents yet: {}; upgrade or retire them", .names.join(", "))]
+    OldMembers {
+        /// The names of the members. They can include this host.
+        names: Vec<String>,
+    },
+    /// The name is not possible, the document cannot be loaded, or the host may not write it.
+    #[error("{0}")]
+    Open(#[from] OpenError),
+}
+
+impl From<NodeError> for DeleteError {
+    fn from(error: NodeError) -> Self {
+        Self::Open(error.into())
+    }
 }
 
 /// The reason why a host did not open or forget a document. Nothing was changed.

@@ -58,7 +58,7 @@ pub use api::pipe::{Pipe, PipeError};
 pub use api::subscription::Subscription;
 pub use config::NetConfig;
 pub use document::access::Access;
-pub use error::{NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
+pub use error::{DeleteError, NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
 pub use replicated::Replicated;
 pub use status::conflicts::{ConflictCounts, ConflictKind, ConflictRecord};
 pub use status::inbound::InboundStatus;
@@ -71,3 +71,5 @@ pub use status::store_health::Health;
 pub use tls::certs;
 pub use tls::certs::Identity;
 pub use transport::link_error::LinkError;
+
+pub use crate::proto::DeletionMark;

@@ -134,11 +134,13 @@ pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::digest::{Digest, Key, key_of};
 #[cfg(feature = "quic")]
+pub use multidoc::ledger::DeletionMark;
+#[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Terms, in_frame};
+pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Report, Terms, in_frame};
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{backlog::Backlog, policy, residence};
+pub(crate) use multidoc::{backlog::Backlog, deletion, ledger, policy, residence, tombstone};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};

@@ -201,6 +201,17 @@ impl<T: Wire> Hosts<T> {
         Ok(written)
     }
 
+    /// Deletes a document on all hosts, as `Host::delete` does. Returns whether this host had it.
+    ///
+    /// # Errors
+    /// If the document cannot be read from the disk.
+    pub fn delete(&mut self, host: usize, name: &str) -> Result<bool, SimError> {
+        let now = self.time();
+        let was_held = self.hosts[host].delete(name, now)?;
+        self.send_all();
+        Ok(was_held)
+    }
+
     /// Returns a document that is in memory.
     #[must_use]
     pub fn doc(&self, host: usize, name: &str) -> Option<&Doc<T>> {

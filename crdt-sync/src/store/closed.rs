@@ -113,7 +113,7 @@ impl StoreFile {
                     (Ok(Entry::Piece(piece)), Some(document)) => document.stored.state.push(piece),
                     (Ok(Entry::Record(record)), Some(document)) => document.stored.records.push(record),
                     (Ok(Entry::Members(members)), Some(document)) => document.members = members,
-                    (Ok(Entry::Start { .. }), _) | (Ok(_), None) => {}
+                    (Ok(Entry::Start { .. } | Entry::Tombstone(_)), _) | (Ok(_), None) => {}
                 }
             }
             current.take().map(Ok)

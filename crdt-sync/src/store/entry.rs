@@ -6,7 +6,7 @@ use crdt_core::ReplicaId;
 use redb::{Error, Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
 use super::faults::reading;
-use super::{DocumentInfo, StoreFault};
+use super::{DocumentInfo, StoreFault, TombstoneRow};
 use crate::proto::Record;
 
 /// A part of a store. Pieces, records and members belong to the last document before them.
@@ -25,6 +25,7 @@ pub(super) enum Entry {
         document: String,
         id: ReplicaId,
     },
+    Tombstone(TombstoneRow),
 }
 
 /// Entries that are read on demand. The caller stops at the first error.

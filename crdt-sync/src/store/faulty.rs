@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crdt_core::ReplicaId;
 
 use super::memory::Content;
-use super::{DocumentInfo, NamedBatch, Store, StoreError, StoreFault};
+use super::{DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow};
 use crate::proto::{Batch, Stored};
 
 /// How a [`FaultyStore`] fails.
@@ -189,6 +189,16 @@ impl Store for FaultyStore {
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
         let written = self.disk().commit(|content| content.apply(documents));
+        written.map_err(|fault| StoreError::new(self.place(), fault))
+    }
+
+    fn tombstones(&mut self) -> Result<Option<Vec<TombstoneRow>>, StoreError> {
+        Ok(Some(self.disk().now.tombstones()))
+    }
+
+    fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
+        self.disk().starts.retain(|name, _| !batch.documents.contains(name));
+        let written = self.disk().commit(|content| content.delete(batch));
         written.map_err(|fault| StoreError::new(self.place(), fault))
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{DocumentInfo, NamedBatch, Store, StoreError};
+use super::{DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, TombstoneRow};
 use crate::proto::{Batch, Stored};
 
 /// Keeps all data in memory. Clones share it, so a new node can start with the data of an earlier one. The
@@ -20,6 +20,7 @@ pub(super) struct Content {
     pub(super) members: Vec<u8>,
     /// The named documents.
     pub(super) named: BTreeMap<String, Named>,
+    tombstones: BTreeMap<[u8; 16], Vec<u8>>,
 }
 
 /// A named document: its description, its content, and its last member list.
@@ -47,6 +48,22 @@ impl Content {
 
     pub(super) fn members_of(&self, name: &str) -> Vec<u8> {
         self.named.get(name).map(|named| named.members.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn tombstones(&self) -> Vec<TombstoneRow> {
+        self.tombstones.clone().into_iter().collect()
+    }
+
+    pub(super) fn delete(&mut self, batch: &DeletionBatch) {
+        for name in &batch.documents {
+            self.named.remove(name);
+        }
+        for (key, bytes) in &batch.tombstones {
+            match bytes {
+                Some(bytes) => self.tombstones.insert(*key, bytes.clone()),
+                None => self.tombstones.remove(key),
+            };
+        }
     }
 
     pub(super) fn apply(&mut self, documents: &[NamedBatch]) {
@@ -101,6 +118,15 @@ impl Store for MemoryStore {
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
         self.content().apply(documents);
+        Ok(())
+    }
+
+    fn tombstones(&mut self) -> Result<Option<Vec<TombstoneRow>>, StoreError> {
+        Ok(Some(self.content().tombstones()))
+    }
+
+    fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
+        self.content().delete(batch);
         Ok(())
     }
 

@@ -19,6 +19,7 @@
 // - `entry`: the live data as a sequence of entries
 // - `root`: the tables of the document without a name
 // - `named`: the tables of named documents
+// - `tombstones`: the table of deleted names
 // - `starts`: the starts from one file, and whether the file is a copy
 // - `source`: reads entries from a database or a backup
 // - `backup`: writes and restores backups
@@ -64,8 +65,10 @@ mod root;
 mod source;
 #[cfg(feature = "redb")]
 mod starts;
+#[cfg(feature = "redb")]
+mod tombstones;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -125,6 +128,19 @@ impl NamedBatch {
     pub fn new(name: impl Into<String>, info: DocumentInfo, batch: Batch) -> Self {
         Self { name: name.into(), info, batch }
     }
+}
+
+/// A tombstone as a store keeps it: a hash of a document's name, and bytes that only the host can read.
+pub type TombstoneRow = ([u8; 16], Vec<u8>);
+
+/// Deletions of named documents, for [`Store::commit_deletions`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeletionBatch {
+    /// The names of the documents to remove, each with the list of its starts.
+    pub documents: BTreeSet<String>,
+    /// The tombstones to replace. `None` removes one.
+    pub tombstones: BTreeMap<[u8; 16], Option<Vec<u8>>>,
 }
 
 /// Stores the state and the updates of one node. All calls come from one thread and may block it.
@@ -273,6 +289,37 @@ pub trait Store: Send {
     /// The store may still contain the document.
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
         let _ = name;
+        Ok(())
+    }
+
+    /// Returns all tombstones. A host calls this once, at its start.
+    ///
+    /// Default `None`: the store keeps none. No member of the cluster can delete documents then.
+    ///
+    /// # Errors
+    ///
+    /// If the data cannot be read.
+    fn tombstones(&mut self) -> Result<Option<Vec<TombstoneRow>>, StoreError> {
+        Ok(None)
+    }
+
+    /// Removes documents and writes tombstones, all of them or none, and returns when they will outlive a crash.
+    ///
+    /// # Errors
+    ///
+    /// See [`commit`](Store::commit). Default: the store keeps no tombstones.
+    fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
+        let reason = format!("it has no room for {} tombstones", batch.tombstones.len());
+        Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
+    }
+
+    /// Returns the space of removed documents to the system, if that is worth its time. A host calls this when deletions
+    /// pause, and before it closes the store. Default: nothing happens.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails. No data is lost.
+    fn shrink(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
 

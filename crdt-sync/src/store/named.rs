@@ -174,12 +174,16 @@ fn add_pieces(
     Ok(())
 }
 
-/// Removes a document.
-pub(super) fn forget(write: &WriteTransaction, name: &str) -> Result<(), Error> {
+/// Removes a document. Returns the size of its parts in bytes.
+pub(super) fn forget(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
+    let mut freed = 0;
     let row = write.open_table(DOCUMENTS)?.remove(name)?.map(|row| row.value());
     if let Some((number, ..)) = row {
         let all = (number, PIECE, 0, 0)..=(number, MEMBERS, u64::MAX, u64::MAX);
-        write.open_table(PARTS)?.retain_in(all, |_, _| false)?;
+        write.open_table(PARTS)?.retain_in(all, |_, bytes| {
+            freed += (size_of::<Key>() + bytes.len()) as u64;
+            false
+        })?;
     }
-    Ok(())
+    Ok(freed)
 }

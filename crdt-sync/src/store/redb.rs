@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crdt_core::ReplicaId;
-use redb::{Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, WriteTransaction};
+use redb::{
+    CompactionError, Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, WriteTransaction,
+};
 
 use super::faults::{fault, guarded, opening, reading};
 use super::file::{FileId, Found, file_at};
@@ -14,8 +16,16 @@ use super::options::RedbOptions;
 use super::root::{check, decode, encode, load, members, write};
 use super::source::Source;
 use super::starts::{self, Place, Unlisted};
-use super::{Backup, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, named};
+use super::{
+    Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, named,
+    tombstones,
+};
 use crate::proto::{Batch, Stored};
+
+/// A file does not shrink by itself for fewer free bytes than this.
+const LEAST_GAIN: u64 = 1 << 20;
+/// Nor does it with more bytes in use, because commits wait while these move.
+const MOST_MOVED: u64 = 256 << 20;
 
 /// Stores the data of a node in one file. Each batch is one transaction.
 ///
@@ -26,7 +36,8 @@ use crate::proto::{Batch, Stored};
 ///
 /// The store writes a new state before it deletes the old one. A file therefore needs two to five times the
 /// size of its content. Later writes use the free space again. Closing the store frees the space at the end
-/// of the file, and [`compact`](Self::compact) frees the rest.
+/// of the file, and [`compact`](Self::compact) frees the rest. After deletions of documents, a host compacts a
+/// file that is half empty and has at most 256 MiB in use.
 ///
 /// A node commits updates every two seconds, or at once if a caller waits for them. See
 /// [`RedbOptions::longest_wait`].
@@ -68,6 +79,8 @@ pub struct RedbStore {
     has_begun: bool,
     /// The next transaction lists these starts, so that opening a document needs no transaction of its own.
     unlisted: Unlisted,
+    /// The bytes of the documents that were removed since the last look at the free space.
+    freed: u64,
     /// Opens the file, or the replacement in a test.
     open: Open,
 }
@@ -194,6 +207,7 @@ impl RedbStore {
             options,
             has_begun: false,
             unlisted: Unlisted::new(),
+            freed: 0,
             open,
         };
         let (database, commits) = store.reopen().map_err(|fault| store.error(fault))?;
@@ -359,10 +373,37 @@ impl Store for RedbStore {
     }
 
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
-        self.write(&Batch::default(), |write| {
-            named::forget(write, name)?;
-            starts::forget_all(write, name)
-        })
+        self.freed += self.write(&Batch::default(), |write| forget(write, name))?;
+        Ok(())
+    }
+
+    fn tombstones(&mut self) -> Result<Option<Vec<TombstoneRow>>, StoreError> {
+        self.read(tombstones::list).map(Some)
+    }
+
+    fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
+        self.freed += self.write(&Batch::default(), |write| {
+            tombstones::write(write, &batch.tombstones)?;
+            batch.documents.iter().map(|name| forget(write, name)).sum::<Result<u64, _>>()
+        })?;
+        Ok(())
+    }
+
+    fn shrink(&mut self) -> Result<(), StoreError> {
+        let size = self.path.metadata().map_or(0, |file| file.len());
+        // The count of the used pages reads the whole file.
+        if size < 2 * LEAST_GAIN || self.freed < size / 16 {
+            return Ok(());
+        }
+        match self.database().and_then(|database| guarded(|| shrink(database, size))) {
+            Ok(true) => self.freed = 0,
+            Ok(false) => {}
+            Err(fault) => {
+                self.close();
+                return Err(self.error(fault));
+            }
+        }
+        Ok(())
     }
 
     fn begin_backup(&mut self) -> Result<Option<Backup>, StoreError> {
@@ -371,5 +412,27 @@ impl Store for RedbStore {
 
     fn copy_to(&mut self, file: &Path) -> Result<(), StoreError> {
         self.backup()?.save(file, |_| {}).map(drop)
+    }
+}
+
+/// Removes a document and the list of its starts. Returns its size in bytes.
+fn forget(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
+    starts::forget_all(write, name)?;
+    named::forget(write, name)
+}
+
+/// Compacts a file of this size if it is half empty. Returns `false` if a backup prevents that.
+fn shrink(database: &mut Database, size: u64) -> Result<bool, StoreFault> {
+    let write = database.begin_write().map_err(reading)?;
+    let stats = write.stats().map_err(reading)?;
+    write.abort().map_err(reading)?;
+    let used = (stats.leaf_pages() + stats.branch_pages()) * stats.page_size() as u64;
+    let used = used.max(stats.stored_bytes() + stats.metadata_bytes());
+    if used > MOST_MOVED || size < 2 * used {
+        return Ok(true);
+    }
+    match database.compact() {
+        Err(CompactionError::TransactionInProgress) => Ok(false),
+        compacted => compacted.map(|_| true).map_err(reading),
     }
 }

@@ -8,7 +8,7 @@ use redb::{Database, ReadTransaction, ReadableDatabase};
 
 use super::entry::{Entries, or_fault};
 use super::faults::{guarded, reading};
-use super::{StoreFault, backup, named, root, starts};
+use super::{StoreFault, backup, named, root, starts, tombstones};
 
 /// The content of a store at one moment.
 pub(super) enum Source {
@@ -35,7 +35,8 @@ impl Source {
     pub(super) fn entries(&self) -> Entries<'_> {
         or_fault(match self {
             Self::Database { read, .. } => guarded(|| {
-                let mut all = root::entries(read)?.chain(named::entries(read)?).chain(starts::entries(read)?);
+                let documents = root::entries(read)?.chain(named::entries(read)?);
+                let mut all = documents.chain(starts::entries(read)?).chain(tombstones::entries(read)?);
                 let next = move || guarded(|| all.next().transpose()).transpose();
                 Ok(Box::new(iter::from_fn(next)) as Entries<'_>)
             }),

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod collect;
+mod deletions;
 mod documents;
 mod few;
 mod history;

@@ -1,12 +1,14 @@
 //! Backups of a running store.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::host::Host;
 use super::node::Node;
 use crate::net::document::store::panicked;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::tasks::persist::deletions;
 #[cfg(feature = "redb")]
 use crate::net::tasks::wait;
 use crate::store::StoreError;
@@ -83,13 +85,16 @@ impl Host {
 }
 
 #[cfg(feature = "redb")]
-async fn begin_backup(hub: &Hub) -> Result<Option<Backup>, StoreError> {
+async fn begin_backup(hub: &Arc<Hub>) -> Result<Option<Backup>, StoreError> {
+    // No backup has a deleted document.
+    deletions::write(hub).await?;
     wait::flush_store(hub).await;
     let begun = hub.store_handle.with(|store| store.begin_backup()).await;
     begun.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
 }
 
-async fn back_up(hub: &Hub, file: &Path) -> Result<(), StoreError> {
+async fn back_up(hub: &Arc<Hub>, file: &Path) -> Result<(), StoreError> {
+    deletions::write(hub).await?;
     let file = file.to_owned();
     #[cfg(feature = "redb")]
     if let Some(backup) = begin_backup(hub).await? {

@@ -14,6 +14,8 @@ use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
+use crate::net::document::tombstones::Tombstones;
+use crate::net::document::typed::ValueCheck;
 use crate::net::document::typed::{Document, Make};
 use crate::net::env;
 use crate::net::env::Boxed;
@@ -27,6 +29,7 @@ use crate::net::tasks::dial::dial_too;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
+use crate::net::tasks::reaper;
 use crate::net::tasks::{accept, evict, timers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
@@ -69,6 +72,7 @@ pub(in crate::net) struct Settings {
     pub(in crate::net) must_join: bool,
     pub(in crate::net) assumed_type: Option<Make>,
     pub(in crate::net) access: Option<Rule>,
+    pub(in crate::net) value_check: Option<ValueCheck>,
 }
 
 impl<T> Default for Builder<T> {
@@ -257,6 +261,8 @@ impl Settings {
         };
         let has_store = store.is_some();
         let (store_handle, documents) = StoreHandle::open(store).await.map_err(StartError::Store)?;
+        let tombstones = Tombstones::open(&store_handle, self.net.keep_tombstones).await;
+        let tombstones = tombstones.map_err(StartError::Store)?;
         let opened = socket::open(listen, quic, server);
         let (endpoint, replacement) =
             opened.map_err(|error| StartError::Listen { address: listen, error })?;
@@ -265,13 +271,13 @@ impl Settings {
             engine,
             (self.net, allowed),
             (endpoint, trust),
-            store_handle,
+            (store_handle, tombstones),
             (has_root, self.keeps_all, self.access),
         ));
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         *hub.join.lock() = Join::new(is_empty, self.must_join);
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
-        hub.documents.assume(self.kept_type);
+        hub.documents.assume(self.kept_type, self.value_check);
         if let Some(make) = self.assumed_type {
             spawn(&hub, count_conflicts(hub.clone(), make));
         }
@@ -283,6 +289,7 @@ impl Settings {
         hub.store.opened(has_store);
         tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
         spawn(&hub, evict::sweep(hub.clone()));
+        spawn(&hub, reaper::run(hub.clone()));
         spawn(&hub, monitor::expire(hub.clone()));
         spawn(&hub, monitor::guard(hub.clone(), replacement));
         spawn(&hub, accept::accept(hub.clone()));

@@ -13,8 +13,10 @@ use crate::net::hub::{Hub, Running};
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::{DrainReport, NodeStatus};
+use crate::net::status::store_health::Health;
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
+use crate::net::tasks::deletions;
 use crate::net::tasks::documents;
 use crate::net::tasks::readiness;
 use crate::net::tasks::shutdown;
@@ -111,7 +113,15 @@ impl Host {
         self.hub().documents.drafts()
     }
 
+    /// Returns the names that a change through an open handle would add to [`documents`](Host::documents): drafts, and open
+    /// documents [without a value](crate::HostBuilder::list_only).
+    #[must_use]
+    pub fn unlisted(&self) -> Vec<String> {
+        self.hub().documents.unlisted()
+    }
+
     async fn open_as<T: Replicated>(&self, name: &str, as_draft: bool) -> Result<Node<T>, OpenError> {
+        deletions::delete_if_expired(self.hub(), name).await?;
         let (in_use, document) = documents::open(self.hub(), name, make::<T>, as_draft).await?;
         let document: Arc<dyn Any + Send + Sync> = document;
         let document = document.downcast().map_err(|_| OpenError::OtherType { name: name.to_owned() })?;
@@ -127,6 +137,7 @@ impl Host {
 
     /// Removes a document from this host only. Peers keep it, and [`open`](Host::open) gets it back from them. A host
     /// with [`keep_all`](crate::HostBuilder::keep_all) gets it back at the next link. Returns whether the host had it.
+    /// To remove it everywhere, call [`delete`](Host::delete).
     ///
     /// # Errors
     /// If the document is in use: drop its handles first. If this host has rights of a
@@ -150,22 +161,30 @@ impl Host {
         self.hub().read(Machine::members)
     }
 
-    /// Returns whether this host has a document, in memory or at rest.
+    /// Returns whether this host has a document, in memory or at rest. An [expired](Host::expire) one does not count.
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
-        self.hub().documents.contains(&self.hub().key_of(name))
+        let key = self.hub().key_of(name);
+        self.hub().documents.contains(&key) && !self.hub().is_expired(&key)
+    }
+
+    /// Returns whether [`documents`](Host::documents) has this name: see [`list_only`](crate::HostBuilder::list_only).
+    #[must_use]
+    pub fn is_listed(&self, name: &str) -> bool {
+        let key = self.hub().key_of(name);
+        self.hub().documents.is_listed(&key) && !self.hub().is_expired(&key)
     }
 
     /// Returns the number of named documents, in memory or at rest.
     #[must_use]
     pub fn document_count(&self) -> usize {
-        self.hub().documents.len()
+        self.hub().documents.count_listed(&self.hub().expired())
     }
 
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
     #[must_use]
     pub fn documents(&self) -> Vec<String> {
-        self.hub().documents.names()
+        self.hub().documents.listed(&self.hub().expired())
     }
 
     /// Returns how many documents are not in memory, because nobody uses them.
@@ -243,6 +262,12 @@ impl Host {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         collect_status::status(self.hub())
+    }
+
+    /// Returns whether the store works. Unlike [`status`](Host::status), the call reads no document.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.hub().store.health()
     }
 
     /// Returns whether the host is ready, and all its problems: see [`Node::readiness`].

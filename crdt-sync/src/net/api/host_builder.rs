@@ -7,7 +7,7 @@ use super::builder::Builder;
 use super::host::Host;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Access;
-use crate::net::document::typed::make;
+use crate::net::document::typed::{make, value_check};
 use crate::net::env;
 use crate::net::error::StartError;
 use crate::net::hub::Running;
@@ -109,6 +109,16 @@ impl HostBuilder {
     /// tenth of one core, and loads no document. The result is part of [`ConflictCounts::open`](crate::ConflictCounts::open).
     pub fn count_conflicts<T: Replicated>(mut self) -> Self {
         self.node.settings.assumed_type = Some(make::<T>);
+        self
+    }
+
+    /// Leaves documents of this type without a value out of [`Host::documents`] and [`Host::document_count`]. The host still
+    /// stores and exchanges them. `has_value` runs after each change, so it must answer quickly.
+    ///
+    /// After a start, a resting document is listed until it is loaded, or until
+    /// [`count_conflicts`](Self::count_conflicts) has read it.
+    pub fn list_only<T: Replicated>(mut self, has_value: fn(&T) -> bool) -> Self {
+        self.node.settings.value_check = Some(value_check(has_value));
         self
     }
 

@@ -8,12 +8,14 @@
 //! - `admin`: status, peers, drills and certificates
 //! - `retire`: retirement of members, and of earlier starts
 //! - `backup`: copies of the store
+//! - `deletion`: deletion and expiry of named documents
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests
 
 pub(super) mod admin;
 pub(super) mod backup;
 pub(super) mod builder;
+pub(super) mod deletion;
 pub(super) mod host;
 pub(super) mod host_builder;
 pub(super) mod node;

@@ -262,7 +262,13 @@ impl<T: Replicated> Node<T> {
         loaded.check_open()?;
         loaded.visited();
         loaded.await_engine();
-        Ok(loaded.drive(hub, (self.inner.document.engine.write(), Machine::any_mut), Unlock::Fast, write))
+        let engine = self.inner.document.engine.write();
+        loaded.check_present()?;
+        Ok(loaded.drive(hub, (engine, Machine::any_mut), Unlock::Fast, write))
+    }
+
+    pub(super) fn typed(&self) -> &Document<T> {
+        &self.inner.document
     }
 
     pub(super) fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {

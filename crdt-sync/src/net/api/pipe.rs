@@ -17,7 +17,7 @@ use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::proto::{PeerError, PeerId};
+use crate::proto::{DeletionMark, Machine, Now, PeerError, PeerId};
 
 /// The size of a message if the engine can choose it.
 const MESSAGE: usize = 16 << 10;
@@ -81,9 +81,20 @@ struct End {
 
 struct State {
     refused: Option<PeerError>,
+    copy: Screening,
+    /// The mark that the replica has brought, if it has one.
+    mark: Option<DeletionMark>,
     /// The start of the current moment, and the number of small messages since then.
     since: Instant,
     small: u32,
+}
+
+/// The check of the replica's copy against the deletions of the name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Screening {
+    Pending,
+    Passed,
+    Deleted,
 }
 
 impl PeerSink for End {
@@ -125,7 +136,8 @@ impl Pipe {
     fn new(hub: &Arc<Hub>, document: &Arc<Loaded>, name: &str, may_write: bool) -> Result<Self, NodeError> {
         hub.check_running()?;
         document.ask(|_| ())?;
-        let state = State { refused: None, since: env::instant(), small: 0 };
+        let state =
+            State { refused: None, copy: Screening::Pending, mark: None, since: env::instant(), small: 0 };
         let end = Arc::new(End { wake: Notify::new(), state: Mutex::new(state) });
         let document = DocumentGuard::new(document.clone());
         document.taken();
@@ -136,20 +148,38 @@ impl Pipe {
         Ok(pipe)
     }
 
+    /// Continues from the replica's last link, in which this call returned `last`. Pass the default for a new replica. Call it
+    /// before the first message.
+    ///
+    /// Each pipe refuses a copy of a [deleted](crate::Host::delete) document. With the mark, it also refuses a copy whose
+    /// tombstone may be purged. Send the result to the replica. The replica keeps it once the first message of
+    /// [`next`](Pipe::next) has arrived, which now waits for the replica's first message.
+    ///
+    /// Returns `None` if this host lacks a deletion that the replica knows of. Let the replica try again later.
+    #[must_use]
+    pub fn resume(&self, last: DeletionMark) -> Option<DeletionMark> {
+        self.end.lock().mark = Some(last);
+        let (key, now_ms) = (self.hub.key_of(&self.document.name), env::wall_ms());
+        let ledger = self.hub.tombstones.ledger();
+        ledger.compare(&key, last, now_ms).is_ge().then(|| ledger.mark(&key, now_ms))
+    }
+
     /// Waits for the next message to the replica. If the future is dropped early, no message is lost.
     ///
     /// # Errors
     /// If the link is refused or the node has stopped.
     pub async fn next(&self) -> Result<Vec<u8>, PipeError> {
-        let mut ended = self.hub.ended();
+        let (mut ended, mut deleted) = (self.hub.ended(), self.document.deleted());
         loop {
             let pause = self.end.lock().pause();
             if let Some(pause) = pause {
                 sleep(pause).await;
             }
             self.check()?;
-            let message =
-                self.document.output(&self.hub, |engine, now| engine.poll_message(self.peer, MESSAGE, now));
+            let message = self.document.output(&self.hub, |engine, now| {
+                let may_send = self.end.lock().may_send();
+                may_send.then(|| engine.poll_message(self.peer, MESSAGE, now)).flatten()
+            });
             if let Some(message) = message {
                 self.end.lock().count(message.len());
                 return Ok(message);
@@ -157,6 +187,7 @@ impl Pipe {
             tokio::select! {
                 () = self.end.wake.notified() => {}
                 _ = ended.wait_for(|ended| *ended) => {}
+                _ = deleted.wait_for(|deleted| *deleted) => {}
             }
         }
     }
@@ -170,8 +201,10 @@ impl Pipe {
         self.check()?;
         let (taken, pause) = self.document.input(&self.hub, |engine, now| {
             let taken = engine.handle_message(self.peer, message, now);
+            self.screen(engine, now);
             (taken, engine.pause(self.peer, now))
         });
+        self.check_present()?;
         if let Err(error) = taken {
             self.end.refuse(&error);
             return Err(PipeError::Refused(error));
@@ -188,7 +221,25 @@ impl Pipe {
         self.hub.max_frame
     }
 
+    /// Checks the replica's copy as soon as its hello has arrived.
+    fn screen(&self, engine: &mut Machine, now: Now) {
+        let mut state = self.end.lock();
+        let guest = (self.peer, state.mark.unwrap_or_default());
+        if state.copy == Screening::Pending
+            && let Some(is_deleted) = self.document.screen(&self.hub, (engine, now), guest)
+        {
+            state.copy = if is_deleted { Screening::Deleted } else { Screening::Passed };
+            self.end.wake.notify_one();
+        }
+    }
+
+    fn check_present(&self) -> Result<(), PipeError> {
+        let is_deleted = self.end.lock().copy == Screening::Deleted || self.document.is_deleted();
+        if is_deleted { Err(PipeError::Deleted) } else { Ok(()) }
+    }
+
     fn check(&self) -> Result<(), PipeError> {
+        self.check_present()?;
         let refused = self.end.lock().refused.clone();
         if let Some(error) = refused {
             return Err(PipeError::Refused(error));
@@ -217,6 +268,11 @@ impl End {
 }
 
 impl State {
+    /// A replica with a mark takes the first message for the acceptance of its copy.
+    fn may_send(&self) -> bool {
+        self.mark.is_none() || self.copy == Screening::Passed
+    }
+
     fn count(&mut self, bytes: usize) {
         if self.since.elapsed() >= COALESCE_WINDOW {
             (self.since, self.small) = (env::instant(), 0);
@@ -239,6 +295,8 @@ pub enum PipeError {
     Refused(PeerError),
     /// The node has stopped. The replica can connect to another node.
     Stopped,
+    /// The document of the replica was deleted. The replica must drop its copy before it connects again.
+    Deleted,
 }
 
 impl fmt::Display for PipeError {
@@ -246,6 +304,7 @@ impl fmt::Display for PipeError {
         match self {
             Self::Refused(error) => write!(f, "the link was refused: {error}"),
             Self::Stopped => f.write_str("the node has stopped"),
+            Self::Deleted => f.write_str("the document was deleted"),
         }
     }
 }
@@ -254,7 +313,7 @@ impl Error for PipeError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         match self {
             Self::Refused(error) => Some(error),
-            Self::Stopped => None,
+            Self::Stopped | Self::Deleted => None,
         }
     }
 }

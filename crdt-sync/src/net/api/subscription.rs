@@ -21,6 +21,7 @@ pub struct Subscription<T: Replicated> {
     ended: watch::Receiver<bool>,
     /// Sees the end of the last handle of the document.
     dropped: watch::Receiver<()>,
+    deleted: watch::Receiver<bool>,
     document: Weak<Loaded>,
     /// The name of the node.
     node: String,
@@ -33,13 +34,14 @@ impl<T: Replicated> Subscription<T> {
             notices: document.subscribe(hub.subscriber_events()),
             ended: hub.ended(),
             dropped,
+            deleted: document.deleted(),
             document: Arc::downgrade(document),
             node: hub.name.clone(),
             value: PhantomData,
         }
     }
 
-    /// Returns the next event, or `None` after the node was shut down or dropped.
+    /// Returns the next event, or `None` after the node was shut down or dropped, or its document was deleted.
     ///
     /// Safe to cancel: no event is lost.
     pub async fn next(&mut self) -> Option<Notice> {
@@ -50,6 +52,7 @@ impl<T: Replicated> Subscription<T> {
             // The end is a separate signal, because the subscriber may hold a handle that keeps the node
             // alive.
             _ = self.ended.wait_for(|ended| *ended) => return None,
+            _ = self.deleted.wait_for(|deleted| *deleted) => return None,
             _ = self.dropped.changed() => return None,
         };
         let missed = match told {

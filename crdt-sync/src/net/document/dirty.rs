@@ -37,6 +37,12 @@ impl DirtySet {
         self.news.notify_one();
     }
 
+    /// Starts a round of writes for the sake of tombstones. No document has the empty name.
+    pub(in crate::net) fn wake(&self) {
+        self.put_back(String::new());
+        self.news.notify_one();
+    }
+
     /// Waits until there is something to write, and then for more, unless it is urgent.
     pub(in crate::net) async fn due(&self, wait: Duration) {
         while self.names().0.is_empty() {

@@ -78,6 +78,10 @@ pub(in crate::net) struct Loaded {
     grants: Mutex<BTreeMap<String, bool>>,
     /// Whether the document was shut down and not opened since.
     pub(in crate::net) is_closed: AtomicBool,
+    /// Whether the document was deleted. It is set under the lock of the engine.
+    deleted: watch::Sender<bool>,
+    /// Whether the host checks the document against a new deletion. No substream begins meanwhile.
+    pub(in crate::net) is_suspended: AtomicBool,
     /// The peers of the engine.
     sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
@@ -125,6 +129,8 @@ impl Loaded {
             was_used: AtomicBool::new(false),
             grants: Mutex::default(),
             is_closed: AtomicBool::new(false),
+            deleted: watch::Sender::new(false),
+            is_suspended: AtomicBool::new(false),
             sinks: Mutex::default(),
             visits: AtomicU64::new(0),
             progress: watch::Sender::new(0),
@@ -234,6 +240,31 @@ impl Loaded {
     /// Refuses writes from now on.
     pub(in crate::net) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
+    }
+
+    /// Ends the document for its handles, waiting calls and guests. Call it under the lock of the engine.
+    pub(in crate::net) fn mark_deleted(&self) {
+        self.deleted.send_replace(true);
+        self.progressed();
+    }
+
+    pub(in crate::net) fn is_deleted(&self) -> bool {
+        *self.deleted.borrow()
+    }
+
+    /// Returns whether the host is about to drop the document, or checks it against a deletion.
+    pub(in crate::net) fn is_unsettled(&self) -> bool {
+        self.is_suspended.load(Ordering::SeqCst) || self.is_deleted()
+    }
+
+    /// Returns a receiver that sees the deletion.
+    pub(in crate::net) fn deleted(&self) -> watch::Receiver<bool> {
+        self.deleted.subscribe()
+    }
+
+    /// Returns an error if the document was deleted.
+    pub(in crate::net) fn check_present(&self) -> Result<(), NodeError> {
+        if self.is_deleted() { Err(NodeError::Deleted) } else { Ok(()) }
     }
 
     /// Notes whether a peer lets this host write the document.

@@ -4,6 +4,7 @@
 //! - `store`: the open store of a host
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents that wait for the store
+//! - `tombstones`: the deleted names, and the deletions that wait for the store
 //! - `reentrancy`: calls from within a closure
 //! - `typed`: a loaded document with its type
 //! - `registry`: all named documents, loaded or evicted
@@ -14,4 +15,5 @@ pub(super) mod loaded;
 pub(super) mod reentrancy;
 pub(super) mod registry;
 pub(super) mod store;
+pub(super) mod tombstones;
 pub(super) mod typed;

@@ -3,15 +3,15 @@
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Deref, RangeInclusive};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::loaded::Loaded;
-use super::typed::{AnyDocument, Entry, Make, make_untyped};
+use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
 use crate::net::env;
 use crate::net::status::totals::Totals;
 use crate::proto::{Digest, Key, Machine, ParkedWriter, Terms, key_of};
@@ -30,6 +30,8 @@ pub(in crate::net) struct Documents {
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
     /// About how much memory the documents take, in bytes.
     bytes: AtomicUsize,
+    /// Set if the host lists only documents with a value.
+    pub(in crate::net) value_check: OnceLock<ValueCheck>,
 }
 
 /// All documents by their keys. A document is in one of the two maps.
@@ -39,6 +41,8 @@ struct Table {
     evicted: BTreeMap<Key, Evicted>,
     /// The loaded documents that are drafts. Neither the store nor the peers know of them.
     drafts: BTreeSet<Key>,
+    /// The documents and drafts that are known to have no value.
+    valueless: BTreeSet<Key>,
     /// The open conflicts of documents without a type, as of their last count. Most documents have none, and no entry.
     counted: BTreeMap<Key, usize>,
     /// The documents that wait for this count, and whether the host counts at all.
@@ -78,6 +82,22 @@ struct Share {
 }
 
 impl Table {
+    fn contains(&self, key: &Key) -> bool {
+        self.loaded.contains_key(key) && !self.drafts.contains(key) || self.evicted.contains_key(key)
+    }
+
+    fn is_listed(&self, key: &Key) -> bool {
+        self.contains(key) && !self.valueless.contains(key)
+    }
+
+    fn set_valued(&mut self, key: Key, has_value: bool) {
+        if has_value {
+            self.valueless.remove(&key);
+        } else {
+            self.valueless.insert(key);
+        }
+    }
+
     /// Adds the figures of a document that leaves memory.
     fn add_past(&mut self, entry: &Entry) -> Share {
         let (totals, _) = entry.loaded.survey(Duration::ZERO, Duration::ZERO);
@@ -202,11 +222,25 @@ impl Documents {
     }
 
     /// Notes the result of a count, unless the document has changed or got a type meanwhile.
-    pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, open: usize) {
+    pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, (open, has_value): (usize, bool)) {
         let mut table = self.table();
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
             table.set_counted(key, open);
+            table.set_valued(key, has_value);
         }
+    }
+
+    /// Notes whether a loaded document has a value, if the host lists only such ones.
+    pub(in crate::net) fn check_value(&self, key: impl FnOnce() -> Key) {
+        let Some(check) = self.value_check.get() else { return };
+        let key = key();
+        let Some(typed) = self.table().loaded.get(&key).map(|entry| entry.typed.clone()) else { return };
+        check(&*typed, &mut |has_value| {
+            let mut table = self.table();
+            if table.loaded.get(&key).is_some_and(|entry| Arc::ptr_eq(&entry.typed, &typed)) {
+                table.set_valued(key, has_value);
+            }
+        });
     }
 
     pub(in crate::net) fn bytes(&self) -> usize {
@@ -232,12 +266,22 @@ impl Documents {
         if entry.loaded.is_draft.load(Ordering::Acquire) {
             table.drafts.insert(key);
         }
+        let is_new = !entry.is_untyped && *entry.loaded.tracked.lock() == 0;
+        if is_new && self.value_check.get().is_some() {
+            table.valueless.insert(key);
+        }
         table.loaded.insert(key, entry);
+        drop(table);
+        self.check_value(|| key);
     }
 
     /// Makes a draft an ordinary document. Returns whether it was one.
     pub(in crate::net) fn keep(&self, key: &Key, document: &Loaded) -> bool {
         let mut table = self.table();
+        if document.is_deleted() {
+            // The key can belong to the next document of the name.
+            return false;
+        }
         table.drafts.remove(key);
         document.is_draft.swap(false, Ordering::AcqRel)
     }
@@ -248,11 +292,21 @@ impl Documents {
         table.drafts.iter().filter_map(|key| Some(table.loaded.get(key)?.loaded.name.clone())).collect()
     }
 
+    /// Returns the names of the drafts, and of the documents without a value that have a handle.
+    pub(in crate::net) fn unlisted(&self) -> Vec<String> {
+        let table = self.table();
+        let loaded =
+            table.drafts.union(&table.valueless).filter_map(|key| Some((key, table.loaded.get(key)?)));
+        let open = loaded.filter(|(key, entry)| table.drafts.contains(*key) || entry.loaded.has_handles());
+        open.map(|(_, entry)| entry.loaded.name.clone()).collect()
+    }
+
     /// Removes a draft that nobody uses.
     pub(in crate::net) fn discard(&self, key: &Key) {
         let mut table = self.table();
         let is_unused = table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used());
         if is_unused && table.drafts.remove(key) {
+            table.valueless.remove(key);
             let entry = table.loaded.remove(key);
             drop(table);
             drop(entry);
@@ -264,8 +318,11 @@ impl Documents {
         self.table().evicted.get_mut(key)?.parked.take().map(|parked| *parked)
     }
 
-    /// Sets the type for documents that only peers open.
-    pub(in crate::net) fn assume(&self, kept_type: Option<(Make, bool)>) {
+    /// Sets the type for documents that only peers open, and the check for values.
+    pub(in crate::net) fn assume(&self, kept_type: Option<(Make, bool)>, value_check: Option<ValueCheck>) {
+        if let Some(check) = value_check {
+            self.value_check.get_or_init(|| check);
+        }
         self.table().kept_type = kept_type;
     }
 
@@ -338,12 +395,35 @@ impl Documents {
             Some(entry) => (entry.loaded.has_handles(), entry.loaded.is_struct),
             None => (false, table.evicted.get(key)?.info.is_struct),
         };
-        Some(Terms { is_used, is_struct, is_read_only: false })
+        Some(Terms { is_used, is_struct, ..Terms::default() })
     }
 
     pub(in crate::net) fn contains(&self, key: &Key) -> bool {
+        self.table().contains(key)
+    }
+
+    pub(in crate::net) fn is_listed(&self, key: &Key) -> bool {
+        self.table().is_listed(key)
+    }
+
+    /// Returns the number of documents with a value, without these.
+    pub(in crate::net) fn count_listed(&self, except: &BTreeSet<Key>) -> usize {
         let table = self.table();
-        table.loaded.contains_key(key) && !table.drafts.contains(key) || table.evicted.contains_key(key)
+        let valueless = table.valueless.len() - table.drafts.intersection(&table.valueless).count();
+        let excepted = except.iter().filter(|key| table.is_listed(key)).count();
+        table.loaded.len() - table.drafts.len() + table.evicted.len() - valueless - excepted
+    }
+
+    /// Returns the names of the documents with a value, without these.
+    pub(in crate::net) fn listed(&self, except: &BTreeSet<Key>) -> Vec<String> {
+        let table = self.table();
+        let loaded = table.loaded.iter().map(|(key, entry)| (key, entry.loaded.name.as_str()));
+        let all = loaded.chain(table.evicted.iter().map(|(key, evicted)| (key, &*evicted.name)));
+        let listed = all.filter(|(key, _)| table.is_listed(key) && !except.contains(*key));
+        let mut names: Vec<String> = listed.map(|(_, name)| name.to_owned()).collect();
+        drop(table);
+        names.sort_unstable();
+        names
     }
 
     pub(in crate::net) fn len(&self) -> usize {
@@ -387,16 +467,18 @@ impl Documents {
         names
     }
 
-    /// Removes a document. Returns whether there was one, or `None` if it has handles.
+    /// Removes a document. Returns whether there was one, or `None` if it has handles and is not deleted.
     pub(in crate::net) fn remove(&self, key: &Key) -> Option<bool> {
         let mut table = self.table();
-        if table.loaded.get(key).is_some_and(|entry| entry.loaded.has_handles()) {
+        if table.loaded.get(key).is_some_and(|entry| entry.loaded.has_handles() && !entry.loaded.is_deleted())
+        {
             return None;
         }
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         table.foreign.remove(key);
+        table.valueless.remove(key);
         let share = loaded.as_ref().map(|entry| table.add_past(entry));
         if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {
             table.subtract(share);

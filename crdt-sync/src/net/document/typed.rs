@@ -39,6 +39,9 @@ pub(in crate::net) struct Entry {
     pub(in crate::net) is_untyped: bool,
 }
 
+/// Tells whether a document has a value, under the lock of its engine. It does nothing for a document of another type.
+pub(in crate::net) type ValueCheck = Box<dyn Fn(&dyn AnyDocument, &mut dyn FnMut(bool)) + Send + Sync>;
+
 /// Makes an empty named document of one type.
 pub(in crate::net) type Make = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
 
@@ -74,6 +77,16 @@ pub(in crate::net) fn make<T: Replicated>(
         Arc::new(SharedMachine::new(Machine::<Typed<T>>::named(config, env::random(), now, is_opaque)?));
     let loaded = Arc::new(Loaded::new(name, T::IS_STRUCT, engine.clone()));
     Ok(Entry { typed: Document::new(loaded.clone(), engine), loaded, make: make::<T>, is_untyped })
+}
+
+pub(in crate::net) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> ValueCheck {
+    Box::new(move |document, tell| {
+        if let Some(document) = (document as &dyn Any).downcast_ref::<Document<T>>() {
+            document.loaded.await_engine();
+            let engine = document.engine.read();
+            tell(has_value(engine.doc()));
+        }
+    })
 }
 
 /// Returns the function that makes a document without its type.

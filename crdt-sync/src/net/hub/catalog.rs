@@ -1,5 +1,6 @@
 //! Finds documents by their names, as far as a peer may see them.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile};
+use crate::net::env;
 use crate::proto::{Digest, Key, Machine, Terms, key_of};
 
 impl Hub {
@@ -17,6 +19,15 @@ impl Hub {
     /// Returns the store of a document.
     pub(in crate::net) fn store_of(&self, name: &str) -> &Arc<StoreHandle> {
         if is_volatile(name) { &self.memory } else { &self.store_handle }
+    }
+
+    pub(in crate::net) fn is_expired(&self, key: &Key) -> bool {
+        self.tombstones.ledger().is_expired(key, env::wall_ms())
+    }
+
+    /// Returns the keys of the documents whose deadline has passed.
+    pub(in crate::net) fn expired(&self) -> BTreeSet<Key> {
+        self.tombstones.ledger().expired(env::wall_ms()).collect()
     }
 
     /// Returns a loaded document.
@@ -36,8 +47,9 @@ impl Hub {
     /// this host does not have it.
     pub(in crate::net) fn terms(&self, peer: &str, name: &str) -> Option<Terms> {
         let access = self.access(peer, name);
-        let terms = self.documents.terms(&self.key_of(name)).filter(|_| access != Access::None)?;
-        Some(Terms { is_read_only: access == Access::Read, ..terms })
+        let key = self.key_of(name);
+        let terms = self.documents.terms(&key).filter(|_| access != Access::None)?;
+        Some(Terms { is_read_only: access == Access::Read, deletions: self.tombstones.hash(&key), ..terms })
     }
 
     /// Returns the state hash of a document, if this host has it.

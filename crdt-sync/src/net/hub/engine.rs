@@ -10,7 +10,7 @@ use super::Hub;
 use crate::net::document::loaded::{Loaded, PeerSink, Unlock};
 use crate::net::status::notice::Notice;
 use crate::proto::residence::Reach;
-use crate::proto::{Event, Machine, MemberState, Now, PeerError, PeerId, WalkRole};
+use crate::proto::{DeletionMark, Event, Machine, MemberState, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document.
 type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
@@ -59,6 +59,25 @@ impl Loaded {
         self.sinks().insert(peer, sink);
         self.attached.fetch_add(1, Ordering::Relaxed);
         self.input(hub, connect);
+    }
+
+    /// Checks the copy of a peer that gets no tombstones. Call it under the lock of the engine, after each input of the peer,
+    /// until it gives an answer. Returns whether the copy is deleted, and then disconnects the peer.
+    pub(in crate::net) fn screen(
+        &self,
+        hub: &Hub,
+        (engine, now): (&mut Machine, Now),
+        (peer, mark): (PeerId, DeletionMark),
+    ) -> Option<bool> {
+        let (copy, key) = (engine.lineage_of(peer)?, hub.key_of(&self.name));
+        let ledger = hub.tombstones.ledger();
+        let is_suspect = ledger.contains(&key) || ledger.is_stale(mark, now.wall_ms);
+        let is_deleted = is_suspect && ledger.refuses(&key, (&copy, mark), &engine.lineage(), now.wall_ms);
+        drop(ledger);
+        if is_deleted {
+            engine.disconnected(peer, now);
+        }
+        Some(is_deleted)
     }
 
     /// Disconnects a peer from the engine.
@@ -126,6 +145,7 @@ impl Loaded {
         }
         self.set_timer(hub, effects.due);
         if effects.is_changed {
+            hub.documents.check_value(|| hub.key_of(&self.name));
             self.keep(hub);
         }
         if let Some(is_urgent) = effects.store.filter(|_| !self.is_draft.load(Ordering::Acquire)) {

@@ -29,6 +29,7 @@ use super::document::loaded::Loaded;
 use super::document::loaded::PeerSink;
 use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
+use super::document::tombstones::Tombstones;
 use super::env;
 use super::error::NodeError;
 use super::link::connection::Link;
@@ -83,6 +84,7 @@ pub(super) struct Hub {
     /// Wakes the task that looks for idle documents.
     pub(super) documents_changed: Notify,
     pub(super) dirty: DirtySet,
+    pub(super) tombstones: Tombstones,
     pub(super) store_handle: Arc<StoreHandle>,
     /// The place where volatile documents rest.
     pub(super) memory: Arc<StoreHandle>,
@@ -121,7 +123,7 @@ impl Hub {
         engine: Arc<SharedMachine>,
         (net, allowed): (NetConfig, Vec<Network>),
         (endpoint, trust): (quinn::Endpoint, Trust),
-        store_handle: Arc<StoreHandle>,
+        (store_handle, tombstones): (Arc<StoreHandle>, Tombstones),
         (has_root, keeps_all, access): (bool, bool, Option<Rule>),
     ) -> Self {
         let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
@@ -150,6 +152,7 @@ impl Hub {
             documents: Documents::default(),
             documents_changed: Notify::new(),
             dirty: DirtySet::default(),
+            tombstones,
             store_handle,
             memory: StoreHandle::in_memory(),
             has_root,
@@ -321,6 +324,11 @@ impl Hub {
     /// Returns the rights of a peer for a named document.
     pub(super) fn access(&self, peer: &str, document: &str) -> Access {
         self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
+    }
+
+    /// Returns whether a peer may delete a document. Without its name, the rule cannot tell.
+    pub(super) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
+        document.map_or(self.access.is_none(), |document| self.access(peer, document) == Access::Write)
     }
 
     pub(super) fn may_see(&self, peer: &str, document: &str) -> bool {

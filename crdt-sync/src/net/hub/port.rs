@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Hub;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
+use crate::proto::ledger::Ledger;
 use crate::proto::policy::{self, Port};
 use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Terms};
 
@@ -75,6 +76,14 @@ impl Port for LinkPort<'_> {
 
     fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R {
         change(&mut self.link.substreams.backlog.lock())
+    }
+
+    fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
+        read(&self.hub.tombstones.ledger())
+    }
+
+    fn may_see(&self, name: &str) -> bool {
+        self.hub.may_see(&self.link.name, name)
     }
 
     fn now(&self) -> Duration {

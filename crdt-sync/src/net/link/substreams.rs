@@ -1,7 +1,7 @@
 //! The substreams of one link: one for each named document that the two hosts exchange at the moment.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -26,6 +26,8 @@ pub(in crate::net) struct Substreams {
     pub(in crate::net) waiting: AtomicUsize,
     /// Whether a task will open deferred substreams.
     pub(in crate::net) is_resuming: AtomicBool,
+    /// The number of the peer's last *sync* without an answer, or 0.
+    pub(in crate::net) sync: AtomicU64,
 }
 
 /// One substream. It is a peer of the document's engine.
@@ -37,6 +39,8 @@ pub(in crate::net) struct Substream {
     pub(in crate::net) access: Access,
     /// Whether one side may only read.
     pub(in crate::net) is_restricted: bool,
+    /// Whether the peer is known to have no deleted copy. One of version 0.1.1 shows that with its hello.
+    pub(in crate::net) is_screened: AtomicBool,
 }
 
 impl Substreams {
@@ -55,6 +59,7 @@ impl Substreams {
             wake: Notify::new(),
             waiting: AtomicUsize::new(0),
             is_resuming: AtomicBool::new(false),
+            sync: AtomicU64::new(0),
         })
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::persist::deletions;
 use super::timers;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::{AnyDocument, Entry, Make};
@@ -27,9 +28,7 @@ pub(in crate::net) fn open<'a>(
     as_draft: bool,
 ) -> Boxed<'a, Result<Opened, OpenError>> {
     Box::pin(async move {
-        if name.is_empty() || name.len() > MAX_NAME {
-            return Err(OpenError::Name { len: name.len() });
-        }
+        check_name(name)?;
         hub.check_running()?;
         if !hub.store_of(name).has_names {
             return Err(OpenError::OneDocument { place: hub.store_of(name).place.clone() });
@@ -50,9 +49,17 @@ pub(in crate::net) fn open<'a>(
     })
 }
 
+pub(super) fn check_name(name: &str) -> Result<(), OpenError> {
+    if name.is_empty() || name.len() > MAX_NAME { Err(OpenError::Name { len: name.len() }) } else { Ok(()) }
+}
+
 /// Returns a document that is loaded with its type.
 fn opened(hub: &Hub, name: &str) -> Option<Opened> {
     let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
+    if guard.is_unsettled() {
+        // The deletion is complete when the lock for loading is free.
+        return None;
+    }
     guard.reopen(hub);
     Some((guard, typed))
 }
@@ -84,6 +91,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
 }
 
 /// Returns a document, and loads it if it rests. A host that keeps all documents adds those that a peer opens.
+/// `is_wanted` decides last, when no deletion can come in between.
 ///
 /// # Errors
 /// The answer for the peer, if this host does not have the document or has no memory for it.
@@ -91,6 +99,7 @@ pub(in crate::net) async fn find_or_load(
     hub: &Arc<Hub>,
     name: &str,
     theirs: Terms,
+    is_wanted: impl FnOnce() -> bool,
 ) -> Result<DocumentGuard, CloseReason<'static>> {
     if let Some(document) = hub.find(name) {
         return Ok(document);
@@ -99,18 +108,30 @@ pub(in crate::net) async fn find_or_load(
     if let Some(document) = hub.find(name) {
         return Ok(document);
     }
+    if !is_wanted() {
+        return Err(CloseReason::Later);
+    }
     let key = hub.key_of(name);
     let room = Room { keeps_all: hub.keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
     admit(hub.documents.contains(&key), room)?;
-    let attempt = || load(hub, name, hub.documents.maker(&key, theirs.is_struct), false);
-    let loaded = match attempt().await {
-        Err(OpenError::Recover { .. }) if hub.documents.note_foreign(key) => attempt().await,
-        loaded => loaded,
-    };
-    loaded.map_err(|error| {
+    load_any(hub, name, theirs.is_struct).await.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
         CloseReason::Absent
     })
+}
+
+/// Loads a document with its type if that is known. `is_struct` applies to a new one. The caller has the lock for loading.
+pub(super) async fn load_any(
+    hub: &Arc<Hub>,
+    name: &str,
+    is_struct: bool,
+) -> Result<DocumentGuard, OpenError> {
+    let key = hub.key_of(name);
+    let attempt = || load(hub, name, hub.documents.maker(&key, is_struct), false);
+    match attempt().await {
+        Err(OpenError::Recover { .. }) if hub.documents.note_foreign(key) => attempt().await,
+        loaded => loaded,
+    }
 }
 
 /// Loads a document that is not in memory. It is empty if the store does not have it.
@@ -161,7 +182,7 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
     if hub.state_of(name).is_none() {
         return Ok(());
     }
-    let Ok(document) = find_or_load(hub, name, Terms::default()).await else { return Ok(()) };
+    let Ok(document) = find_or_load(hub, name, Terms::default(), || true).await else { return Ok(()) };
     if document.has_handles() {
         return Err(OpenError::InUse { name: name.to_owned() });
     }
@@ -197,6 +218,7 @@ fn recover(
 ) -> Result<(), OpenError> {
     let (name, is_struct, is_untyped) =
         (entry.loaded.name.as_str(), entry.loaded.is_struct, entry.is_untyped);
+    deletions::remove_predecessor(hub, store, name).map_err(OpenError::Store)?;
     let engine: &mut Machine = &mut *entry.loaded.engine.write();
     let (stored, now) = (store.load_document(name).map_err(OpenError::Store)?, hub.now());
     let members = store.document_members(name).map_err(OpenError::Store)?;

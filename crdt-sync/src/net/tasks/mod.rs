@@ -2,14 +2,16 @@
 //!
 //! - `timers`: the timer and the conflicts of one loaded document
 //! - `wait`: the calls that wait for updates, peers or the store
+//! - `persist`: writes to the store
 //! - `documents`: opens, loads and forgets named documents
+//! - `deletions`: deletes named documents, and merges the tombstones of peers
+//! - `reaper`: deletes expired documents, purges tombstones, and shrinks the store
 //! - `named_stream`: moves the frames of named documents
 //! - `stream`: moves the frames of the document without a name
 //! - `handshake`: from a handshake to the one connection that both sides keep
 //! - `accept`: incoming connections
 //! - `dial`: outgoing connections
 //! - `admin`: the actions of operators
-//! - `persist`: writes to the store
 //! - `evict`: ends idle substreams and evicts documents
 //! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `shutdown`: the orderly stop
@@ -22,6 +24,7 @@ pub(super) mod accept;
 pub(super) mod admin;
 pub(super) mod collect_status;
 pub(super) mod count_conflicts;
+pub(super) mod deletions;
 pub(super) mod dial;
 pub(super) mod documents;
 pub(super) mod evict;
@@ -32,6 +35,7 @@ pub(super) mod monitor;
 pub(super) mod named_stream;
 pub(super) mod persist;
 pub(super) mod readiness;
+pub(super) mod reaper;
 pub(super) mod shutdown;
 pub(super) mod stream;
 pub(super) mod timers;

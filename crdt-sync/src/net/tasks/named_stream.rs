@@ -4,13 +4,13 @@
 //! open nor read it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quinn::{RecvStream, SendStream};
 use tokio::time::sleep;
 
-use super::documents;
+use super::{deletions, documents};
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::env::spread_below;
@@ -19,13 +19,17 @@ use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
 use crate::net::transport::framing::{BATCH, FRAME, next_frame, write_all};
 use crate::net::transport::link_error::{LinkError, readable};
-use crate::proto::policy::{self, Action, RESUME_AFTER, RETRY_AFTER};
-use crate::proto::{CloseReason, Machine, Next, Now, Terms, in_frame, put_frame};
+use crate::proto::policy::{self, Action, Payload, RESUME_AFTER, RETRY_AFTER};
+use crate::proto::{CloseReason, DeletionMark, Machine, Next, Now, Terms, deletion, in_frame, put_frame};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
 const ENVELOPE: usize = 16;
 /// The bytes of frames that a document may send in its turn before the last one.
 const SMALL_FRAMES: usize = 1 << 10;
+/// The limit for frames is at least this, whatever the limit of the engines is. It holds any tombstone.
+const LEAST_FRAME: usize = 64 << 10;
+/// The refusal for a host of version 0.1.1 that has a deleted copy.
+const DELETED: &str = "the document was deleted; upgrade this host";
 
 /// Exchanges the named documents with a peer until the connection ends. Waits forever if the peer has none.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
@@ -69,6 +73,10 @@ fn add_next(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> bool {
             put_frame(&frame, batch);
             return true;
         }
+        Some(Next::Tombstone(key)) => {
+            put_frame(&deletion::report(&hub.port(link), key, None).into_frame(), batch);
+            return true;
+        }
         Some(Next::Engine(number, substream)) => (number, substream),
     };
     let mut add = |bytes: &[u8], is_datagram| {
@@ -104,7 +112,7 @@ fn add_next(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> bool {
 async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStream) -> Result<(), LinkError> {
     let mut frame = Vec::new();
     loop {
-        next_frame(&mut receive, hub.max_frame + ENVELOPE, &mut frame).await?;
+        next_frame(&mut receive, LEAST_FRAME.max(hub.max_frame + ENVELOPE), &mut frame).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.port(link), &frame).map_err(LinkError::Protocol)?;
         if let Some(pause) = perform(hub, link, action).await {
@@ -130,15 +138,11 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
             }
         }
         Action::Deliver(substream, payload) => {
-            let (taken, pause) = substream.document.input(hub, |engine, now| {
-                (payload.deliver(engine, substream.peer, now), engine.pause(substream.peer, now))
-            });
-            if let Err(error) = taken {
-                // Frames that were under way find an engine that has refused the peer before.
-                hub.refuse(&substream.document, &*substream, &error);
-            }
-            return pause;
+            return deliver(hub, link, &substream, &payload);
         }
+        Action::Members(names) => deletions::note_members(hub, link, names),
+        Action::Merge(theirs) => deletions::merge(hub, link, &theirs).await,
+        Action::Sync(number) => deletions::answer_sync(hub, link, number),
         Action::Resume => resume_later(hub, link),
         Action::Retry(name, text) => {
             if let Some(document) = hub.find(&name) {
@@ -155,6 +159,29 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         }
     }
     None
+}
+
+/// Passes data of the peer to an engine. Returns how long not to read from the peer.
+fn deliver(hub: &Hub, link: &Link, substream: &Substream, payload: &Payload<'_>) -> Option<Duration> {
+    let (document, peer) = (&substream.document, substream.peer);
+    let (taken, is_deleted, pause) = document.input(hub, |engine, now| {
+        let taken = payload.deliver(engine, peer, now);
+        let mut is_deleted = false;
+        if !substream.is_screened.load(Ordering::Relaxed)
+            && let Some(found) = document.screen(hub, (engine, now), (peer, DeletionMark::default()))
+        {
+            substream.is_screened.store(true, Ordering::Relaxed);
+            is_deleted = found;
+        }
+        (taken, is_deleted, engine.pause(peer, now))
+    });
+    if is_deleted {
+        hub.release(link, &document.name, CloseReason::Fault(DELETED));
+    } else if let Err(error) = taken {
+        // Frames that were under way find an engine that has refused the peer before.
+        hub.refuse(document, substream, &error);
+    }
+    pause
 }
 
 /// Opens the deferred substreams after a pause, unless a task does so already.
@@ -175,11 +202,14 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
 
 /// Takes part in a substream of the peer, or declines it.
 async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) {
-    let document = match hub.access(&link.name, name) {
-        Access::None => Err(CloseReason::Absent),
-        _ => documents::find_or_load(hub, name, theirs).await,
+    let agrees = || deletion::agrees(&mut hub.port(link), name, theirs);
+    let may_see = hub.may_see(&link.name, name);
+    let document = match may_see {
+        false => Err(CloseReason::Absent),
+        true => documents::find_or_load(hub, name, theirs, agrees).await,
     };
     match document {
+        _ if may_see && !agrees() => deletion::decline(&mut hub.port(link), name),
         Ok(document) => begin(hub, link, document, theirs),
         Err(reason) => _ = link.substreams.close(name, reason),
     }
@@ -197,11 +227,22 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     let is_restricted = ours.is_read_only || theirs.is_read_only;
     let access = if ours.is_read_only { Access::Read } else { Access::Write };
     let (peer, owner) = (hub.next_peer(), Arc::downgrade(&link.substreams));
-    let substream = Substream { owner, document, peer, access, is_restricted };
-    let substream = Arc::new(substream);
-    if !link.substreams.mux().begin(&substream.document.name, ours, substream.clone()) {
+    let is_screened = link.substreams.mux().shares_deletions();
+    // A deletion since the check of the terms has changed the hash.
+    let expected = if is_screened { theirs.deletions } else { ours.deletions };
+    let is_screened = AtomicBool::new(is_screened);
+    let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
+    let (document, mut mux) = (&substream.document, link.substreams.mux());
+    let is_current = hub.tombstones.hash(&hub.key_of(&document.name)) == expected;
+    if !is_current || document.is_unsettled() {
+        mux.close(&document.name, CloseReason::Later);
         return;
     }
+    if !mux.begin(&document.name, ours, substream.clone()) {
+        return;
+    }
+    drop(mux);
+    deletion::begun(&mut hub.port(link), &document.name);
     substream.document.attach(hub, substream.peer, substream.clone(), |engine, now| {
         policy::connect(engine, peer, &link.name, ours, now)
     });

@@ -1,9 +1,11 @@
 //! The orderly stop of one document, or of a whole host.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::deletions;
 use super::wait::within;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
@@ -24,7 +26,7 @@ const ASK_EVERY: u32 = 10;
 
 /// Stops the host and all its documents.
 #[inline(never)]
-pub(in crate::net) fn drain(hub: &Hub) -> Boxed<'_, DrainReport> {
+pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
     Box::pin(async move {
         hub.stop();
         if hub.is_orphaned() {
@@ -46,7 +48,11 @@ pub(in crate::net) fn drain(hub: &Hub) -> Boxed<'_, DrainReport> {
 }
 
 /// Waits until the store and all linked peers have all documents, and each one is in the store of a peer.
-async fn flush_all(hub: &Hub) {
+async fn flush_all(hub: &Arc<Hub>) {
+    tokio::join!(flush_documents(hub), deletions::hand_over(hub));
+}
+
+async fn flush_documents(hub: &Hub) {
     let documents = hub.loaded();
     for document in &documents {
         document.input(hub, |engine, now| {
@@ -174,7 +180,8 @@ impl Loaded {
             }
             let (peers, ready) = (status.peers, is_stored && has_left);
             let behind = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates != Some(0);
-            if ready && !peers.iter().any(behind) || hub.is_orphaned() || progress.changed().await.is_err() {
+            let is_over = hub.is_orphaned() || self.is_deleted();
+            if ready && !peers.iter().any(behind) || is_over || progress.changed().await.is_err() {
                 return;
             }
         }

@@ -141,6 +141,7 @@ impl Loaded {
                     return Ok(());
                 }
                 hub.check_running()?;
+                self.check_present()?;
                 // The channel cannot close, because `self` owns the sender.
                 let _ = progress.changed().await;
             }
@@ -150,7 +151,7 @@ impl Loaded {
 }
 
 /// Returns the result, or `None` after the limit. A limit beyond the range of the clock never passes.
-pub(super) async fn within<R>(limit: Duration, result: impl Future<Output = R>) -> Option<R> {
+pub(in crate::net) async fn within<R>(limit: Duration, result: impl Future<Output = R>) -> Option<R> {
     match env::instant().checked_add(limit) {
         Some(deadline) => timeout_at(deadline, result).await.ok(),
         None => Some(result.await),

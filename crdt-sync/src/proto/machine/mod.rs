@@ -7,6 +7,7 @@ mod freeze;
 mod guests;
 mod input;
 mod limits;
+mod lineage;
 mod links;
 mod members;
 mod output;
@@ -31,6 +32,7 @@ use crdt_core::{Delta, Doc, Dot};
 use rand::rngs::ChaCha12Rng;
 use rand::{Rng, SeedableRng};
 
+pub(crate) use self::lineage::Lineage;
 use self::unreadable::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use self::write::ParkedWriter;

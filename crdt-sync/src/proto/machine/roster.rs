@@ -90,6 +90,11 @@ impl Machine {
         self.roster.note_lag(name, lag);
     }
 
+    /// Returns the other members on the roster that are not retired.
+    pub(crate) fn others(&self) -> Vec<String> {
+        self.roster.others().map(str::to_owned).collect()
+    }
+
     /// Returns all retired members.
     pub(crate) fn retired(&self) -> Vec<String> {
         self.roster.retired()

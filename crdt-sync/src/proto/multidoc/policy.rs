@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use super::backlog::{Backlog, FENCE};
 use super::digest::{Answer, Digest, Key, Range, compare, plan};
-use super::mux::{CloseReason, Mux, MuxEvent, Terms};
-use crate::proto::error::PeerError;
+use super::ledger::{Ledger, twin};
+use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
+use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::PeerStatus;
@@ -31,6 +32,8 @@ pub(crate) trait Port {
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R;
     fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R;
+    fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R;
+    fn may_see(&self, name: &str) -> bool;
     fn now(&self) -> Duration;
     fn key_of(&self, name: &str) -> Key;
     fn name_of(&self, key: &Key) -> Option<String>;
@@ -61,6 +64,12 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
+    /// Note that the peer and these members keep tombstones. If one is new, call [`Mux::tell_members`] for all links.
+    Members(Vec<String>),
+    /// Merge the tombstone before the next frame, and then call [`received`](super::deletion::received).
+    Merge(Report),
+    /// Store all tombstones, and then call [`Mux::answer_sync`].
+    Sync(u64),
 }
 
 /// Data for an engine.
@@ -91,6 +100,18 @@ pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Actio
         MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
         MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(port, key)),
+        MuxEvent::Deletes => {
+            greet_deleter(port);
+            return Ok(Action::Members(Vec::new()));
+        }
+        MuxEvent::Members(names) => return Ok(Action::Members(names)),
+        MuxEvent::Tombstone(report) => {
+            if report.name.as_ref().is_some_and(|name| port.key_of(name) != report.key) {
+                return Err(FrameError::Value.into());
+            }
+            return Ok(Action::Merge(report));
+        }
+        MuxEvent::Sync(number) => return Ok(Action::Sync(number)),
         MuxEvent::Asked(name, theirs) => {
             note_request(port, &name);
             return Ok(Action::Attach(name, theirs));
@@ -168,6 +189,9 @@ pub(crate) fn tick(port: &mut impl Port) {
 
 /// Starts to compare the documents of the two hosts.
 fn greet(port: &mut impl Port) {
+    if port.ledger(Ledger::is_enabled) {
+        port.mux(Mux::announce_deletions);
+    }
     let loaded = port.loaded();
     // The peer has no substream for documents that do not differ. The next change opens one.
     for name in &loaded {
@@ -192,8 +216,30 @@ fn greet(port: &mut impl Port) {
     }
 }
 
+/// Tells a peer that keeps tombstones about the members that do. A host that keeps only some documents adds its tombstones
+/// to the digests that it has sent.
+fn greet_deleter(port: &mut impl Port) {
+    let members = port.ledger(Ledger::members);
+    port.mux(|mux| mux.tell_members(members));
+    if !port.mux(|mux| mux.keeps_all()) {
+        let digests = port.ledger(|ledger| ledger.digests(Range::ALL.keys()));
+        port.mux(|mux| mux.tell(&digests));
+    }
+}
+
+/// Returns the digests of documents and tombstones, sorted. Without `with_tombstones`, only those of documents.
+fn digests(port: &impl Port, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
+    let mut digests = port.digests(keys.clone());
+    if with_tombstones {
+        digests.extend(port.ledger(|ledger| ledger.digests(keys)));
+        digests.sort();
+    }
+    digests
+}
+
 fn compare_all(port: &mut impl Port) {
-    let hash = Range::ALL.hash(&port.digests(Range::ALL.keys()));
+    // The peer's announcement may still follow. If it keeps no tombstones, the next step finds no difference.
+    let hash = Range::ALL.hash(&digests(port, Range::ALL.keys(), true));
     port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(Range::ALL, hash)])]));
     fence(port);
 }
@@ -209,7 +255,8 @@ fn handle_ranges(port: &mut impl Port, ranges: &[(Range, u64)]) {
     let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
     let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
     let Some((first, last)) = first.zip(last) else { return };
-    let mut answers = compare(&port.digests(first..=last), ranges);
+    let with_tombstones = port.mux(|mux| mux.shares_deletions());
+    let mut answers = compare(&digests(port, first..=last, with_tombstones), ranges);
     let mut asked = Vec::new();
     for answer in &answers {
         if let Answer::Digests(range, own) = answer
@@ -236,11 +283,15 @@ fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest])
     }
     // A comparison has thousands of these frames, so each reads only its own documents.
     let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
+    let with_tombstones = port.mux(|mux| mux.shares_deletions());
     let own = match range {
-        Some(range) => port.digests(range.keys()),
-        None => keys.iter().flat_map(|key| port.digests(*key..=*key)).collect(),
+        Some(range) => digests(port, range.keys(), with_tombstones),
+        None => keys.iter().flat_map(|key| digests(port, *key..=*key, with_tombstones)).collect(),
     };
     let (plan, now) = (plan(&own, range, theirs), port.now());
+    // Both sides send a tombstone that differs.
+    let differing = plan.open.iter().filter(|key| keys.contains(*key) && port.name_of(key).is_none());
+    let mut wanted: Vec<Key> = differing.copied().collect();
     port.backlog(|backlog| {
         // This host needs not ask for these digests any more.
         range.into_iter().for_each(|range| _ = backlog.ask(range));
@@ -261,22 +312,37 @@ fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest])
     for key in plan.open {
         open_differing(port, key);
     }
-    if port.mux(|mux| mux.keeps_all()) && !plan.missing.is_empty() {
+    if port.mux(|mux| mux.keeps_all()) {
         port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, true, now)));
-        port.mux(|mux| mux.want(&plan.missing));
+        wanted.extend(plan.missing);
+    } else {
+        // These are the tombstones of documents that this host has.
+        wanted.extend(plan.missing.iter().filter(|key| port.name_of(&twin(**key)).is_some()));
     }
+    port.mux(|mux| mux.want(&wanted));
 }
 
 /// Opens a substream for a document of which the peer has another state, or none.
 fn open_differing(port: &mut impl Port, key: Key) {
-    let Some(name) = port.name_of(&key) else { return };
-    let Some(terms) = port.terms(&name) else { return };
+    let name = port.name_of(&key);
+    let Some((terms, name)) = name.and_then(|name| Some((port.terms(&name)?, name))) else {
+        return offer_tombstone(port, key);
+    };
     let now = port.now();
     port.backlog(|backlog| backlog.peer_lacks(key, now));
     port.mux(|mux| {
         mux.shares(&name);
         mux.open(&name, terms);
     });
+}
+
+/// Sends the tombstone that a key of a comparison names, or that of a document which this host no longer has.
+fn offer_tombstone(port: &mut impl Port, key: Key) {
+    for key in [key, twin(key)] {
+        if port.ledger(|ledger| ledger.contains(&key)) {
+            port.mux(|mux| mux.owe(key));
+        }
+    }
 }
 
 /// A host that keeps only some documents gets no digests. It learns of a difference when the peer opens a substream.

@@ -9,13 +9,14 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::link::{Link, LinkPort};
-use crate::proto::policy;
+use crate::proto::ledger::Ledger;
 use crate::proto::residence::{Reach, Usage, named_config};
+use crate::proto::tombstone::Tombstone;
 use crate::proto::{
     Config, Event, Key, Machine, Next, Now, ParkedWriter, PeerId, RecoverError, Typed, UpdateError, Written,
-    in_frame, key_of,
+    deletion, in_frame, key_of, policy,
 };
-use crate::store::{DocumentInfo, FaultyStore, NamedBatch, Store, inherit};
+use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, inherit};
 
 /// The size of a frame if the engine can choose it.
 const FRAME: usize = 1_200;
@@ -31,6 +32,7 @@ pub(super) struct Host<T: Wire> {
     pub(super) loaded: BTreeMap<String, Loaded<T>>,
     pub(super) evicted: BTreeMap<String, Evicted>,
     disk: FaultyStore,
+    pub(super) ledger: Ledger,
     /// The names of retired hosts.
     pub(super) retired: Vec<String>,
     /// The substreams with each linked host.
@@ -75,6 +77,7 @@ impl<T: Wire> Host<T> {
             loaded: BTreeMap::new(),
             evicted: BTreeMap::new(),
             disk: FaultyStore::default(),
+            ledger: Ledger::recover(Vec::new(), Duration::MAX).expect("there are no rows"),
             retired: Vec::new(),
             links: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -98,6 +101,8 @@ impl<T: Wire> Host<T> {
             names.map(|name| (name, Evicted { state: fresh.rng.random(), parked: None })).collect();
         fresh.keys =
             fresh.evicted.keys().map(|name| (key_of(&self.config.cluster, name), name.clone())).collect();
+        let rows = disk.tombstones().ok().flatten().unwrap_or_default();
+        fresh.ledger = Ledger::recover(rows, Duration::MAX).expect("a disk without faults");
         (fresh.disk, fresh.memory, fresh.readers) = (disk, self.memory, self.readers.clone());
         *self = fresh;
     }
@@ -143,6 +148,46 @@ impl<T: Wire> Host<T> {
         let written = loaded.machine.update(now, None, edit)?;
         self.input(name, |_| {}, now);
         Ok(written)
+    }
+
+    /// Deletes a document. Returns whether this host had it.
+    pub(super) fn delete(&mut self, name: &str, now: Now) -> Result<bool, RecoverError> {
+        let key = key_of(&self.config.cluster, name);
+        if !self.keys.contains_key(&key) {
+            return Ok(false);
+        }
+        self.load(name, now)?;
+        self.close(name);
+        let copy = self.loaded[name].machine.any().lineage();
+        self.edit_tombstone(key, Some(name), now, |record| record.delete(&copy, now.wall_ms));
+        Ok(true)
+    }
+
+    /// Changes a tombstone, drops the copy that it buries, and tells the peers.
+    pub(super) fn edit_tombstone(
+        &mut self,
+        key: Key,
+        name: Option<&str>,
+        now: Now,
+        edit: impl FnOnce(&mut Tombstone),
+    ) {
+        let Some(change) = self.ledger.update(key, edit) else { return };
+        let mut batch = DeletionBatch::default();
+        batch.tombstones.insert(key, self.ledger.row(&key));
+        if let Some(name) = name {
+            self.each_link(now, |port| deletion::interrupt(port, name));
+        }
+        if let Some(name) = name.filter(|_| self.keys.contains_key(&key)) {
+            self.load(name, now).expect("a disk without faults");
+            let loaded = &self.loaded[name];
+            if change.buries(&loaded.machine.any().lineage(), loaded.is_open) {
+                self.loaded.remove(name);
+                self.keys.remove(&key);
+                batch.documents.insert(name.to_owned());
+            }
+        }
+        self.disk.commit_deletions(&batch).expect("a disk without faults");
+        self.each_link(now, |port| deletion::spread(port, key, name, change.has_deletion));
     }
 
     pub(super) fn doc(&self, name: &str) -> Option<&Doc<T>> {
@@ -221,6 +266,9 @@ impl<T: Wire> Host<T> {
         while let Some(next) = self.links.get_mut(&to).and_then(|link| link.mux.next()) {
             match next {
                 Next::Frame(frame) => frames.push(frame),
+                Next::Tombstone(key) => {
+                    frames.push(deletion::report(&LinkPort { host: self, to, now }, key, None).into_frame());
+                }
                 Next::Engine(number, peer) => {
                     let Some((_, name)) = self.substreams.get(&peer) else { continue };
                     let Some(loaded) = self.loaded.get_mut(name) else { continue };

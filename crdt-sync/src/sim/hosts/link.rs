@@ -6,9 +6,10 @@ use std::time::Duration;
 use crdt_core::codec::Wire;
 
 use super::host::Host;
+use crate::proto::ledger::Ledger;
 use crate::proto::policy::{self, Action, Port, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::residence::{Room, admit};
-use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Now, PeerId, Terms, key_of};
+use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Now, PeerId, Report, Terms, deletion, key_of};
 
 pub(super) struct Link {
     pub(super) mux: Mux<PeerId>,
@@ -51,7 +52,20 @@ impl<T: Wire> LinkPort<'_, T> {
             }
             Action::Resume => _ = self.link().resume_at.get_or_insert(now.mono + RESUME_AFTER),
             Action::Retry(name, _) => self.link().retries.push((now.mono + RETRY_AFTER, name.to_string())),
+            // All simulated hosts keep tombstones, and store them at once.
+            Action::Members(_) | Action::Sync(_) => {}
+            Action::Merge(theirs) => self.merge(&theirs),
         }
+    }
+
+    fn merge(&mut self, theirs: &Report) {
+        let may_write = !self.host.readers.contains(&self.to);
+        if may_write {
+            let name = theirs.name.clone().or_else(|| self.name_of(&theirs.key));
+            self.host
+                .edit_tombstone(theirs.key, name.as_deref(), self.now, |ours| ours.merge(&theirs.record));
+        }
+        deletion::received(self, theirs, may_write);
     }
 
     /// Runs the timers of the link.
@@ -77,6 +91,9 @@ impl<T: Wire> LinkPort<'_, T> {
     }
 
     fn attach(&mut self, name: &str, theirs: Terms) {
+        if !deletion::agrees(self, name, theirs) {
+            return deletion::decline(self, name);
+        }
         let (host, now) = (&mut *self.host, self.now);
         if !host.loaded.contains_key(name) {
             let room =
@@ -119,6 +136,14 @@ impl<T: Wire> Port for LinkPort<'_, T> {
         change(&mut self.link().backlog)
     }
 
+    fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
+        read(&self.host.ledger)
+    }
+
+    fn may_see(&self, _: &str) -> bool {
+        true
+    }
+
     fn now(&self) -> Duration {
         self.now.mono
     }
@@ -138,7 +163,9 @@ impl<T: Wire> Port for LinkPort<'_, T> {
     fn terms(&self, name: &str) -> Option<Terms> {
         let loaded = self.host.loaded.get(name);
         let is_used = loaded.is_some_and(|loaded| loaded.is_open);
-        let terms = Terms { is_used, is_struct: true, is_read_only: self.host.readers.contains(&self.to) };
+        let deletions = self.host.ledger.record(&self.key_of(name)).deletions_hash();
+        let terms =
+            Terms { is_used, is_struct: true, is_read_only: self.host.readers.contains(&self.to), deletions };
         (loaded.is_some() || self.host.evicted.contains_key(name)).then_some(terms)
     }
 

@@ -13,6 +13,7 @@ const PIECE: u8 = 2;
 const RECORD: u8 = 3;
 const MEMBERS: u8 = 4;
 const START: u8 = 5;
+const TOMBSTONE: u8 = 6;
 
 /// Returns the kind of an entry, and its body in two parts.
 fn parts(entry: Entry) -> (u8, Vec<u8>, Vec<u8>) {
@@ -24,6 +25,7 @@ fn parts(entry: Entry) -> (u8, Vec<u8>, Vec<u8>) {
         Entry::Record(record) => (RECORD, record.index.to_le_bytes().into(), root::encode(&record)),
         Entry::Members(members) => (MEMBERS, Vec::new(), members),
         Entry::Start { document, id } => (START, id.as_bytes().into(), document.into_bytes()),
+        Entry::Tombstone((key, bytes)) => (TOMBSTONE, key.into(), bytes),
     }
 }
 
@@ -94,6 +96,7 @@ fn decode(kind: u8, body: Vec<u8>) -> Option<Entry> {
             let (id, document) = body.split_first_chunk()?;
             Some(Entry::Start { document: text(document)?, id: ReplicaId::from_bytes(*id) })
         }
+        TOMBSTONE => body.split_first_chunk().map(|(key, bytes)| Entry::Tombstone((*key, bytes.to_vec()))),
         _ => None,
     }
 }

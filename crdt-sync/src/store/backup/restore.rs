@@ -13,7 +13,9 @@ use crate::proto::{Batch, Snapshot};
 use crate::store::entry::{Entries, Entry};
 use crate::store::faults::{fault, guarded, opening, reading};
 use crate::store::file::{self, Found};
-use crate::store::{NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, named, root, starts};
+use crate::store::{
+    NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, named, root, starts, tombstones,
+};
 
 /// The bytes of one document that wait in memory before they go to the database.
 const GATHERED: usize = 1 << 20;
@@ -148,6 +150,7 @@ impl Gathered {
             }
             Entry::Members(members) => self.document.batch.members = Some(members),
             Entry::Start { document, id } => starts::list_of_original(write, &document, id)?,
+            Entry::Tombstone((key, bytes)) => tombstones::write(write, [(&key, &Some(bytes))])?,
         }
         if self.bytes >= GATHERED { self.write(write, false) } else { Ok(()) }
     }

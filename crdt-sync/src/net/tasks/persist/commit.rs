@@ -67,7 +67,7 @@ pub(super) async fn commit(
 
 /// Updates the health of the store. It fails until it has all data that waited at the last failure, because a full disk
 /// can still take a small commit.
-fn note(hub: &Hub, failure: Option<StoreError>) {
+pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
     let mut owed = hub.store.owed.lock();
     if failure.is_some() {
         let documents = hub.loaded();

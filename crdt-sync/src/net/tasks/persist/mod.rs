@@ -1,9 +1,11 @@
 //! Writes to the store, on threads that may block.
 //!
 //! - `commit`: one commit, and the health of the store
+//! - `deletions`: tombstones, and the removal of deleted documents
 //! - `named`: named documents, many in one transaction
 //! - `root`: the document without a name, and the roster
 
 mod commit;
+pub(in crate::net) mod deletions;
 pub(in crate::net) mod named;
 pub(in crate::net) mod root;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::commit::{PAUSES, commit, next_batch};
+use super::deletions;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::spread_below;
@@ -49,7 +50,9 @@ async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
     loop {
         let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut has_rest = false;
-        for name in hub.dirty.take() {
+        let names = hub.dirty.take();
+        let deleted = deletions::write(hub).await;
+        for name in names {
             let Some(document) = hub.find(&name) else { continue };
             // A long change of one document must not delay the others.
             if bytes > BYTES || !*hub.ended().borrow() && document.is_busy() {
@@ -65,13 +68,13 @@ async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
                 .push((NamedBatch::new(name, DocumentInfo::new(state, document.is_struct), batch), document));
         }
         if durable.is_empty() && volatile.is_empty() {
-            if !has_rest {
-                return Ok(());
+            if !has_rest || deleted.is_err() {
+                return deleted;
             }
             sleep(BUSY_PAUSE).await;
         }
         let in_memory = commit_all(hub, volatile).await;
-        commit_all(hub, durable).await.and(in_memory)?;
+        commit_all(hub, durable).await.and(in_memory).and(deleted)?;
         tokio::task::yield_now().await;
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::commit::{PAUSES, commit, next_batch};
-use super::named;
+use super::{deletions, named};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::env::{self, spread_below};
 use crate::net::error::StartError;
@@ -82,6 +82,7 @@ async fn write_until_end(hub: &Arc<Hub>) {
         }
     };
     tokio::join!(root, named::keep(hub));
+    deletions::shrink(hub).await;
     hub.store_handle.close().await;
 }
 

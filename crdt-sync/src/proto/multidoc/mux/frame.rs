@@ -1,8 +1,11 @@
 //! The frames of a [`Mux`](super::Mux).
 
 use super::MAX_NAME;
+use super::deletions::Report;
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::multidoc::digest::{Digest, Key, MOST, Range};
+use crate::proto::multidoc::ledger::{read_members, write_members};
+use crate::proto::multidoc::tombstone::Tombstone;
 use crate::proto::wire::{Reader, Writer};
 
 /// The version of this stream.
@@ -25,6 +28,10 @@ pub(super) enum Frame<'a> {
     Digests { range: Option<Range>, digests: Vec<Digest> },
     Want(Vec<Key>),
     Part { number: u64, bytes: &'a [u8] },
+    Tombstone(Report),
+    Members(Vec<String>),
+    Sync(u64),
+    Synced(u64),
 }
 
 /// The terms on which one side takes part in a substream.
@@ -36,18 +43,27 @@ pub(crate) struct Terms {
     pub(crate) is_struct: bool,
     /// The other side may read the document, but not write it.
     pub(crate) is_read_only: bool,
+    /// A hash of the deletions of the name, or 0 if there are none.
+    pub(crate) deletions: u64,
 }
 
 impl Terms {
-    fn flags(self) -> u8 {
-        u8::from(self.is_used) | u8::from(self.is_struct) << 1 | u8::from(self.is_read_only) << 2
+    fn write(self, to: &mut Writer) {
+        let flags = u8::from(self.is_used) | u8::from(self.is_struct) << 1 | u8::from(self.is_read_only) << 2;
+        to.u8(flags | u8::from(self.deletions != 0) << 3);
+        if self.deletions != 0 {
+            to.raw(&self.deletions.to_le_bytes());
+        }
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, FrameError> {
         match from.u8()? {
-            flags @ 0..8 => {
-                Ok(Self { is_used: flags & 1 != 0, is_struct: flags & 2 != 0, is_read_only: flags & 4 != 0 })
-            }
+            flags @ 0..16 => Ok(Self {
+                is_used: flags & 1 != 0,
+                is_struct: flags & 2 != 0,
+                is_read_only: flags & 4 != 0,
+                deletions: if flags & 8 == 0 { 0 } else { u64::from_le_bytes(from.array()?) },
+            }),
             _ => Err(FrameError::Value),
         }
     }
@@ -78,13 +94,13 @@ impl<'a> Frame<'a> {
             Self::Open { number, terms, name } => {
                 to.u8(2);
                 to.number(*number);
-                to.u8(terms.flags());
+                terms.write(&mut to);
                 to.raw(name.as_bytes());
             }
             Self::Accept { number, terms } => {
                 to.u8(3);
                 to.number(*number);
-                to.u8(terms.flags());
+                terms.write(&mut to);
             }
             Self::Close { number, reason } => {
                 to.u8(4);
@@ -122,6 +138,15 @@ impl<'a> Frame<'a> {
                 to.number(*number);
                 to.raw(bytes);
             }
+            Self::Tombstone(report) => write_report(report, &mut to),
+            Self::Members(names) => {
+                to.u8(12);
+                write_members(names, &mut to);
+            }
+            Self::Sync(number) | Self::Synced(number) => {
+                to.u8(if matches!(self, Self::Sync(_)) { 13 } else { 14 });
+                to.number(*number);
+            }
         }
         to.finish()
     }
@@ -154,10 +179,24 @@ impl<'a> Frame<'a> {
             }
             9 => Self::Want(items(&mut from, |from| from.array())?),
             10 => Self::Part { number: from.number()?, bytes: from.rest() },
+            11 => Self::Tombstone(Report {
+                key: from.array()?,
+                has_document: from.flag()?,
+                record: Tombstone::decode(from.bytes()?)?,
+                name: if from.is_empty() { None } else { Some(name(from.rest())?.to_owned()) },
+            }),
+            12 => Self::Members(read_members(&mut from)?),
+            13 => Self::Sync(from.number()?),
+            14 => Self::Synced(from.number()?),
             other => return Err(FrameError::Kind(other).into()),
         };
         from.finish()?;
         Ok(frame)
+    }
+
+    /// Returns whether only a host that keeps tombstones sends this frame.
+    pub(super) fn is_about_deletions(&self) -> bool {
+        matches!(self, Self::Tombstone(_) | Self::Members(_) | Self::Sync(_) | Self::Synced(_))
     }
 
     pub(super) fn name(&self) -> &'static str {
@@ -172,8 +211,20 @@ impl<'a> Frame<'a> {
             Self::Digests { .. } => "lines",
             Self::Want(_) => "want",
             Self::Part { .. } => "part",
+            Self::Tombstone(_) => "tombstone",
+            Self::Members(_) => "members",
+            Self::Sync(_) => "sync",
+            Self::Synced(_) => "synced",
         }
     }
+}
+
+fn write_report(report: &Report, to: &mut Writer) {
+    to.u8(11);
+    to.raw(&report.key);
+    to.flag(report.has_document);
+    to.bytes(&report.record.encode());
+    to.raw(report.name.as_deref().unwrap_or_default().as_bytes());
 }
 
 fn range(depth: u8, prefix: u64) -> Result<Range, FrameError> {

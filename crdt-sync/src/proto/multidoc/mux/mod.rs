@@ -7,8 +7,8 @@
 //! | kind | frame | fields |
 //! |---|---|---|
 //! | 1 | hello | version, flags (1 keeps all documents) |
-//! | 2 | open | number, flags (1 in use, 2 struct, 4 read-only), name |
-//! | 3 | accept | number, flags |
+//! | 2 | open | number, flags (1 in use, 2 struct, 4 read-only, 8 deleted before), with flag 8 a hash of the deletions, name |
+//! | 3 | accept | number, flags, with flag 8 the hash |
 //! | 4 | close | number, reason (1 at rest, 2 not here, 3 later, 4 fault), then the state hash or a text |
 //! | 5 | frame | number, a frame of the document's engine |
 //! | 6 | datagram | number, a datagram of the document's engine |
@@ -16,6 +16,10 @@
 //! | 8 | digests | depth and prefix of their range, then key and state hash of each. Depth 255 means all documents that the sender may exchange, if it does not keep all |
 //! | 9 | want | keys of documents that the receiver should open |
 //! | 10 | part | number, the next bytes of a long frame of the document's engine. The rest follows as *frame* |
+//! | 11 | tombstone | key, whether the sender has the document, the [record](super::tombstone), the name if it is known |
+//! | 12 | members | the names of the members that keep tombstones |
+//! | 13 | sync | number |
+//! | 14 | synced | the number of a *sync*. The store has all tombstones from before it |
 //!
 //! The dialling side opens substreams with even numbers, and the other side with odd ones. If both open one
 //! about the same document, it has both numbers. Each side ends a substream with exactly one `close`, also if
@@ -25,6 +29,7 @@
 //! A substream for a document that a program uses lasts until both sides are silent. Other ones only compare two
 //! documents, and end as soon as these are equal.
 
+mod deletions;
 mod frame;
 mod substream;
 
@@ -32,6 +37,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use self::deletions::Deletions;
+pub(crate) use self::deletions::Report;
 use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::substream::{Half, Substream};
@@ -78,6 +85,7 @@ pub(crate) struct Mux<P> {
     parted: usize,
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
+    deletions: Deletions,
 }
 
 /// The reaction of the driver to a frame of the peer.
@@ -92,6 +100,13 @@ pub(crate) enum MuxEvent<'a, P> {
     Digests(Option<Range>, Vec<Digest>),
     /// The driver opens these documents, as far as the peer may see them.
     Want(Vec<Key>),
+    /// The peer keeps tombstones.
+    Deletes,
+    /// These members keep tombstones.
+    Members(Vec<String>),
+    Tombstone(Report),
+    /// The driver stores all tombstones, and calls [`Mux::answer_sync`].
+    Sync(u64),
     /// The peer takes part in a substream. If this side does too, the driver calls [`Mux::begin`] and connects
     /// the engine. Otherwise it calls [`Mux::close`].
     Asked(Arc<str>, Terms),
@@ -113,6 +128,8 @@ pub(crate) enum Next<P> {
     Frame(Vec<u8>),
     /// Poll this engine, and put its frames behind [`in_frame`] with this number.
     Engine(u64, P),
+    /// Send the tombstone of this document.
+    Tombstone(Key),
 }
 
 impl<P: Clone> Mux<P> {
@@ -133,6 +150,7 @@ impl<P: Clone> Mux<P> {
             ready: VecDeque::new(),
             parted: 0,
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
+            deletions: Deletions::default(),
         };
         mux.say(&Frame::Hello { keeps_all });
         mux
@@ -159,7 +177,7 @@ impl<P: Clone> Mux<P> {
         }
         let number = self.next;
         self.next += 2;
-        self.say(&Frame::Open { number, terms, name: &name });
+        self.say(&Frame::Open { number, terms: self.readable(terms), name: &name });
         self.add(name, Substream::new(number, Half::Open, Half::Nothing, terms));
     }
 
@@ -223,7 +241,7 @@ impl<P: Clone> Mux<P> {
         if substream.ours == Half::Nothing {
             (substream.ours, substream.is_used) = (Half::Open, substream.is_used || terms.is_used);
             let number = substream.number;
-            self.say(&Frame::Accept { number, terms });
+            self.say(&Frame::Accept { number, terms: self.readable(terms) });
         }
         true
     }
@@ -291,6 +309,9 @@ impl<P: Clone> Mux<P> {
             self.waiting_bytes -= frame.len();
             return Some(Next::Frame(frame));
         }
+        if let Some(key) = self.deletions.owed.pop_first() {
+            return Some(Next::Tombstone(key));
+        }
         while let Some(name) = self.ready.pop_front() {
             let Some(substream) = self.substreams.get_mut(&name) else { continue };
             substream.is_ready = false;
@@ -312,7 +333,8 @@ impl<P: Clone> Mux<P> {
     /// If the peer breaks a rule of the link. An error of one document is no such error.
     pub(crate) fn handle<'a>(&mut self, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
         let frame = Frame::decode(bytes)?;
-        if self.greeted.is_some() == matches!(frame, Frame::Hello { .. }) {
+        let is_unannounced = frame.is_about_deletions() && !self.shares_deletions();
+        if is_unannounced || self.greeted.is_some() == matches!(frame, Frame::Hello { .. }) {
             return Err(PeerError::Unexpected { frame: frame.name() });
         }
         if self.waiting_bytes > MAX_WAITING {
@@ -326,7 +348,11 @@ impl<P: Clone> Mux<P> {
             }
             Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
             Frame::Digests { range, digests } => Ok(MuxEvent::Digests(range, digests)),
-            Frame::Want(keys) => Ok(MuxEvent::Want(keys)),
+            Frame::Want(keys) => Ok(self.handle_want(keys)),
+            Frame::Tombstone(report) => Ok(MuxEvent::Tombstone(report)),
+            Frame::Members(names) => Ok(MuxEvent::Members(names)),
+            Frame::Sync(number) => Ok(MuxEvent::Sync(number)),
+            Frame::Synced(number) => Ok(self.handle_synced(number)),
             Frame::Open { number, terms, name } => self.handle_open(number, terms, name),
             Frame::Accept { number, terms } => {
                 let (name, substream) = self.substream(number, "accept")?;
@@ -495,7 +521,7 @@ impl<P: Clone> Mux<P> {
 
     /// Returns whether frames wait that are not part of a document.
     pub(crate) fn has_frames(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.waiting.is_empty() || !self.deletions.owed.is_empty()
     }
 
     /// Returns the documents of all substreams with an engine.

@@ -5,7 +5,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 
-const USED: Terms = Terms { is_used: true, is_struct: false, is_read_only: false };
+const USED: Terms = Terms { is_used: true, is_struct: false, is_read_only: false, deletions: 0 };
 
 /// One side of a link. A substream is identified by a number that no other one has.
 struct Side {
@@ -32,6 +32,7 @@ impl Side {
         while let Some(next) = self.mux.next() {
             self.sent.push_back(match next {
                 Next::Frame(frame) => frame,
+                Next::Tombstone(_) => unreachable!("no side has announced tombstones"),
                 Next::Engine(number, peer) => in_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
             });
         }

@@ -1,0 +1,199 @@
+//! Deletion and expiry of named documents.
+
+use std::cmp::Ordering;
+use std::time::{Duration, SystemTime};
+
+use crdt_core::Doc;
+use tokio::time::sleep;
+
+use super::host::Host;
+use super::node::Node;
+use crate::net::document::loaded::Loaded;
+use crate::net::env;
+use crate::net::error::{DeleteError, WaitError};
+use crate::net::replicated::Replicated;
+use crate::net::tasks::deletions::{self, Round};
+use crate::net::tasks::persist;
+use crate::net::tasks::wait::within;
+use crate::proto::{DeletionMark, Machine};
+
+/// The interval between two checks whether a deletion has arrived.
+const POLL: Duration = Duration::from_millis(5);
+
+impl Host {
+    /// Deletes a document on all hosts, also on those that are offline now. Returns whether this host had it.
+    ///
+    /// Each host drops its copy whole, with the edits that this host had not received. A document that another host has
+    /// created independently survives. The next [`open`](Host::open) starts a new document. Handles of the deleted one
+    /// still read its last value, and fail to write with [`NodeError::Deleted`](crate::NodeError::Deleted).
+    ///
+    /// The call waits for neither the store nor a peer: see [`deletions_durable`](Host::deletions_durable). A tombstone
+    /// without the name and the content stays for [`keep_tombstones`](crate::NetConfig::keep_tombstones).
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Host, NodeError, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let identity = Ca::generate("shop")?.issue("tokyo")?;
+    /// let host = Host::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?;
+    /// let cart = host.open::<OrSet<u32>>("carts/ann").await?;
+    /// cart.update(|cart| cart.insert(7))?;
+    ///
+    /// assert!(host.delete("carts/ann").await?);
+    /// assert!(host.documents().is_empty());
+    /// assert_eq!(cart.update(|cart| cart.insert(8)).err(), Some(NodeError::Deleted));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If a member cannot delete yet, this host may only read the document, or the host was shut down.
+    #[doc(alias("remove", "erase", "drop"))]
+    pub async fn delete(&self, name: &str) -> Result<bool, DeleteError> {
+        deletions::delete(self.hub(), name, Box::new(deletions::always)).await
+    }
+
+    /// Lets a document expire after this time, or never. Returns whether this host has the document.
+    ///
+    /// The call replaces the deadlines that this host knows. Of concurrent deadlines, the latest one counts. Each host
+    /// compares it with its own clock, and no longer lists the document afterwards. A host [deletes](Host::delete) an
+    /// expired document when all members are linked, or when a program opens its name.
+    ///
+    /// # Errors
+    /// As [`delete`](Host::delete).
+    #[doc(alias("ttl", "time to live"))]
+    pub async fn expire(&self, name: &str, after: Option<Duration>) -> Result<bool, DeleteError> {
+        deletions::expire(self.hub(), name, after).await
+    }
+
+    /// Returns the deadline of a document.
+    #[must_use]
+    pub fn expires_at(&self, name: &str) -> Option<SystemTime> {
+        let deadline = self.hub().tombstones.ledger().record(&self.hub().key_of(name)).deadline()?;
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(deadline))
+    }
+
+    /// Checks that all members have announced that they can delete.
+    ///
+    /// # Errors
+    /// [`DeleteError::OldMembers`], with which [`delete`](Host::delete) and [`expire`](Host::expire) would fail.
+    pub fn check_deletion(&self) -> Result<(), DeleteError> {
+        let names = deletions::old_members(self.hub());
+        if names.is_empty() { Ok(()) } else { Err(DeleteError::OldMembers { names }) }
+    }
+
+    /// Returns the number of names with a deletion or a deadline.
+    #[must_use]
+    pub fn tombstone_count(&self) -> usize {
+        self.hub().tombstones.ledger().len()
+    }
+
+    /// Waits until the store has all deletions and deadlines that this host knows.
+    ///
+    /// # Errors
+    /// As [`Node::durable`].
+    pub async fn deletions_durable(&self, limit: Duration) -> Result<(), WaitError> {
+        let hub = self.hub();
+        if hub.store_handle.is_volatile {
+            return Err(WaitError::Volatile);
+        }
+        let begun = env::instant();
+        if within(limit, persist::deletions::write(hub)).await == Some(Ok(())) {
+            return Ok(());
+        }
+        let missing = hub.tombstones.unsaved().tombstones.len().max(1) as u64;
+        Err(WaitError::NotDurable { waited: begun.elapsed(), missing, health: hub.store.health() })
+    }
+
+    /// Waits until this many linked peers have stored the deletions and deadlines that this host has sent them.
+    ///
+    /// # Errors
+    /// As [`Node::replicated`].
+    pub async fn deletions_replicated(&self, count: usize, limit: Duration) -> Result<(), WaitError> {
+        let (hub, mut replicas) = (self.hub(), 0);
+        let most = hub.read(Machine::most_replicas);
+        if count > most {
+            return Err(WaitError::TooManyReplicas { wanted: count, most });
+        }
+        let round = Round::until(hub, |answered| {
+            replicas = answered.len();
+            replicas >= count
+        });
+        if within(limit, round).await.is_some() {
+            return Ok(());
+        }
+        Err(WaitError::NotReplicated {
+            waited: limit,
+            wanted: count,
+            replicas,
+            linked: hub.links().live.len(),
+        })
+    }
+
+    /// Returns a mark for the deletions of a name that this host knows. It loads no document.
+    #[must_use]
+    pub fn deletion_mark(&self, name: &str) -> DeletionMark {
+        self.hub().tombstones.ledger().mark(&self.hub().key_of(name), env::wall_ms())
+    }
+
+    /// Compares the deletions of a name that this host knows with the mark of any host.
+    ///
+    /// - `Less`: this host lacks a deletion, and may still show the deleted document.
+    /// - `Equal`: both hosts mean the same document. The updates of a token from the time of the mark arrive.
+    /// - `Greater`: that document was deleted since, so they never arrive. This is also the result for a mark that is older
+    ///   than [`keep_tombstones`](crate::NetConfig::keep_tombstones).
+    #[must_use]
+    pub fn compare_deletions(&self, name: &str, mark: DeletionMark) -> Ordering {
+        self.hub().tombstones.ledger().compare(&self.hub().key_of(name), mark, env::wall_ms())
+    }
+
+    /// Waits until this host has the deletions of a mark. Returns [`compare_deletions`](Host::compare_deletions), which is
+    /// `Less` only after the time limit.
+    pub async fn wait_for_deletions(&self, name: &str, mark: DeletionMark, limit: Duration) -> Ordering {
+        let arrived = async {
+            while self.compare_deletions(name, mark).is_lt() {
+                sleep(POLL).await;
+            }
+            // The tombstone arrives a moment before the copy is dropped.
+            if self.hub().find(name).is_some_and(|document| document.is_unsettled()) {
+                drop(self.hub().documents.loading.lock().await);
+            }
+        };
+        within(limit, arrived).await;
+        self.compare_deletions(name, mark)
+    }
+}
+
+impl<T: Replicated> Node<T> {
+    /// Deletes this document like [`Host::delete`], if the condition holds. No change on this host comes between the check and
+    /// the deletion. Returns whether this call has deleted it.
+    ///
+    /// # Errors
+    /// As [`Host::delete`]. The document without a name cannot be deleted.
+    pub async fn delete_if(
+        &self,
+        condition: impl FnOnce(&Doc<T>) -> bool + Send,
+    ) -> Result<bool, DeleteError> {
+        let verdict = |present: &Loaded| {
+            if !std::ptr::eq(present, &raw const **self.loaded()) {
+                return false;
+            }
+            present.await_engine();
+            let engine = self.typed().engine.write();
+            let holds = condition(engine.doc());
+            if holds {
+                present.mark_deleted();
+            }
+            holds
+        };
+        deletions::delete(self.hub(), self.document(), Box::new(verdict)).await
+    }
+
+    /// Returns whether this document was deleted, here or on another host.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.loaded().is_deleted()
+    }
+}

@@ -1,0 +1,58 @@
+//! The tombstones of a host, and the deletions that wait for its store.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::store::{StoreHandle, panicked};
+use crate::proto::Key;
+use crate::proto::ledger::Ledger;
+use crate::store::{DeletionBatch, StoreError, StoreFault};
+
+/// The tombstones of a host. No other lock is taken while one of these is held.
+#[derive(Default)]
+pub(in crate::net) struct Tombstones {
+    ledger: Mutex<Ledger>,
+    /// The changes that the store lacks. A tombstone is in one batch with the removal of its document.
+    unsaved: Mutex<DeletionBatch>,
+    /// The number of batches that were taken and are not stored yet.
+    pub(in crate::net) saving: AtomicU64,
+    /// The number of documents that the store has removed.
+    pub(in crate::net) removed: AtomicU64,
+    /// Whether the store lacks members that can delete. A host without named documents does not store them.
+    pub(in crate::net) has_new_members: AtomicBool,
+}
+
+impl Tombstones {
+    pub(in crate::net) async fn open(store: &Arc<StoreHandle>, keep: Duration) -> Result<Self, StoreError> {
+        let rows = store.with(|store| store.tombstones()).await.ok_or_else(|| panicked(&store.place))??;
+        let Some(rows) = rows else { return Ok(Self::default()) };
+        let ledger = Ledger::recover(rows, keep).map_err(|error| {
+            StoreError::new(&store.place, StoreFault::Damaged { reason: format!("a tombstone: {error}") })
+        })?;
+        Ok(Self { ledger: Mutex::new(ledger), ..Self::default() })
+    }
+
+    pub(in crate::net) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock()
+    }
+
+    pub(in crate::net) fn unsaved(&self) -> MutexGuard<'_, DeletionBatch> {
+        self.unsaved.lock()
+    }
+
+    /// Returns the hash of a document's deletions for the terms of a substream.
+    pub(in crate::net) fn hash(&self, key: &Key) -> u64 {
+        self.ledger().record(key).deletions_hash()
+    }
+
+    /// Lets the store write the present row of a key, and remove this document.
+    pub(in crate::net) fn save(&self, key: Key, removed: Option<&str>) {
+        let row = self.ledger().row(&key);
+        let mut unsaved = self.unsaved();
+        unsaved.tombstones.insert(key, row);
+        unsaved.documents.extend(removed.map(str::to_owned));
+    }
+}

@@ -1,0 +1,335 @@
+//! Deletes named documents, and merges the tombstones of peers.
+//!
+//! Each change of a tombstone has the lock for loading. So no document of the name is loaded or created meanwhile.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::documents::{check_name, load_any};
+use super::persist;
+use crate::net::document::loaded::Loaded;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::store::is_volatile;
+use crate::net::env::{self, Boxed};
+use crate::net::error::{DeleteError, NodeError, OpenError};
+use crate::net::hub::{Hub, spawn};
+use crate::net::link::connection::Link;
+use crate::net::link::substreams::Substream;
+use crate::proto::ledger::{Change, MEMBERS};
+use crate::proto::tombstone::{NEVER, Tombstone};
+use crate::proto::{Key, Machine, Mux, Report, deletion};
+
+/// The interval between two checks whether the peers have answered a *sync*.
+const SYNC_POLL: Duration = Duration::from_millis(5);
+
+/// With fewer peers than this, a host passes on each new member at once.
+const FEW_PEERS: usize = 9;
+
+/// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
+pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
+
+/// Deletes a document if this host has it and the verdict agrees. Returns whether it was deleted.
+#[inline(never)]
+pub(in crate::net) fn delete<'a>(
+    hub: &'a Arc<Hub>,
+    name: &'a str,
+    verdict: Verdict<'a>,
+) -> Boxed<'a, Result<bool, DeleteError>> {
+    Box::pin(async move {
+        check_allowed(hub, name)?;
+        let _loading = hub.documents.loading.lock().await;
+        Ok(delete_locked(hub, name, env::wall_ms(), verdict).await?)
+    })
+}
+
+/// The verdict without a condition.
+pub(in crate::net) fn always(document: &Loaded) -> bool {
+    document.await_engine();
+    let _engine = document.engine.write();
+    document.mark_deleted();
+    true
+}
+
+/// Deletes a document whose deadline has passed. All hosts give this deletion the same stamp.
+#[inline(never)]
+pub(in crate::net) fn delete_if_expired<'a>(
+    hub: &'a Arc<Hub>,
+    name: &'a str,
+) -> Boxed<'a, Result<(), OpenError>> {
+    Box::pin(async move {
+        let key = hub.key_of(name);
+        if !hub.is_expired(&key) {
+            return Ok(());
+        }
+        hub.check_running()?;
+        let _loading = hub.documents.loading.lock().await;
+        let deadline = hub.tombstones.ledger().record(&key).deadline();
+        let Some(deadline) = deadline.filter(|deadline| *deadline <= env::wall_ms()) else { return Ok(()) };
+        if !delete_locked(hub, name, deadline, Box::new(always)).await? {
+            // The document has not arrived here. Its deadline must not end the next one.
+            apply(hub, key, Some(name), |record| record.delete_unseen(deadline)).await;
+        }
+        Ok(())
+    })
+}
+
+/// Sets the deadline of a document that this host has. Returns whether it has one.
+#[inline(never)]
+pub(in crate::net) fn expire<'a>(
+    hub: &'a Arc<Hub>,
+    name: &'a str,
+    after: Option<Duration>,
+) -> Boxed<'a, Result<bool, DeleteError>> {
+    Box::pin(async move {
+        check_allowed(hub, name)?;
+        let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
+        if !hub.documents.contains(&key) {
+            return Ok(false);
+        }
+        let now_ms = env::wall_ms();
+        let after_ms = after.and_then(|after| u64::try_from(after.as_millis()).ok());
+        let deadline = after_ms.map_or(NEVER, |after_ms| now_ms.saturating_add(after_ms));
+        apply(hub, key, Some(name), |record| record.expire(deadline, now_ms)).await;
+        Ok(true)
+    })
+}
+
+/// Returns the members that keep no tombstones, as far as this host knows.
+pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
+    let mut names = hub.read(Machine::others);
+    let ledger = hub.tombstones.ledger();
+    if !ledger.is_enabled() {
+        return vec![hub.name.clone()];
+    }
+    names.retain(|name| !ledger.has_member(name));
+    names
+}
+
+fn check_allowed(hub: &Hub, name: &str) -> Result<(), DeleteError> {
+    check_name(name)?;
+    hub.check_running()?;
+    if hub.is_retired() {
+        return Err(NodeError::Retired.into());
+    }
+    if let Some(document) = hub.find(name) {
+        document.check_writable()?;
+    }
+    let names = old_members(hub);
+    if names.is_empty() { Ok(()) } else { Err(DeleteError::OldMembers { names }) }
+}
+
+async fn delete_locked(
+    hub: &Arc<Hub>,
+    name: &str,
+    now_ms: u64,
+    verdict: Verdict<'_>,
+) -> Result<bool, OpenError> {
+    let key = hub.key_of(name);
+    if !hub.documents.contains(&key) {
+        return Ok(false);
+    }
+    let document = find(hub, name).await?;
+    if !verdict(&document) {
+        return Ok(false);
+    }
+    let copy = document.read(Machine::lineage);
+    let change = update(hub, key, |record| record.delete(&copy, now_ms));
+    settle(hub, key, name, Some(&document), change.as_ref());
+    forget_volatile(hub, name).await;
+    Ok(true)
+}
+
+async fn find(hub: &Arc<Hub>, name: &str) -> Result<DocumentGuard, OpenError> {
+    match hub.find(name) {
+        Some(document) => Ok(document),
+        None => load_any(hub, name, false).await,
+    }
+}
+
+/// Merges the tombstone of a peer, and drops the copy that it buries.
+pub(in crate::net) async fn merge(hub: &Arc<Hub>, link: &Link, theirs: &Report) {
+    let (key, loading) = (theirs.key, hub.documents.loading.lock().await);
+    let name = theirs.name.clone().or_else(|| hub.documents.name_of(&key));
+    let is_allowed = key != MEMBERS && hub.may_delete(&link.name, name.as_deref());
+    if is_allowed {
+        apply(hub, key, name.as_deref(), |ours| ours.merge(&theirs.record)).await;
+    }
+    drop(loading);
+    deletion::received(&mut hub.port(link), theirs, is_allowed);
+}
+
+/// Edits a tombstone, drops the copy that it buries, and tells the store and the peers.
+async fn apply(hub: &Arc<Hub>, key: Key, name: Option<&str>, edit: impl Fn(&mut Tombstone)) {
+    let Some(name) = name else {
+        if let Some(change) = update(hub, key, edit) {
+            publish(hub, key, None, change.has_deletion, false);
+        }
+        return;
+    };
+    let mut record = hub.tombstones.ledger().record(&key);
+    let before = record.deletions_hash();
+    edit(&mut record);
+    // The copy is loaded before the edit. So a cancelled call leaves no deletion half done.
+    let is_held = record.deletions_hash() != before && hub.documents.name_of(&key).is_some();
+    let document = if is_held { find(hub, name).await.ok() } else { None };
+    if let Some(document) = &document {
+        document.is_suspended.store(true, Ordering::SeqCst);
+    }
+    let Some(change) = update(hub, key, edit) else { return };
+    if !change.has_deletion {
+        publish(hub, key, Some(name), false, false);
+    } else if settle(hub, key, name, document.as_deref(), Some(&change)) {
+        forget_volatile(hub, name).await;
+    }
+}
+
+fn update(hub: &Hub, key: Key, edit: impl FnOnce(&mut Tombstone)) -> Option<Change> {
+    hub.tombstones.ledger().update(key, edit)
+}
+
+/// Ends the substreams of a name with a new deletion, and drops its copy if that is buried. A copy that cannot be loaded
+/// counts as buried. Returns whether a copy was dropped.
+fn settle(hub: &Hub, key: Key, name: &str, document: Option<&Arc<Loaded>>, change: Option<&Change>) -> bool {
+    hub.each_link(|link| deletion::interrupt(&mut hub.port(link), name));
+    if let Some((document, change)) = document.zip(change) {
+        document.await_engine();
+        let engine = document.engine.write();
+        if change.buries(
+            &Machine::lineage_with_peers(&*engine),
+            document.has_handles() || document.is_draft.load(Ordering::Acquire),
+        ) {
+            document.mark_deleted();
+        }
+        document.is_suspended.store(false, Ordering::SeqCst);
+    }
+    let is_dropped =
+        document.is_none_or(|document| document.is_deleted()) && hub.documents.remove(&key) == Some(true);
+    if is_dropped {
+        let now = hub.started.elapsed();
+        for backlog in hub.absent.lock().values_mut() {
+            backlog.forget(&key, now);
+        }
+    }
+    publish(hub, key, Some(name), true, is_dropped);
+    is_dropped
+}
+
+fn publish(hub: &Hub, key: Key, name: Option<&str>, has_deletion: bool, is_dropped: bool) {
+    hub.tombstones.save(key, name.filter(|name| is_dropped && !is_volatile(name)));
+    hub.dirty.wake();
+    hub.each_link(|link| deletion::spread(&mut hub.port(link), key, name, has_deletion));
+}
+
+async fn forget_volatile(hub: &Hub, name: &str) {
+    if is_volatile(name) {
+        let name = name.to_owned();
+        hub.memory.with(move |store| store.forget_document(&name)).await;
+    }
+}
+
+/// Notes that the peer of a link and these members keep tombstones.
+pub(in crate::net) fn note_members(hub: &Hub, link: &Link, names: Vec<String>) {
+    let mut ledger = hub.tombstones.ledger();
+    if !ledger.add_members(names.into_iter().chain([link.name.clone()])) {
+        return;
+    }
+    drop(ledger);
+    hub.tombstones.has_new_members.store(true, Ordering::SeqCst);
+    // In a large cluster, the next tick sends all news at once.
+    if hub.links().live.len() < FEW_PEERS && !hub.few_links {
+        publish_members(hub);
+    }
+}
+
+/// Stores and sends the members that keep tombstones, if there are new ones.
+pub(super) fn publish_members(hub: &Hub) {
+    let has_use = hub.keeps_all || hub.documents.len() > 0;
+    if has_use && hub.tombstones.has_new_members.swap(false, Ordering::SeqCst) {
+        hub.tombstones.save(MEMBERS, None);
+        hub.dirty.wake();
+        let names = hub.tombstones.ledger().members();
+        hub.each_link(|link| tell(link, |mux| mux.tell_members(names.clone())));
+    }
+}
+
+/// Answers a *sync* when the store has all tombstones. One task for each link waits for the store.
+pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64) {
+    if number == 0 || link.substreams.sync.swap(number, Ordering::SeqCst) != 0 {
+        return;
+    }
+    let (here, link) = (hub.clone(), link.clone());
+    spawn(hub, async move {
+        let (sync, mut number) = (&link.substreams.sync, number);
+        loop {
+            if persist::deletions::write(&here).await.is_ok() {
+                tell(&link, |mux| mux.answer_sync(number));
+            }
+            match sync.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst) {
+                Ok(_) => return,
+                Err(newer) => number = newer,
+            }
+        }
+    });
+}
+
+fn tell<R>(link: &Link, say: impl FnOnce(&mut Mux<Arc<Substream>>) -> R) -> R {
+    let result = say(&mut link.substreams.mux());
+    link.substreams.wake.notify_one();
+    result
+}
+
+/// A request to all linked peers to store the tombstones that they have received.
+#[derive(Default)]
+pub(in crate::net) struct Round {
+    asked: Vec<(Arc<Link>, u64)>,
+}
+
+impl Round {
+    /// Waits until `is_done` accepts the names of the peers that have answered. Includes peers that link meanwhile.
+    pub(in crate::net) async fn until(hub: &Hub, mut is_done: impl FnMut(&[String]) -> bool) {
+        let mut round = Self::default();
+        while !is_done(&round.poll(hub)) {
+            sleep(SYNC_POLL).await;
+        }
+    }
+
+    fn poll(&mut self, hub: &Hub) -> Vec<String> {
+        let mut answered = Vec::new();
+        hub.each_link(|link| match self.asked.iter().find(|(asked, _)| Arc::ptr_eq(asked, link)) {
+            Some((_, number)) if link.substreams.mux().is_synced(*number) => answered.push(link.name.clone()),
+            Some(_) => {}
+            // The comparison brings the tombstones from before the link.
+            None if has_compared(link) => {
+                self.asked.extend(tell(link, Mux::sync).map(|number| (link.clone(), number)))
+            }
+            None => {}
+        });
+        answered
+    }
+}
+
+fn has_compared(link: &Link) -> bool {
+    let backlog = link.substreams.backlog.lock();
+    backlog.is_compared() && backlog.missing() == 0
+}
+
+/// Waits until all linked peers have stored the tombstones of this host.
+pub(super) async fn hand_over(hub: &Arc<Hub>) {
+    publish_members(hub);
+    // The end of the host tries it again, and the health of the store reports the error.
+    let _ = persist::deletions::write(hub).await;
+    if hub.tombstones.ledger().len() == 0 {
+        return;
+    }
+    Round::until(hub, |answered| {
+        let mut is_done = true;
+        hub.each_link(|link| {
+            is_done &= !link.substreams.mux().shares_deletions() || answered.contains(&link.name);
+        });
+        is_done
+    })
+    .await;
+}

@@ -1,0 +1,66 @@
+//! Writes tombstones to the store, and removes deleted documents from it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::commit::note;
+use crate::net::document::store::{is_volatile, panicked};
+use crate::net::hub::Hub;
+use crate::store::{Store, StoreError};
+
+/// Returns when the store has all deletions so far. Concurrent calls share a transaction.
+pub(in crate::net) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
+    let is_saved = hub.tombstones.unsaved().tombstones.is_empty();
+    if is_saved && hub.tombstones.saving.load(Ordering::SeqCst) == 0 {
+        return Ok(());
+    }
+    let here = hub.clone();
+    let written = hub.store_handle.with(move |store| commit(&here, store)).await;
+    let written = written.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)));
+    note(hub, written.clone().err());
+    written
+}
+
+/// Removes a deleted document from its store before the next one of the name is loaded.
+pub(in crate::net) fn remove_predecessor(
+    hub: &Hub,
+    store: &mut dyn Store,
+    name: &str,
+) -> Result<(), StoreError> {
+    if is_volatile(name) {
+        // The deletion can have been cancelled before it removed the content.
+        let is_new = !hub.documents.contains(&hub.key_of(name));
+        return if is_new { store.forget_document(name) } else { Ok(()) };
+    }
+    let is_waiting = hub.tombstones.unsaved().documents.contains(name);
+    if is_waiting { commit(hub, store) } else { Ok(()) }
+}
+
+/// Lets the store return the space of deleted documents.
+pub(in crate::net) async fn shrink(hub: &Hub) {
+    if hub.tombstones.removed.load(Ordering::Relaxed) > 0
+        && let Some(Err(error)) = hub.store_handle.with(|store| store.shrink()).await
+    {
+        tracing::warn!(%error, "store not compacted");
+    }
+}
+
+fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
+    let tombstones = &hub.tombstones;
+    tombstones.saving.fetch_add(1, Ordering::SeqCst);
+    let mut batch = std::mem::take(&mut *tombstones.unsaved());
+    let written = if batch.tombstones.is_empty() { Ok(()) } else { store.commit_deletions(&batch) };
+    if written.is_ok() {
+        tombstones.removed.fetch_add(batch.documents.len() as u64, Ordering::Relaxed);
+    } else {
+        // Newer rows replace those of the batch.
+        let mut unsaved = tombstones.unsaved();
+        batch.tombstones.append(&mut unsaved.tombstones);
+        batch.documents.append(&mut unsaved.documents);
+        *unsaved = batch;
+        drop(unsaved);
+        hub.dirty.wake();
+    }
+    tombstones.saving.fetch_sub(1, Ordering::SeqCst);
+    written
+}

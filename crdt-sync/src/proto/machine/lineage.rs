@@ -1,0 +1,59 @@
+//! The origin of the data here and at peers, for the deletion of a whole document.
+
+use std::collections::BTreeSet;
+
+use crdt_core::clock::CausalContext;
+use siphasher::sip::SipHasher24;
+
+use super::Machine;
+use crate::proto::peer_id::PeerId;
+
+/// The origin of the data in one copy of a document.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// Hashes of the replica ids in its version vector.
+    pub(in crate::proto) writers: BTreeSet<u64>,
+    /// Whether the copy can have data of other writers too, from an incomplete state transfer.
+    pub(in crate::proto) is_partial: bool,
+}
+
+impl Lineage {
+    /// Adds the data of a copy with this version vector.
+    fn add(&mut self, vector: &CausalContext, is_partial: bool) {
+        self.writers.extend(vector.iter().map(|(writer, _)| SipHasher24::new().hash(writer.as_bytes())));
+        self.is_partial |= is_partial;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.writers.is_empty() && !self.is_partial
+    }
+
+    pub(crate) fn shares_a_writer(&self, other: &Self) -> bool {
+        !self.writers.is_disjoint(&other.writers)
+    }
+}
+
+impl Machine {
+    pub(crate) fn lineage(&self) -> Lineage {
+        let mut lineage = Lineage::default();
+        lineage.add(self.state.held(), self.state.is_partial());
+        lineage
+    }
+
+    /// Includes the data of all connected peers, which can arrive at any time.
+    pub(crate) fn lineage_with_peers(&self) -> Lineage {
+        let mut lineage = self.lineage();
+        for peer in self.peers.values() {
+            lineage.add(peer.holdings.applied(), false);
+        }
+        lineage
+    }
+
+    /// Returns `None` before the hello of the peer.
+    pub(crate) fn lineage_of(&self, peer: PeerId) -> Option<Lineage> {
+        let peer = self.peers.get(&peer).filter(|peer| peer.is_live())?;
+        let mut lineage = Lineage::default();
+        lineage.add(peer.holdings.applied(), peer.partial);
+        Some(lineage)
+    }
+}

@@ -1,0 +1,92 @@
+//! The decisions of a host about the tombstones on one link.
+//!
+//! A substream begins only if both sides name the same deletions of its document. A new deletion ends all substreams of
+//! the name. So no data passes between two hosts of which one has a deleted copy.
+//!
+//! A host sends a changed tombstone to all its peers. Hosts find the others in their comparison, like documents.
+
+use super::digest::Key;
+use super::ledger::twin;
+use super::mux::{CloseReason, Report, Terms};
+use super::policy::{self, Port};
+
+/// Returns this host's tombstone of a document, which can be empty.
+pub(crate) fn report(port: &impl Port, key: Key, name: Option<&str>) -> Report {
+    let has_document = port.name_of(&key).is_some_and(|name| port.terms(&name).is_some());
+    let record = port.ledger(|ledger| ledger.record(&key));
+    Report { key, name: name.map(str::to_owned), has_document, record }
+}
+
+/// Returns whether a substream may begin on the terms of the peer.
+pub(crate) fn agrees(port: &mut impl Port, name: &str, theirs: Terms) -> bool {
+    let key = port.key_of(name);
+    !port.mux(|mux| mux.shares_deletions())
+        || port.ledger(|ledger| ledger.record(&key).deletions_hash()) == theirs.deletions
+}
+
+/// Declines a substream until both sides know the same deletions. The peer answers the tombstone if it knows more.
+pub(crate) fn decline(port: &mut impl Port, name: &str) {
+    let report = report(port, port.key_of(name), Some(name));
+    port.mux(|mux| {
+        mux.report(report);
+        mux.close(name, CloseReason::Later);
+    });
+}
+
+/// Sends the deadline of a document whose substream begins. A peer that keeps only some documents compares no others.
+pub(crate) fn begun(port: &mut impl Port, name: &str) {
+    let report = report(port, port.key_of(name), Some(name));
+    if report.record.has_expiry() && !port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
+        port.mux(|mux| mux.report(report));
+    }
+}
+
+/// Ends the substream of a document with a new deletion. Call it for all links before the host examines its copy.
+pub(crate) fn interrupt(port: &mut impl Port, name: &str) {
+    if let Some(peer) = port.mux(|mux| mux.interrupt(name)) {
+        port.detach(peer);
+    }
+}
+
+/// Sends a changed tombstone. After a new deletion, continues the exchange of a copy that has survived.
+pub(crate) fn spread(port: &mut impl Port, key: Key, name: Option<&str>, has_deletion: bool) {
+    let Some(name) = name else {
+        if port.mux(|mux| mux.peer_keeps_all()) == Some(true) {
+            port.mux(|mux| mux.owe(key));
+        }
+        return;
+    };
+    let (report, now) = (report(port, key, Some(name)), port.now());
+    if has_deletion && !report.has_document {
+        port.backlog(|backlog| backlog.forget(&key, now));
+    }
+    if port.may_see(name) && port.mux(|mux| mux.peer_takes(name)) {
+        port.mux(|mux| mux.report(report));
+        if has_deletion {
+            policy::open(port, name);
+        }
+    }
+}
+
+/// Ends the handling of a peer's tombstone. `is_merged` tells whether the peer had the right to send it.
+pub(crate) fn received(port: &mut impl Port, theirs: &Report, is_merged: bool) {
+    let (key, now) = (theirs.key, port.now());
+    let name = theirs.name.clone().or_else(|| port.name_of(&key));
+    let ours = report(port, key, theirs.name.as_deref());
+    port.backlog(|backlog| {
+        backlog.equal(&twin(key), now);
+        if !theirs.has_document && !ours.has_document {
+            backlog.forget(&key, now);
+        }
+    });
+    if !is_merged {
+        return;
+    }
+    if ours.record != theirs.record {
+        port.mux(|mux| mux.report(ours));
+    }
+    // The peer ends a substream without a look at its terms. It can have ended one for the next document of the name.
+    if let Some(name) = name.filter(|_| !theirs.has_document) {
+        policy::open(port, &name);
+    }
+}

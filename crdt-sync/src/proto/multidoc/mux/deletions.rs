@@ -1,0 +1,118 @@
+//! The frames about deletions. Only a peer that has announced them gets them.
+
+use std::collections::BTreeSet;
+
+use super::frame::Frame;
+use super::{CloseReason, Mux, MuxEvent, Terms};
+use crate::proto::multidoc::digest::Key;
+use crate::proto::multidoc::tombstone::Tombstone;
+
+/// A *want* with only this key announces the frames. Version 0.1.1 has no such document, and ignores it.
+pub(super) const ANNOUNCEMENT: Key = *b"takes tombstones";
+
+/// The state of these frames on one link.
+#[derive(Debug, Default)]
+pub(super) struct Deletions {
+    /// Whether this side has announced them.
+    ours: bool,
+    theirs: bool,
+    /// The documents whose tombstones wait for room on the stream.
+    pub(super) owed: BTreeSet<Key>,
+    /// The numbers of the last *sync* of this side, and of the last one that the peer has answered.
+    asked: u64,
+    answered: u64,
+}
+
+/// The tombstone of one document, as one side knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) key: Key,
+    /// Hosts keep no names of deleted documents. So the sender may not know it.
+    pub(crate) name: Option<String>,
+    /// Whether the sender has a document of the name.
+    pub(crate) has_document: bool,
+    pub(crate) record: Tombstone,
+}
+
+impl Report {
+    pub(crate) fn into_frame(self) -> Vec<u8> {
+        Frame::Tombstone(self).encode()
+    }
+}
+
+impl<P: Clone> Mux<P> {
+    /// Announces that this host keeps tombstones. Call it before all other answers to the hello.
+    pub(crate) fn announce_deletions(&mut self) {
+        self.deletions.ours = true;
+        self.say(&Frame::Want(vec![ANNOUNCEMENT]));
+    }
+
+    pub(crate) fn report(&mut self, report: Report) {
+        if self.shares_deletions() {
+            self.say(&Frame::Tombstone(report));
+        }
+    }
+
+    /// Sends the tombstone of a document when no other frame waits. A new peer can lack millions.
+    pub(crate) fn owe(&mut self, key: Key) {
+        if self.shares_deletions() {
+            self.deletions.owed.insert(key);
+        }
+    }
+
+    /// Names the members that can delete.
+    pub(crate) fn tell_members(&mut self, names: Vec<String>) {
+        if self.shares_deletions() {
+            self.say(&Frame::Members(names));
+        }
+    }
+
+    /// Asks the peer to store all tombstones that it has received. Returns the number for [`is_synced`](Self::is_synced).
+    /// The answer follows all tombstones that the peer had sent by then.
+    pub(crate) fn sync(&mut self) -> Option<u64> {
+        if !self.shares_deletions() {
+            return None;
+        }
+        self.deletions.asked += 1;
+        self.say(&Frame::Sync(self.deletions.asked));
+        Some(self.deletions.asked)
+    }
+
+    pub(crate) fn answer_sync(&mut self, number: u64) {
+        self.say(&Frame::Synced(number));
+    }
+
+    /// Ends the substream of a document with a new deletion, and plans no other. Returns its engine, if it was connected.
+    pub(crate) fn interrupt(&mut self, name: &str) -> Option<P> {
+        self.later.remove(name);
+        self.substreams.get_mut(name)?.again = None;
+        self.release(name, CloseReason::Absent)
+    }
+
+    /// Returns whether both sides keep tombstones.
+    pub(crate) fn shares_deletions(&self) -> bool {
+        self.deletions.ours && self.deletions.theirs
+    }
+
+    pub(crate) fn is_synced(&self, number: u64) -> bool {
+        self.deletions.answered >= number && self.deletions.owed.is_empty()
+    }
+
+    /// Returns terms that the peer can read.
+    pub(super) fn readable(&self, terms: Terms) -> Terms {
+        if self.shares_deletions() { terms } else { Terms { deletions: 0, ..terms } }
+    }
+
+    pub(super) fn handle_want<'a>(&mut self, keys: Vec<Key>) -> MuxEvent<'a, P> {
+        if keys != [ANNOUNCEMENT] {
+            return MuxEvent::Want(keys);
+        }
+        let is_new = !std::mem::replace(&mut self.deletions.theirs, true);
+        if is_new && self.deletions.ours { MuxEvent::Deletes } else { MuxEvent::Nothing }
+    }
+
+    pub(super) fn handle_synced<'a>(&mut self, number: u64) -> MuxEvent<'a, P> {
+        self.deletions.answered = self.deletions.answered.max(number.min(self.deletions.asked));
+        MuxEvent::Nothing
+    }
+}

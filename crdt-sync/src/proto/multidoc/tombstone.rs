@@ -1,0 +1,246 @@
+//! The record of the deletions and the expiry of one name.
+//!
+//! A deletion *buries* the writers of the document's version vector. A copy with an update of a buried writer is dropped
+//! whole. The next document of the name has new writers, because the right to write ends with its copy (I7).
+//!
+//! A deletion has a *stamp*, and names the latest stamp that its host knew. So hosts can tell a later deletion from a
+//! concurrent one. The size of a record is limited. If it cannot list all buried writers, its *floor* rises instead: a
+//! copy is then dropped if its host knew no stamp from the floor on.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use siphasher::sip::SipHasher24;
+
+use crate::proto::error::FrameError;
+use crate::proto::machine::Lineage;
+use crate::proto::wire::{Reader, Writer};
+
+/// The largest number of deletions in a record, and of concurrent deadlines.
+const MAX_DELETIONS: usize = 16;
+/// The largest number of writers in one deletion.
+const MAX_WRITERS: usize = 256;
+/// The greatest time, in milliseconds since 1970. As a deadline, it means never.
+pub(crate) const NEVER: u64 = (1 << 48) - 1;
+
+/// The deletions and the expiry of one name. Two records merge in any order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tombstone {
+    floor: u64,
+    /// By stamp: the time in milliseconds since 1970, above all stamps that the host knew.
+    deletions: BTreeMap<u64, Deletion>,
+    expiry: Option<Expiry>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Deletion {
+    /// The latest stamp that the deleting host knew, or 0.
+    after: u64,
+    writers: BTreeSet<u64>,
+}
+
+/// The deadline of the document that follows the deletion with the stamp `after`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Expiry {
+    after: u64,
+    /// Deadlines that were set until this time are replaced.
+    seen: u64,
+    /// By the time at which they were set. The latest deadline counts.
+    deadlines: BTreeMap<u64, u64>,
+}
+
+impl Tombstone {
+    /// Adds the deletion of a copy at this time.
+    pub(crate) fn delete(&mut self, copy: &Lineage, now_ms: u64) {
+        let after = self.latest();
+        if copy.is_partial {
+            self.floor = next(after);
+        }
+        let stamp = now_ms.clamp(next(after), NEVER);
+        self.deletions.insert(stamp, Deletion { after, writers: copy.writers.clone() });
+        self.trim();
+    }
+
+    /// Adds the deletion of a document whose writers this host does not know.
+    pub(crate) fn delete_unseen(&mut self, now_ms: u64) {
+        self.delete(&Lineage { is_partial: true, ..Lineage::default() }, now_ms);
+    }
+
+    /// Replaces all known deadlines.
+    pub(crate) fn expire(&mut self, deadline_ms: u64, now_ms: u64) {
+        let seen = self.last_expiry();
+        let deadlines = BTreeMap::from([(now_ms.clamp(next(seen), NEVER), deadline_ms.min(NEVER))]);
+        self.expiry = Some(Expiry { after: self.latest(), seen, deadlines });
+        self.trim();
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.floor = self.floor.max(other.floor);
+        for (stamp, theirs) in &other.deletions {
+            let ours = self.deletions.entry(*stamp).or_default();
+            ours.after = ours.after.max(theirs.after);
+            ours.writers.extend(&theirs.writers);
+        }
+        if let Some(theirs) = &other.expiry {
+            self.expiry.get_or_insert_default().merge(theirs);
+        }
+        self.trim();
+    }
+
+    /// Returns whether a copy is deleted. `known` is the latest stamp that its host knew before.
+    pub(crate) fn buries(&self, copy: &Lineage, known: u64) -> bool {
+        let may_hide_writers = known < self.floor || copy.is_partial && self.is_beyond(known);
+        self.lists_a_writer(copy) || !copy.is_empty() && may_hide_writers
+    }
+
+    pub(crate) fn lists_a_writer(&self, copy: &Lineage) -> bool {
+        self.deletions.values().any(|deletion| !deletion.writers.is_disjoint(&copy.writers))
+    }
+
+    /// Returns the latest stamp, or 0 if the name was never deleted.
+    pub(crate) fn latest(&self) -> u64 {
+        self.deletions.last_key_value().map_or(0, |(stamp, _)| *stamp)
+    }
+
+    /// Compares this record with one whose latest stamp is `known`. It is greater if the document of that one is deleted.
+    pub(crate) fn compare(&self, known: u64) -> Ordering {
+        if self.is_beyond(known) {
+            Ordering::Greater
+        } else if known == 0 || self.deletions.contains_key(&known) {
+            Ordering::Equal
+        } else {
+            Ordering::Less
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        self.expiry.as_ref()?.deadlines.values().copied().max().filter(|deadline| *deadline < NEVER)
+    }
+
+    pub(crate) fn has_expiry(&self) -> bool {
+        self.expiry.is_some()
+    }
+
+    /// Returns the time of the last change.
+    pub(crate) fn changed_ms(&self) -> u64 {
+        self.latest().max(self.last_expiry())
+    }
+
+    /// Returns a hash of the deletions, or 0 if there are none. The expiry has no effect on it.
+    pub(crate) fn deletions_hash(&self) -> u64 {
+        if self.deletions.is_empty() {
+            return 0;
+        }
+        let mut to = Writer::default();
+        self.write_deletions(&mut to);
+        SipHasher24::new().hash(&to.finish()).max(1)
+    }
+
+    /// Returns the canonical bytes. `docs/store-format.md` has the layout.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut to = Writer::default();
+        self.write_deletions(&mut to);
+        if let Some(expiry) = &self.expiry {
+            to.number(expiry.after);
+            to.number(expiry.seen);
+            to.count(expiry.deadlines.len());
+            for (set, deadline) in &expiry.deadlines {
+                to.number(*set);
+                to.number(*deadline);
+            }
+        }
+        to.finish()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
+        let mut from = Reader::new(bytes);
+        let mut record = Self { floor: up_to(&mut from, NEVER)?, ..Self::default() };
+        for _ in 0..up_to(&mut from, MAX_DELETIONS as u64)? {
+            let (stamp, after) = (up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?);
+            let count = up_to(&mut from, MAX_WRITERS as u64)?;
+            let writers = (0..count).map(|_| from.array().map(u64::from_le_bytes));
+            record.deletions.insert(stamp, Deletion { after, writers: writers.collect::<Result<_, _>>()? });
+        }
+        if !from.is_empty() {
+            let (after, seen) = (up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?);
+            let count = up_to(&mut from, MAX_DELETIONS as u64)?;
+            let deadlines = (0..count).map(|_| Ok((up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?)));
+            record.expiry = Some(Expiry { after, seen, deadlines: deadlines.collect::<Result<_, _>>()? });
+        }
+        from.finish()?;
+        record.trim();
+        Ok(record)
+    }
+
+    fn write_deletions(&self, to: &mut Writer) {
+        to.number(self.floor);
+        to.count(self.deletions.len());
+        for (stamp, deletion) in &self.deletions {
+            to.number(*stamp);
+            to.number(deletion.after);
+            to.count(deletion.writers.len());
+            for writer in &deletion.writers {
+                to.raw(&writer.to_le_bytes());
+            }
+        }
+    }
+
+    /// Returns whether a host that knew this stamp has deleted the name again.
+    fn is_beyond(&self, known: u64) -> bool {
+        known < self.floor || self.deletions.values().any(|deletion| deletion.after >= known)
+    }
+
+    fn last_expiry(&self) -> u64 {
+        self.expiry.as_ref().and_then(|expiry| expiry.deadlines.keys().copied().max()).unwrap_or(0)
+    }
+
+    /// Keeps the limits, and drops the expiry of a deleted document.
+    fn trim(&mut self) {
+        while self.deletions.len() > MAX_DELETIONS
+            && let Some((_, oldest)) = self.deletions.pop_first()
+        {
+            self.floor = self.floor.max(next(oldest.after));
+        }
+        for deletion in self.deletions.values_mut() {
+            if let Some(cut) = deletion.writers.iter().nth(MAX_WRITERS).copied() {
+                deletion.writers.retain(|writer| *writer < cut);
+                self.floor = self.floor.max(next(deletion.after));
+            }
+        }
+        if self.expiry.as_ref().is_some_and(|expiry| self.is_beyond(expiry.after)) {
+            self.expiry = None;
+        }
+    }
+}
+
+impl Expiry {
+    fn merge(&mut self, other: &Self) {
+        match self.after.cmp(&other.after) {
+            Ordering::Less => self.clone_from(other),
+            Ordering::Greater => {}
+            Ordering::Equal => {
+                self.seen = self.seen.max(other.seen);
+                for (set, theirs) in &other.deadlines {
+                    let ours = self.deadlines.entry(*set).or_default();
+                    *ours = (*theirs).max(*ours);
+                }
+                self.deadlines.retain(|set, _| *set > self.seen);
+                while self.deadlines.len() > MAX_DELETIONS {
+                    self.deadlines.pop_first();
+                }
+            }
+        }
+    }
+}
+
+fn next(time_ms: u64) -> u64 {
+    (time_ms + 1).min(NEVER)
+}
+
+fn up_to(from: &mut Reader<'_>, most: u64) -> Result<u64, FrameError> {
+    let number = from.number()?;
+    if number <= most { Ok(number) } else { Err(FrameError::Value) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,199 @@
+//! Deletion and expiry of named documents, over real links.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use crdt_sync::certs::Ca;
+use crdt_sync::proto::{Batch, Config, Engine, Now, PeerId, Stored};
+use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError};
+use crdt_sync::{
+    Access, DeleteError, DeletionMark, Host, HostBuilder, NodeError, Pipe, PipeError, WaitError,
+};
+
+use crate::net::documents::builder;
+use crate::net::support::{LIMIT, Set, add, eager, has, until};
+
+/// A host that keeps all documents. They rest soon, and their tombstones go after this many seconds.
+fn server(ca: &Ca, name: &str, peers: &[&Host], keep: u64) -> HostBuilder {
+    let mut net = eager();
+    (net.rest_after, net.keep_tombstones) = (Duration::from_millis(100), Duration::from_secs(keep));
+    builder(ca, name, peers).net(net).keep_all()
+}
+
+async fn pair(keep: u64) -> (Host, Host) {
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a", &[], keep).store(FaultyStore::default()).start().await.unwrap();
+    let b = server(&ca, "b", &[&a], keep).store(FaultyStore::default()).start().await.unwrap();
+    a.deletions_replicated(1, LIMIT).await.unwrap();
+    b.deletions_replicated(1, LIMIT).await.unwrap();
+    (a, b)
+}
+
+/// Writes an element, and waits until a peer has stored it.
+async fn share(host: &Host, name: &str, element: &str) {
+    let node = host.open::<Set>(name).await.unwrap();
+    node.replicated(&add(&node, element), 1, LIMIT).await.unwrap();
+}
+
+async fn elements(host: &Host, name: &str) -> Vec<String> {
+    host.open::<Set>(name).await.unwrap().read(|set| set.iter().cloned().collect()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_resting_and_volatile_documents_are_deleted_on_all_hosts() {
+    let (a, b) = pair(3_600).await;
+    for name in ["resting", "volatile/resting", "open"] {
+        share(&a, name, "old").await;
+    }
+    let open = b.open::<Set>("open").await.unwrap();
+    let mut changes = open.subscribe();
+    until("two documents rest", || a.resting() >= 2 && b.resting() == 2).await;
+    let before = a.deletion_mark("open");
+    for name in a.documents() {
+        assert!(a.delete(&name).await.unwrap());
+        assert!(!a.delete(&name).await.unwrap());
+    }
+    assert_eq!(b.wait_for_deletions("open", a.deletion_mark("open"), LIMIT).await, Ordering::Equal);
+    assert_eq!(b.compare_deletions("open", DeletionMark::from_bytes(before.to_bytes())), Ordering::Greater);
+    assert!(open.is_deleted() && has(&open, "old"));
+    assert_eq!(open.update(|set| set.insert("late".to_owned())).err(), Some(NodeError::Deleted));
+    while changes.next().await.is_some() {}
+    a.deletions_replicated(1, LIMIT).await.unwrap();
+    assert_eq!((a.document_count(), b.document_count()), (0, 0));
+    for name in ["resting", "volatile/resting", "open"] {
+        share(&b, name, "new").await;
+        assert_eq!(elements(&a, name).await, ["new"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_that_the_disk_has_refused_is_stored_later() {
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let host = builder(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
+    let cart = host.open::<Set>("cart").await.unwrap();
+    cart.durable(&add(&cart, "old"), LIMIT).await.unwrap();
+    assert_eq!(cart.delete_if(|cart| cart.is_empty()).await, Ok(false));
+    disk.fail(Some(DiskFault::Full));
+    assert_eq!(cart.delete_if(|cart| cart.contains("old")).await, Ok(true));
+    assert!(matches!(host.deletions_durable(LIMIT).await, Err(WaitError::NotDurable { .. })));
+    assert!(host.open::<Set>("cart").await.is_err(), "the store still has the old cart");
+    disk.fail(None);
+    until("the store has removed it", || disk.clone().documents().unwrap().unwrap().is_empty()).await;
+    assert!(elements(&host, "cart").await.is_empty());
+    assert_eq!(cart.delete_if(|_| true).await, Ok(false), "the name has another document");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_document_returns_if_an_absent_member_has_extended_it() {
+    let (a, b) = pair(3_600).await;
+    for name in ["extended", "ended"] {
+        share(&a, name, "old").await;
+    }
+    a.cut(None);
+    until("the link is gone", || a.status().links.is_empty()).await;
+    for name in ["extended", "ended"] {
+        assert!(a.expire(name, Some(Duration::ZERO)).await.unwrap());
+    }
+    assert!(b.expire("extended", Some(Duration::from_secs(3_600))).await.unwrap());
+    assert!(a.documents().is_empty() && !a.contains("ended") && a.document_count() == 0);
+    a.heal();
+    until("both have deleted it", || [&a, &b].iter().all(|host| host.deletion_mark("ended").has_deletion()))
+        .await;
+    assert_eq!(elements(&a, "extended").await, ["old"]);
+    assert_eq!((a.expires_at("extended"), a.expires_at("ended")), (b.expires_at("extended"), None));
+    assert_eq!(a.documents(), ["extended"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tombstone_goes_after_its_time_but_not_before_an_absent_member_has_it() {
+    let (a, b) = pair(1).await;
+    share(&a, "cart", "old").await;
+    a.cut(None);
+    until("the link is gone", || a.status().links.is_empty()).await;
+    assert!(a.delete("cart").await.unwrap());
+    tokio::time::sleep(Duration::from_millis(2_500)).await;
+    assert_eq!(a.tombstone_count(), 1);
+    a.heal();
+    until("all is gone", || [&a, &b].iter().all(|host| host.tombstone_count() + host.document_count() == 0))
+        .await;
+}
+
+/// A store of a program that was written before tombstones existed.
+struct OldStore(MemoryStore);
+
+impl Store for OldStore {
+    fn place(&self) -> String {
+        self.0.place()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        self.0.load()
+    }
+
+    fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        self.0.commit(batch)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_host_deletes_until_all_members_have_announced_tombstones_and_a_restart_remembers_them() {
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let a = server(&ca, "a", &[], 3_600).store(disk.clone()).start().await.unwrap();
+    add(&a.open::<Set>("cart").await.unwrap(), "old");
+    let b = builder(&ca, "b", &[&a]).store(OldStore(MemoryStore::default())).start().await.unwrap();
+    until("it is a member", || a.check_deletion().is_err()).await;
+    let refusal = Err(DeleteError::OldMembers { names: vec!["b".to_owned()] });
+    assert_eq!((&a.delete("cart").await, &a.expire("cart", None).await), (&refusal, &refusal));
+    b.shutdown().await;
+    let b = server(&ca, "b", &[&a], 3_600).start().await.unwrap();
+    until("it has announced them", || a.check_deletion().is_ok()).await;
+    b.shutdown().await;
+    a.shutdown().await;
+    let a = server(&ca, "a", &[], 3_600).store(disk).start().await.unwrap();
+    assert_eq!(a.delete("cart").await, Ok(true));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_may_only_read_deletes_nothing_on_others() {
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a", &[], 3_600).access(|_, _| Access::Read).start().await.unwrap();
+    let b = server(&ca, "b", &[&a], 3_600).store(FaultyStore::default()).start().await.unwrap();
+    add(&a.open::<Set>("cart").await.unwrap(), "old");
+    // A resting document does not know its rights.
+    until("the reader has it at rest", || b.resting() == 1).await;
+    b.delete("cart").await.unwrap();
+    b.deletions_replicated(1, LIMIT).await.unwrap();
+    assert_eq!((elements(&a, "cart").await, a.tombstone_count()), (vec!["old".to_owned()], 0));
+}
+
+/// Sends the first message of a guest. Returns the verdict of the host.
+async fn greet(host: &Host, guest: &mut Engine<Set>, mark: Option<DeletionMark>) -> Result<Pipe, PipeError> {
+    let pipe = host.open_draft::<Set>("cart").await.unwrap().attach("ann").unwrap();
+    assert!(mark.is_none_or(|mark| pipe.resume(mark).is_some()));
+    guest.disconnected(PeerId(0), Now::default());
+    guest.connected(PeerId(0), "a", Now::default());
+    pipe.take(&guest.poll_message(PeerId(0), 1_200, Now::default()).unwrap()).await.map(|()| pipe)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_guest_with_a_deleted_copy_is_refused_also_after_its_tombstone_is_gone() {
+    let host = server(&Ca::generate("test").unwrap(), "a", &[], 1).start().await.unwrap();
+    let (cart, mark) = (host.open::<Set>("cart").await.unwrap(), host.deletion_mark("cart"));
+    add(&cart, "old");
+    let (link, now) = (PeerId(0), Now::default());
+    let mut guest = Engine::<Set>::new(Config::new("test"), [1; 32], now).unwrap();
+    let pipe = greet(&host, &mut guest, None).await.unwrap();
+    while !guest.doc().contains("old") {
+        guest.handle_message(link, &pipe.next().await.unwrap(), now).unwrap();
+        while let Some(message) = guest.poll_message(link, 1_200, now) {
+            pipe.take(&message).await.unwrap();
+        }
+    }
+    host.delete("cart").await.unwrap();
+    assert_eq!(pipe.next().await, Err(PipeError::Deleted));
+    assert_eq!(greet(&host, &mut guest, Some(mark)).await.err(), Some(PipeError::Deleted));
+    until("the tombstone is gone", || host.tombstone_count() == 0).await;
+    assert_eq!(greet(&host, &mut guest, Some(mark)).await.err(), Some(PipeError::Deleted));
+    assert!(host.documents().is_empty());
+}
