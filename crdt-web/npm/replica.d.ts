@@ -20,8 +20,11 @@ export interface Options {
 
 /** The state of a document in this page. */
 export interface Status {
-  /** `offline` means that the next attempt to connect follows after a pause. */
-  readonly state: "connecting" | "online" | "offline" | "closed";
+  /**
+   * `offline` means that the next attempt to connect follows after a pause. `deleted` means that the document was deleted
+   * on the server. Its last value stays readable until `forget`, and edits throw an error.
+   */
+  readonly state: "connecting" | "online" | "offline" | "deleted" | "closed";
   /** Whether the server accepts changes, or `undefined` before the first connection. */
   readonly access?: "read" | "write";
   /** The number of changes that the server lacks, or `undefined` without a connection. */

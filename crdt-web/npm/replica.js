@@ -10,6 +10,8 @@ const SILENCE = 50_000;
 const BACKLOG = 1 << 20;
 /** Close codes from 4400 to 4499 are refusals, and their reason is for people. */
 const isRefusal = (code) => code >= 4400 && code < 4500;
+/** The close code for a copy of a deleted document. */
+const DELETED = 4410;
 
 /** The key of the cluster's name in the local store. All other keys belong to the Rust object. */
 const CLUSTER = "cluster";
@@ -50,6 +52,10 @@ export class Replica {
   #isChanged = false;
   #isNotifying = false;
   #isClosed = false;
+  /** The server's mark for the deletions of the name, from the last link that has accepted this copy. */
+  #deletions = "";
+  /** The mark of the present link, until its first message. */
+  #offered;
   #settle;
 
   constructor(Core, url, options) {
@@ -77,6 +83,9 @@ export class Replica {
   edit(edit) {
     if (this.#isClosed) {
       throw new Error("the document is closed");
+    }
+    if (this.#state === "deleted") {
+      throw new Error("the document was deleted; close it, call `forget`, and open it again");
     }
     if (this.#access === "read") {
       throw new Error("this token may only read the document");
@@ -119,6 +128,13 @@ export class Replica {
       // The page can show the local copy at once.
       this.#settle.resolve();
     }
+    if (this.#storage?.notes.isDeleted) {
+      this.#tell("deleted");
+      return;
+    }
+    // The oldest mark gets the strictest check.
+    const marks = this.#storage ? [this.#storage, ...this.#storage.others].map(({ notes }) => notes.deletions) : [];
+    this.#deletions = marks.filter(Boolean).sort()[0] ?? "";
     globalThis.addEventListener?.("online", this.#hurry);
     this.#connect();
   }
@@ -145,7 +161,7 @@ export class Replica {
 
   #connect = () => {
     clearTimeout(this.#timers.connect);
-    if (this.#isClosed || this.#socket) {
+    if (this.#isClosed || this.#socket || this.#state === "deleted") {
       return;
     }
     this.#tell("connecting");
@@ -161,7 +177,8 @@ export class Replica {
 
   async #greet(socket) {
     const { token } = this.#options;
-    socket.send(JSON.stringify({ token: (typeof token === "function" ? await token() : token) ?? "" }));
+    const secret = (typeof token === "function" ? await token() : token) ?? "";
+    socket.send(JSON.stringify({ token: secret, deletions: this.#deletions }));
   }
 
   #hurry = () => {
@@ -174,8 +191,11 @@ export class Replica {
     try {
       if (typeof data === "string") {
         this.#welcome(JSON.parse(data));
-      } else if (this.#core.receive(new Uint8Array(data))) {
-        this.#changed();
+      } else {
+        this.#accepted();
+        if (this.#core.receive(new Uint8Array(data))) {
+          this.#changed();
+        }
       }
     } catch (error) {
       this.#drop(error);
@@ -188,7 +208,8 @@ export class Replica {
   }
 
   /** The server has accepted the token. */
-  #welcome({ cluster, node }) {
+  #welcome({ cluster, node, deletions }) {
+    this.#offered = deletions;
     if (!this.#core) {
       this.#open(cluster);
     } else if (cluster !== this.cluster) {
@@ -199,11 +220,29 @@ export class Replica {
     this.#tell("online", null);
   }
 
+  /** The server sends its first binary message when it has accepted the local copy. */
+  #accepted() {
+    if (this.#offered) {
+      [this.#deletions, this.#offered] = [this.#offered, undefined];
+      this.#note("deletions", this.#deletions);
+    }
+  }
+
+  #note(key, value) {
+    this.#storage?.note(key, value).catch((error) => this.#tell(this.#state, error));
+  }
+
   #closed(socket, code, reason) {
     if (socket !== this.#socket) {
       return;
     }
     this.#disconnected();
+    if (code === DELETED && this.#core) {
+      this.#note("isDeleted", true);
+      this.#settle.resolve();
+      this.#tell("deleted", null);
+      return;
+    }
     if (!isRefusal(code)) {
       this.#retry(this.#error);
       return;

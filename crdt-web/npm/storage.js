@@ -27,6 +27,11 @@ export async function openStorage(name) {
   // A tab can write until its lock is free, so the content is read after that.
   const areas = new Map([storage, ...storage.others].map((other) => [other.area, other.entries]));
   (await storage.read()).forEach(([area, ...entry]) => areas.get(area)?.push(entry));
+  const notes = await storage.read(storage.notesName);
+  for (const other of [storage, ...storage.others]) {
+    other.notes = Object.fromEntries(notes.filter(([area]) => area === other.area).map(([, ...note]) => note));
+  }
+  await storage.dropDeleted();
   return storage;
 }
 
@@ -35,15 +40,19 @@ class Storage {
   entries = [];
   /** The areas of other tabs. `release` is set if the tab is closed. */
   others = [];
+  /** The notes about the content: `deletions` from the last link, and `isDeleted`. Other areas have them too. */
+  notes = {};
 
   constructor(database, name) {
     this.database = database;
     this.name = name;
+    // Version 0.1.1 refuses unknown keys among the entries. No address has this ending.
+    this.notesName = `${name}#notes`;
   }
 
   /** Returns all entries of the document, each with its area, its key and its value. */
-  async read() {
-    const range = IDBKeyRange.bound([this.name], [this.name, []]);
+  async read(name = this.name) {
+    const range = IDBKeyRange.bound([name], [name, []]);
     let keys, values;
     await visit(this.database, "readonly", (entries) => {
       [keys, values] = [entries.getAllKeys(range), entries.getAll(range)];
@@ -65,6 +74,29 @@ class Storage {
     });
   }
 
+  /** Stores a note about the area of this tab. Later writes follow it. */
+  note(key, value) {
+    return visit(this.database, "readwrite", (entries) => entries.put(value, [this.notesName, this.area, key]));
+  }
+
+  /** Keeps copies of a deleted document apart from other ones. They count only if this tab has no other copy. */
+  async dropDeleted() {
+    const isLive = ({ entries, notes }) => entries.length > 0 && !notes.isDeleted;
+    if (this.notes.isDeleted && this.others.some(isLive)) {
+      await visit(this.database, "readwrite", (entries) => this.#clear(entries, this.area));
+      [this.entries, this.notes] = [[], {}];
+    }
+    if (!this.notes.isDeleted) {
+      this.others.filter(({ notes }) => notes.isDeleted).forEach((other) => Object.assign(other, { entries: [], notes: {} }));
+    }
+  }
+
+  #clear(entries, area) {
+    for (const name of [this.name, this.notesName]) {
+      entries.delete(IDBKeyRange.bound([name, area], [name, area, []]));
+    }
+  }
+
   /** Excludes an area from the next deletion. */
   keep(other) {
     this.others = this.others.filter((area) => area !== other);
@@ -76,11 +108,7 @@ class Storage {
     const closed = this.others.filter(({ release }) => release);
     this.others = [];
     if (closed.length > 0) {
-      await visit(this.database, "readwrite", (entries) => {
-        for (const { area } of closed) {
-          entries.delete(IDBKeyRange.bound([this.name, area], [this.name, area, []]));
-        }
-      });
+      await visit(this.database, "readwrite", (entries) => closed.forEach(({ area }) => this.#clear(entries, area)));
       closed.forEach(({ release }) => release());
     }
   }

@@ -3,6 +3,9 @@
 //! The page sends one text message `{"token": "…"}`. The server answers with `{"cluster": "…", "node": "…"}`. After
 //! that, each binary message is one message of the [protocol](crdt_sync::proto). A refusal closes the socket with a
 //! code from 4400 to 4499 and a text for people. With any other code, the page connects again.
+//!
+//! The code 4410 says that the page's copy belongs to a deleted document. If the first message has the field `deletions`,
+//! the answer has it too: a [`DeletionMark`] in hexadecimal digits. The page sends the last one that it got, or `""`.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -14,7 +17,7 @@ use axum::body::Bytes;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use crdt_sync::proto::Fault;
-use crdt_sync::{Node, Pipe, PipeError, Replicated};
+use crdt_sync::{DeletionMark, Node, Pipe, PipeError, Replicated};
 use futures_util::{SinkExt, StreamExt};
 use serde::Deserialize;
 use tokio::time::{interval, timeout};
@@ -128,6 +131,7 @@ where
     struct Greeting {
         #[serde(default)]
         token: String,
+        deletions: Option<String>,
     }
 
     let first = timeout(GREETING, socket.recv()).await;
@@ -138,13 +142,34 @@ where
         Some(Ok(Message::Text(text))) if text.len() <= MAX_GREETING => serde_json::from_str(text).ok(),
         _ => None,
     };
-    let Greeting { token } =
+    let Greeting { token, deletions } =
         greeting.ok_or_else(|| Refusal::new(4400, "the first message must be a JSON object with a token"))?;
+    let last = deletions.as_deref().map(read_mark).transpose()?;
     let Guest { node, name, may_write, until } = admit(token).await?;
     let pipe = if may_write { node.attach(&name) } else { node.attach_reader(&name) };
     let pipe = pipe.map_err(|error| Refusal::new(close_code::RESTART, error.to_string()))?;
-    let welcome = serde_json::json!({ "cluster": node.cluster(), "node": node.name() });
+    let mut welcome = serde_json::json!({ "cluster": node.cluster(), "node": node.name() });
+    if let Some(last) = last {
+        let behind =
+            || Refusal::new(close_code::AGAIN, "this server lacks a deletion of the document so far");
+        welcome["deletions"] = write_mark(pipe.resume(last).ok_or_else(behind)?).into();
+    }
     Ok((pipe, welcome.to_string(), until.unwrap_or_else(|| Box::pin(pending()))))
+}
+
+fn read_mark(digits: &str) -> Result<DeletionMark, Refusal> {
+    if digits.is_empty() {
+        return Ok(DeletionMark::default());
+    }
+    match u128::from_str_radix(digits, 16).map(u128::to_be_bytes) {
+        Ok([0, 0, 0, 0, bytes @ ..]) => Ok(DeletionMark::from_bytes(bytes)),
+        _ => Err(Refusal::new(4400, "the field `deletions` must be that of an earlier answer")),
+    }
+}
+
+fn write_mark(mark: DeletionMark) -> String {
+    let number = mark.to_bytes().into_iter().fold(0, |number, byte| number << 8 | u128::from(byte));
+    format!("{number:024x}")
 }
 
 /// Moves messages until one side ends the link. Returns the reason, unless the page is gone.
@@ -184,6 +209,7 @@ fn ended(error: PipeError) -> Option<Refusal> {
     let code = match &error {
         PipeError::Refused(error) if error.fault() != Fault::Circumstance => 4409,
         PipeError::Refused(_) => close_code::AGAIN,
+        PipeError::Deleted => 4410,
         _ => close_code::RESTART,
     };
     Some(Refusal::new(code, error.to_string()))
