@@ -82,33 +82,37 @@ impl Documents {
         Ok(node)
     }
 
-    /// Returns the node of a document, or a draft that its first change makes a document. A draft takes a place below the
-    /// limit, so that the change cannot exceed it.
+    /// Returns the node of a document, or a draft that its first change makes a document. A draft or a document without a
+    /// value takes a place below the limit while it is open, so that a change cannot exceed the limit.
     pub(crate) async fn open_draft(&self, name: &str) -> Result<Node<Json>, Refused> {
         check_name(name)?;
-        if self.host.contains(name) {
-            return self.host.open(name).await.map_err(Refused::Host);
+        if self.host.is_listed(name) {
+            return self.host.open_draft(name).await.map_err(Refused::Host);
         }
         let _creating = self.creating.lock().await;
-        let drafts = self.host.drafts();
-        let is_new = !drafts.iter().any(|draft| draft == name) && !self.host.contains(name);
-        if is_new && self.host.document_count() + drafts.len() >= self.most {
+        let unlisted = self.host.unlisted();
+        let is_new = !unlisted.iter().any(|open| open == name) && !self.host.is_listed(name);
+        if is_new && self.host.document_count() + unlisted.len() >= self.most {
             self.warn_of_limit();
             return Err(Refused::Full(self.most));
         }
         self.host.open_draft(name).await.map_err(Refused::Host)
     }
 
-    /// Returns the node of a document that this host has.
+    /// Returns the node of a document that this host has. It can be without a value.
     ///
     /// # Errors
     /// As [`open`](Documents::open).
     pub async fn find(&self, name: &str) -> Result<Option<Node<Json>>, Refused> {
-        if self.host.contains(name) { self.open(name).await.map(Some) } else { Ok(None) }
+        if !self.host.contains(name) {
+            return Ok(None);
+        }
+        // A deletion can come in between. A draft leaves nothing behind.
+        self.host.open_draft(name).await.map(Some).map_err(Refused::Host)
     }
 
     /// Returns the node of a document that a user with this right follows. It creates no document: the first change of a
-    /// writer does. Until then, a reader gets the empty node only while a writer follows it.
+    /// writer does. Until then, a reader gets the empty node only while a writer follows it, or after a deletion.
     ///
     /// # Errors
     /// As [`open`](Documents::open).
@@ -117,6 +121,10 @@ impl Documents {
             Right::Write => self.open_draft(name).await.map(Some),
             Right::Read if self.host.drafts().iter().any(|draft| draft == name) => {
                 self.open_draft(name).await.map(Some)
+            }
+            // The node tells a page with a deleted copy so.
+            Right::Read if self.is_deleted(name) => {
+                self.host.open_draft(name).await.map(Some).map_err(Refused::Host)
             }
             Right::Read => self.find(name).await,
             Right::None => Ok(None),
@@ -144,6 +152,10 @@ impl Documents {
             // Both results lead to the next check.
             let _ = timeout(POLL, created).await;
         }
+    }
+
+    fn is_deleted(&self, name: &str) -> bool {
+        self.host.deletion_mark(name).has_deletion() && self.host.expires_at(name).is_none()
     }
 
     fn warn_of_limit(&self) {

@@ -66,6 +66,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "trust-proxy" "", trusts_proxy = flag, "without tokens, give all rights to requests from a proxy that checks users";
             "commit" "now|gathered", commit = commit, "store a change before the answer, or later with others; default now";
             "commit-interval" "SECONDS", commit_interval = seconds, "the longest wait for a gathered commit; default 2";
+            "keep-tombstones" "SECONDS", net.keep_tombstones = period, "how long a deletion is remembered; default 2592000, 30 days";
             "log-format" "text|json", logs_json = is_json, "the form of log lines; default text. RUST_LOG sets the level";
             "stop-notice" "SECONDS", stop_notice = seconds, "how long /ready gives 503 before the port closes; default 1";
             "stop-timeout" "SECONDS", net.drain_timeout = seconds, "the time to hand all documents to a peer; default 5";
@@ -95,7 +96,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "max-connections" "NUMBER", limits.connections = places, "connections, with event streams and pages; default 2048";
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
-            "max-documents" "NUMBER", documents = positive, "documents; default 10000";
+            "max-documents" "NUMBER", documents = positive, "documents with a value; default 10000";
         },
     ),
     (
@@ -211,6 +212,11 @@ fn seconds(value: &OsStr) -> Result<Duration, String> {
     } else {
         Err("use 0 to 86400".to_owned())
     }
+}
+
+/// Reads a number of seconds that can be years.
+fn period(value: &OsStr) -> Result<Duration, String> {
+    parsed::<u32>(value).map(|seconds| Duration::from_secs(seconds.into()))
 }
 
 fn origin(value: &OsStr) -> Result<String, String> {

@@ -150,7 +150,7 @@ impl Settings {
         let mut config = self.config.clone();
         identity.cluster().clone_into(&mut config.cluster);
         let builder = Host::builder().identity(identity).config(config).net(self.net.clone());
-        let builder = builder.keep_all_as::<Json>();
+        let builder = builder.keep_all_as::<Json>().list_only(|json: &Json| json.kind().is_some());
         let builder = if self.must_join { builder.must_join() } else { builder };
         Ok(builder
             .allow_from(&self.allowed)

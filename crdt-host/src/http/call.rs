@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use serde::Deserialize;
 
+use super::deletion::Expires;
 use super::{App, Caller, Commit, Problem};
 
 /// The document that a request names, the user, and the parameters.
@@ -28,6 +29,8 @@ pub(super) struct Parameters {
     pub(super) copies: usize,
     /// The time at which the host commits a change.
     pub(super) commit: Option<Commit>,
+    /// The time after which the document is deleted.
+    pub(super) expires: Option<Expires>,
     /// Whether an event stream sends changes instead of whole values.
     pub(super) changes: bool,
     /// See [`Caller`].
@@ -44,7 +47,10 @@ impl FromRequestParts<Arc<App>> for Call {
         let name = Path::<String>::from_request_parts(parts, app).await;
         let Path(name) = name.map_err(|error| invalid(error.body_text()))?;
         let parameters = Query::try_from_uri(&parts.uri);
-        let Query(parameters) = parameters.map_err(|error| invalid(error.body_text()))?;
+        let Query::<Parameters>(parameters) = parameters.map_err(|error| invalid(error.body_text()))?;
+        if parameters.expires.is_some() && parts.method.is_safe() {
+            return Err(invalid("only a change can have the parameter `expires`".to_owned()));
+        }
         Ok(Self { app: app.clone(), caller, name, parameters })
     }
 }

@@ -1,22 +1,23 @@
 //! One change of a document, from its request to its answer.
 
+pub(super) mod acknowledgement;
+
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use crdt_core::{Json, JsonEditor, Observed};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
-use crdt_sync::{Health, Node, NodeError, Token, WaitError};
+use crdt_sync::{NodeError, TryError};
 use serde_json::json;
 
+use self::acknowledgement::{Awaited, acknowledge};
 use super::call::Call;
 use super::problem::json_response;
-use super::{App, Commit, Problem, heavy};
+use super::{App, Problem, deletion, heavy};
 use crate::access::Right;
 use crate::documents::check_name;
 
-/// The time to wait for the store and for other hosts.
-const ACKNOWLEDGEMENT: Duration = Duration::from_secs(10);
 /// The header with the state that a client has read. A change can return it.
 pub(super) const SEEN: &str = "crdt-seen";
 /// The largest value of this header. It grows with the number of processes that ever wrote.
@@ -53,6 +54,7 @@ impl Change {
     pub(super) async fn write(self, edit: Edit<'_>) -> Result<Response, Problem> {
         let Call { app, name, parameters, .. } = &self.call;
         check_name(name)?;
+        deletion::check_expiry(&self.call)?;
         let node = if self.is_heavy {
             // A trial would take as long as the change.
             app.documents.open_draft(name).await?
@@ -61,15 +63,21 @@ impl Change {
         } else {
             return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
         };
-        let edit = |json: JsonEditor<'_>| edit(json, &parameters.at);
+        let edit_at = |json: JsonEditor<'_>| edit(json, &parameters.at);
         // A small request can remove or compare much.
         let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
         let written = heavy::run(is_heavy, || match &self.seen {
-            Some(seen) => node.try_update_observed(seen, edit),
-            None => node.try_update(edit),
-        })?;
-        let commit = parameters.commit.unwrap_or(app.options.commit);
-        Ok(acknowledge(&node, &written.token, commit, parameters.copies).await)
+            Some(seen) => node.try_update_observed(seen, edit_at),
+            None => node.try_update(edit_at),
+        });
+        if matches!(written, Err(TryError::Node(NodeError::Deleted))) {
+            // The change goes to the next document of the name.
+            return Box::pin(self.write(edit)).await;
+        }
+        let token = written?.token;
+        let has_expiry = deletion::set_expiry(&self.call).await?;
+        Ok(acknowledge(&self.call, Awaited { update: Some((&node, &token)), has_tombstone: has_expiry })
+            .await)
     }
 }
 
@@ -88,34 +96,4 @@ fn changes_empty_document(app: &App, edit: Edit<'_>, at: &str) -> Result<bool, P
         Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
         Err(error) => Err(failed(format!("{error:?}"))),
     }
-}
-
-/// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
-/// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
-async fn acknowledge(node: &Node<Json>, token: &Token, commit: Commit, copies: usize) -> Response {
-    let mut answer = json!({ "stored": false, "copies": copies });
-    let mut waiting = None;
-    match commit {
-        Commit::Now => match node.durable(token, ACKNOWLEDGEMENT).await {
-            Ok(()) => answer["stored"] = true.into(),
-            Err(WaitError::Volatile) => {}
-            Err(error) => waiting = Some(error.to_string()),
-        },
-        Commit::Gathered => {
-            answer["commit"] = "gathered".into();
-            let health = node.status().map(|status| status.health);
-            waiting =
-                health.ok().filter(|health| *health != Health::Healthy).map(|health| health.to_string());
-        }
-    }
-    if copies > 0
-        && let Err(error) = node.replicated(token, copies, ACKNOWLEDGEMENT).await
-    {
-        let found = if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
-        answer["copies"] = found.into();
-        waiting.get_or_insert(error.to_string());
-    }
-    let Some(waiting) = waiting else { return json_response(StatusCode::OK, &answer) };
-    answer["waiting"] = waiting.into();
-    json_response(StatusCode::ACCEPTED, &answer)
 }

@@ -1,13 +1,86 @@
-//! DELETE requests.
+//! DELETE requests, and the expiry of documents.
 
-use axum::http::HeaderMap;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use crdt_sync::{DeleteError, OpenError};
+use serde::Deserialize;
 
 use super::Problem;
 use super::call::Call;
-use super::change::Change;
+use super::change::acknowledgement::{Awaited, acknowledge};
+use super::change::{Change, SEEN};
+use crate::documents::{Refused, check_name};
 
-/// Removes a document's content or a part of it.
+/// The value of the parameter `expires`. `None` is never.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct Expires(Option<Duration>);
+
+impl TryFrom<String> for Expires {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.parse::<u32>() {
+            Ok(seconds @ 1..) => Ok(Self(Some(Duration::from_secs(seconds.into())))),
+            _ if text == "never" => Ok(Self(None)),
+            _ => Err(format!("use 1 to {} seconds, or `never`", u32::MAX)),
+        }
+    }
+}
+
+/// Deletes a document, or removes a part of it.
 pub(super) async fn remove(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
-    Change::new(call, &headers)?.write(&|json, at| Ok(json.remove_at(at)?)).await
+    let change = Change::new(call, &headers)?;
+    // With this header, values that the client has not read must stay.
+    let is_whole = change.call.parameters.at.is_empty() && !headers.contains_key(SEEN);
+    if is_whole && let Some(answer) = delete(&change.call).await? {
+        return Ok(answer);
+    }
+    change.write(&|json, at| Ok(json.remove_at(at)?)).await
+}
+
+/// Deletes a document on all hosts. Returns `None` if a member cannot do that yet, or if the name is unknown.
+async fn delete(call: &Call) -> Result<Option<Response>, Problem> {
+    check_name(&call.name)?;
+    if call.parameters.expires.is_some() {
+        let text = "a deleted document cannot expire; leave out the parameter `expires`";
+        return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+    }
+    let host = call.app.documents.host();
+    match host.delete(&call.name).await {
+        Err(DeleteError::OldMembers { .. }) => return Ok(None),
+        // A repeated request waits for the first deletion.
+        Ok(false) if !host.deletion_mark(&call.name).has_deletion() => return Ok(None),
+        deleted => deleted?,
+    };
+    Ok(Some(acknowledge(call, Awaited { update: None, has_tombstone: true }).await))
+}
+
+/// Refuses the parameter `expires` until all members can delete. Call it before the change.
+pub(super) fn check_expiry(call: &Call) -> Result<(), Problem> {
+    if call.parameters.expires.is_some() {
+        call.app.documents.host().check_deletion()?;
+    }
+    Ok(())
+}
+
+/// Applies the parameter `expires` after a change. Returns whether the document got a deadline.
+pub(super) async fn set_expiry(call: &Call) -> Result<bool, Problem> {
+    let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
+    call.app.documents.host().expire(&call.name, after).await.map_err(|error| {
+        let text = format!("the change was written, but not its expiry: {error}");
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    })
+}
+
+impl From<DeleteError> for Problem {
+    fn from(error: DeleteError) -> Self {
+        match error {
+            DeleteError::Open(OpenError::Host(error)) => error.into(),
+            DeleteError::Open(error) => Refused::Host(error).into(),
+            error => Self::new(StatusCode::CONFLICT, format!("nothing was written: {error}")),
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! Several hosts, and hosts that stop.
 
+mod deletions;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;

@@ -96,3 +96,34 @@ fn a_page_creates_its_document_with_its_first_change() {
     assert_eq!(host.get("/documents"), json!(["other", "written"]));
     assert_eq!(host.get("/documents/written"), json!({ "page": 2 }));
 }
+
+/// Connects a page with its copy, and returns the code with which the host ends the link.
+fn reconnect(host: &Host, document: &str, token: &str, page: &mut Client<Json>) -> u16 {
+    let mut socket = connect(host, document, token);
+    assert!(socket.read().unwrap().is_text());
+    page.connected("host", Now::default());
+    socket.send(Message::binary(page.next_message(Now::default()).unwrap())).unwrap();
+    closed(&mut socket)
+}
+
+#[test]
+fn a_page_of_a_deleted_document_is_closed_and_stays_out_of_the_next_one() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let (ann, bob) = (token(&tokens, "ann", &["*=write"]), token(&tokens, "bob", &["*=read"]));
+    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    let ask = |line: &str, body: &str| host.ask_with(line, &format!("Authorization: Bearer {ann}\r\n"), body);
+    let mut offline = open(&host, "cart", &ann, 2);
+    let mut online = connect(&host, "cart", &ann);
+    assert!(online.read().unwrap().is_text());
+    assert_eq!(ask("DELETE /documents/cart", "").0, 200);
+    assert_eq!(closed(&mut online), 4410);
+
+    offline.try_update(Now::default(), |doc| doc.entry("late")?.set(1)).unwrap();
+    assert_eq!([&ann, &bob].map(|token| reconnect(&host, "cart", token, &mut offline)), [4410; 2]);
+    assert_eq!(ask("GET /documents", "").1, json!([]));
+    assert_eq!(ask("PUT /documents/cart", r#"{"new": 1}"#).0, 200);
+    assert_eq!(reconnect(&host, "cart", &ann, &mut offline), 4410);
+    open(&host, "cart", &ann, 3);
+    assert_eq!(ask("GET /documents/cart", "").1, json!({ "new": 1, "page": 3 }));
+}

@@ -1,0 +1,150 @@
+//! DELETE and expiry, on one host and on several.
+
+use std::fs;
+use std::io::Read;
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, expect, run, until};
+
+#[test]
+fn only_documents_with_a_value_are_listed_and_counted() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--max-documents", "1"]);
+    for cart in 0..5 {
+        host.change(&format!("PUT /documents/carts/{cart}"), "1");
+        assert_eq!(host.ask("PUT /documents/more", "1").0, 507);
+        let answer = host.ask(&format!("DELETE /documents/carts/{cart}"), "");
+        assert_eq!(answer, (200, json!({ "stored": true, "copies": 0 })));
+        assert_eq!(host.ask(&format!("GET /documents/carts/{cart}"), "").0, 404);
+    }
+    host.change("PUT /documents/emptied", "1");
+    host.change("POST /documents/emptied", r#"[{"op": "remove", "at": ""}]"#);
+    assert_eq!(host.get("/documents"), json!([]));
+    host.change("PUT /documents/last", "1");
+    assert_eq!(host.ask("PUT /documents/emptied", "1").0, 507);
+    drop(host);
+    Host::start(&dir.0, &[]).wait_for("/documents", &json!(["last"]));
+}
+
+#[test]
+fn a_deleted_document_leaves_new_backups_and_the_file_shrinks() {
+    let dir = Dir::new();
+    let data = dir.0.join("data");
+    let host = Host::start(&data, &[]);
+    let card = json!({ "mail": "someone@example.org", "picture": "x".repeat(200_000) }).to_string();
+    for person in 0..20 {
+        host.change(&format!("PUT /documents/people/{person}"), &card);
+    }
+    let size = || fs::metadata(data.join("documents.redb")).unwrap().len();
+    assert!(size() > 4_000_000);
+    for person in 0..20 {
+        host.change(&format!("DELETE /documents/people/{person}?commit=gathered"), "");
+    }
+    let mut answer = Vec::new();
+    host.send("GET /backup", "", "").read_to_end(&mut answer).unwrap();
+    let text = String::from_utf8_lossy(&answer);
+    assert!(text.contains("crdt-sync backup") && !text.contains("someone") && !text.contains("people"));
+    until("the file has shrunk", || size() < 2_000_000);
+    host.change("PUT /documents/people/0", "1");
+}
+
+fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
+    Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], more].concat())
+}
+
+fn pair(dir: &Dir) -> (Host, Host) {
+    assert!(run(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"]).status.success());
+    let tokyo = start(dir, "tokyo", &[]);
+    let oslo = start(dir, "oslo", &["--peer", &tokyo.links]);
+    (tokyo, oslo)
+}
+
+#[test]
+fn a_host_that_was_offline_drops_its_edits_of_a_deleted_cart_also_at_a_restored_host() {
+    let dir = Dir::new();
+    let (tokyo, oslo) = pair(&dir);
+    for name in ["cart", "gone"] {
+        tokyo.change(&format!("PUT /documents/{name}?copies=1"), r#"{"old": 1}"#);
+    }
+    drop(oslo);
+    tokyo.change("DELETE /documents/gone", "");
+    tokyo.change("DELETE /documents/cart", "");
+    tokyo.change("PUT /documents/cart", r#"{"new": 1}"#);
+    expect(&["backup", "--url", &tokyo.url(), &dir.join("backup")], 0, "1 document,");
+    drop(tokyo);
+
+    let oslo = start(&dir, "oslo", &[]);
+    oslo.change("PUT /documents/cart?at=/offline", "1");
+    assert_eq!(oslo.get("/documents/cart"), json!({ "old": 1, "offline": 1 }));
+    expect(&["restore", "--data", &dir.join("lima"), &dir.join("backup")], 0, "(100 %)");
+    let lima = start(&dir, "lima", &["--peer", &oslo.links]);
+    for host in [&oslo, &lima] {
+        host.wait_for("/documents/cart", &json!({ "new": 1 }));
+        host.wait_for("/documents", &json!(["cart"]));
+    }
+    assert_eq!(
+        lima.ask("DELETE /documents/cart?copies=1", ""),
+        (200, json!({ "stored": true, "copies": 1 }))
+    );
+    drop((oslo, lima));
+    assert_eq!(start(&dir, "oslo", &[]).get("/documents"), json!([]));
+}
+
+#[test]
+fn a_document_expires_on_all_hosts_unless_a_later_change_ends_its_deadline() {
+    let dir = Dir::new();
+    let (tokyo, oslo) = pair(&dir);
+    tokyo.change("PUT /documents/kept?copies=1", "1");
+    until("both can delete", || tokyo.ask("PUT /documents/kept?expires=3600&copies=1", "1").0 == 200);
+    oslo.change("POST /documents/kept?expires=never&copies=1", "[]");
+    tokyo.change("PUT /documents/session?expires=3600&copies=1", r#"{"user": "ann"}"#);
+    oslo.change("POST /documents/session?expires=1&copies=1", "[]");
+    for host in [&tokyo, &oslo] {
+        host.wait_for("/documents", &json!(["kept"]));
+        assert_eq!(host.get("/documents/session"), Value::Null);
+    }
+    tokyo.change("PUT /documents/session?at=/theme", r#""dark""#);
+    oslo.wait_for("/documents/session", &json!({ "theme": "dark" }));
+
+    for line in
+        ["PUT /documents/a?expires=0", "PUT /documents/a?expires=soon", "GET /documents/kept?expires=5"]
+    {
+        let (status, answer) = tokyo.ask(line, "1");
+        assert!(status == 400 && answer.to_string().contains("expires"), "{line}: {answer}");
+    }
+    assert_eq!(tokyo.ask("DELETE /documents/kept?expires=5", "").0, 400);
+}
+
+#[test]
+fn a_deadline_survives_a_crash_and_a_resting_document_expires() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/session?expires=1", r#""secret""#);
+    drop(host);
+    let host = Host::start(&dir.0, &[]);
+    until("no backup has it", || {
+        let mut answer = Vec::new();
+        host.send("GET /backup", "", "").read_to_end(&mut answer).unwrap();
+        let text = String::from_utf8_lossy(&answer);
+        text.contains("crdt-sync backup") && !text.contains("secret")
+    });
+}
+
+#[test]
+fn writes_and_deletions_of_one_name_at_the_same_time_all_succeed() {
+    let dir = Dir::new();
+    let (tokyo, oslo) = pair(&dir);
+    tokyo.change("PUT /documents/cart?copies=1", "1");
+    std::thread::scope(|scope| {
+        for host in [&tokyo, &oslo] {
+            scope.spawn(|| (0..40).for_each(|_| host.change("PUT /documents/cart", "1")));
+            scope.spawn(|| (0..40).for_each(|_| host.change("DELETE /documents/cart", "")));
+        }
+    });
+    // An answer of the other host follows its tombstones.
+    oslo.change("DELETE /documents/cart?copies=1", "");
+    tokyo.change("DELETE /documents/cart?copies=1", "");
+    tokyo.change("PUT /documents/cart?copies=1", "2");
+    assert_eq!((tokyo.get("/documents/cart"), oslo.get("/documents/cart")), (json!(2), json!(2)));
+}
