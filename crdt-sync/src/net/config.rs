@@ -79,8 +79,8 @@ pub struct NetConfig {
     pub block_in_place: bool,
 
     /// How long a host keeps the tombstone of a [deleted](crate::Host::delete) document, from 1 s. It stays longer while a
-    /// member is away, or while the name has a new document. A guest or a backup that is older can no longer be checked
-    /// against it. Default 30 days.
+    /// member is away, or while the name has a new document. Afterwards, hosts refuse guests and restored stores that
+    /// are older than it. Default 30 days.
     pub keep_tombstones: Duration,
 }
 

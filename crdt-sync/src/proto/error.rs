@@ -188,6 +188,17 @@ pub enum PeerError {
         /// The name of the retired member.
         name: String,
     },
+    /// The store of one host is older than tombstones that the other one has purged, so it can have deleted documents. It is
+    /// usually a restored backup.
+    #[error(
+        "the store of {} is older than the tombstones of the cluster, and could bring deleted documents back; start that \
+         host with an empty store",
+        if *.is_ours { "this host" } else { "the peer" }
+    )]
+    OutdatedStore {
+        /// Whether it is the store of this host.
+        is_ours: bool,
+    },
 }
 
 impl PeerError {
@@ -203,6 +214,7 @@ impl PeerError {
             Self::Unexpected { .. } | Self::Name { .. } | Self::Flood { .. } | Self::ReadOnly => Fault::Peer,
             Self::Version { .. } | Self::Cluster { .. } | Self::LimitMismatch { .. } => Fault::Configuration,
             Self::OwnReflection | Self::Retired { .. } | Self::RetiredStore { .. } => Fault::Configuration,
+            Self::OutdatedStore { .. } => Fault::Configuration,
             Self::HelloTimeout | Self::TooManyPeers { .. } => Fault::Circumstance,
             Self::UnknownPeer { .. } => Fault::Driver,
         }

@@ -49,6 +49,7 @@ const MOST_MOVED: u64 = 256 << 20;
 /// # Backups
 /// [`Node::back_up`](crate::Node::back_up) writes a [`Backup`] of a running node, and [`StoreFile`](super::StoreFile) one
 /// of a closed file. You can start a node from a copy of any age, because peers send the missing data.
+/// Peers refuse it only if it is older than [tombstones](crate::NetConfig::keep_tombstones) that they have purged.
 /// One copy is enough to restore a cluster that has lost all files. A copy does not undo later changes: they return
 /// from any peer that has them.
 ///

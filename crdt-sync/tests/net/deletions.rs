@@ -119,6 +119,31 @@ async fn a_tombstone_goes_after_its_time_but_not_before_an_absent_member_has_it(
         .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_a_store_that_is_older_than_a_purged_tombstone_is_refused() {
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let a = server(&ca, "a", &[], 1).start().await.unwrap();
+    let b = server(&ca, "b", &[&a], 1).store(disk.clone()).start().await.unwrap();
+    share(&a, "cart", "old").await;
+    a.deletions_replicated(1, LIMIT).await.unwrap();
+    let backup = disk.as_of(0);
+    // The deletion must have a later time than the copy.
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    assert!(a.delete("cart").await.unwrap());
+    until("it is purged", || a.tombstone_count() == 0).await;
+    b.shutdown().await;
+    let b = server(&ca, "b", &[&a], 1).store(backup).start().await.unwrap();
+    until("it is told why", || {
+        let mut errors = b.status().peers.into_iter().filter_map(|peer| peer.last_error);
+        errors.any(|error| error.to_string().contains("older than the tombstones"))
+    })
+    .await;
+    assert_eq!((a.document_count(), b.document_count()), (0, 1));
+    b.shutdown().await;
+    let b = server(&ca, "b", &[&a], 1).store(disk).start().await.unwrap();
+    share(&b, "other", "new").await;
+}
+
 /// A store of a program that was written before tombstones existed.
 struct OldStore(MemoryStore);
 

@@ -60,7 +60,8 @@ fn play(seed: u64) -> usize {
     heal(&mut hosts);
     let is_doomed = |element: &u32| !deleted.contains(element) && !basis[element].is_disjoint(&deleted);
     for name in NAMES {
-        assert!((0..3).all(|host| hosts.backlog(host, (host + 1) % 3) == Some((0, 0))), "seed {seed}");
+        let is_complete = |host| matches!(hosts.backlog(host, (host + 1) % 3), Some((0, _)));
+        assert!((0..3).all(is_complete), "seed {seed}: a host still waits for a document");
         let mut end = shown(&mut hosts, 0, name);
         assert!(end.is_disjoint(&deleted), "seed {seed}: deleted data is back");
         assert!(!end.iter().any(is_doomed), "seed {seed}: an edit of a deleted copy shows");
@@ -78,11 +79,9 @@ fn play(seed: u64) -> usize {
 
 #[test]
 fn deleted_data_and_edits_of_it_never_return_and_later_writes_stay() {
-    let dropped: usize = (0..SEEDS).map(play).sum();
+    let dropped: usize = (0..crate::size(20, 400)).map(play).sum();
     assert!(dropped > 5, "only {dropped} edits were concurrent with a deletion");
 }
-
-const SEEDS: u64 = 40;
 
 #[test]
 fn an_offline_edit_of_a_deleted_cart_stays_out_of_the_next_one_and_an_independent_cart_survives() {

@@ -28,6 +28,23 @@ fn only_documents_with_a_value_are_listed_and_counted() {
 }
 
 #[test]
+fn an_event_stream_sends_null_and_continues_with_the_next_document() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/cart", "1");
+    let mut events = host.events("/events/cart", "");
+    assert_eq!(events.next().unwrap(), "1");
+    for (line, body, event) in [
+        ("DELETE /documents/cart", "", "null"),
+        ("PUT /documents/cart", "2", "2"),
+        ("POST /documents/cart?expires=1", "[]", "null"),
+    ] {
+        host.change(line, body);
+        assert_eq!(events.next().unwrap(), event);
+    }
+}
+
+#[test]
 fn a_deleted_document_leaves_new_backups_and_the_file_shrinks() {
     let dir = Dir::new();
     let data = dir.0.join("data");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Hub;
+use crate::net::env;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
 use crate::proto::ledger::Ledger;
@@ -88,6 +89,10 @@ impl Port for LinkPort<'_> {
 
     fn now(&self) -> Duration {
         self.hub.started.elapsed()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        env::wall_ms()
     }
 
     fn key_of(&self, name: &str) -> Key {

@@ -18,7 +18,7 @@ use crate::net::error::{DeleteError, NodeError, OpenError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::proto::ledger::{Change, MEMBERS};
+use crate::proto::ledger::{Change, HEAD, Horizon};
 use crate::proto::tombstone::{NEVER, Tombstone};
 use crate::proto::{Key, Machine, Mux, Report, deletion};
 
@@ -153,7 +153,7 @@ async fn find(hub: &Arc<Hub>, name: &str) -> Result<DocumentGuard, OpenError> {
 pub(in crate::net) async fn merge(hub: &Arc<Hub>, link: &Link, theirs: &Report) {
     let (key, loading) = (theirs.key, hub.documents.loading.lock().await);
     let name = theirs.name.clone().or_else(|| hub.documents.name_of(&key));
-    let is_allowed = key != MEMBERS && hub.may_delete(&link.name, name.as_deref());
+    let is_allowed = key != HEAD && hub.may_delete(&link.name, name.as_deref());
     if is_allowed {
         apply(hub, key, name.as_deref(), |ours| ours.merge(&theirs.record)).await;
     }
@@ -230,10 +230,24 @@ async fn forget_volatile(hub: &Hub, name: &str) {
     }
 }
 
-/// Notes that the peer of a link and these members keep tombstones.
-pub(in crate::net) fn note_members(hub: &Hub, link: &Link, names: Vec<String>) {
+/// Notes a link to a member that keeps tombstones.
+pub(in crate::net) fn note_contact(hub: &Hub, theirs: Horizon) {
+    hub.tombstones.ledger().note_contact(theirs, env::wall_ms());
+    if has_documents(hub) {
+        hub.tombstones.save(HEAD, None);
+        hub.dirty.wake();
+    }
+}
+
+/// A node without named documents leaves its store alone.
+fn has_documents(hub: &Hub) -> bool {
+    hub.keeps_all || hub.documents.len() > 0 || hub.tombstones.ledger().len() > 0
+}
+
+/// Notes that these members keep tombstones.
+pub(in crate::net) fn note_members(hub: &Hub, names: Vec<String>) {
     let mut ledger = hub.tombstones.ledger();
-    if !ledger.add_members(names.into_iter().chain([link.name.clone()])) {
+    if !ledger.add_members(names) {
         return;
     }
     drop(ledger);
@@ -246,9 +260,8 @@ pub(in crate::net) fn note_members(hub: &Hub, link: &Link, names: Vec<String>) {
 
 /// Stores and sends the members that keep tombstones, if there are new ones.
 pub(super) fn publish_members(hub: &Hub) {
-    let has_use = hub.keeps_all || hub.documents.len() > 0;
-    if has_use && hub.tombstones.has_new_members.swap(false, Ordering::SeqCst) {
-        hub.tombstones.save(MEMBERS, None);
+    if has_documents(hub) && hub.tombstones.has_new_members.swap(false, Ordering::SeqCst) {
+        hub.tombstones.save(HEAD, None);
         hub.dirty.wake();
         let names = hub.tombstones.ledger().members();
         hub.each_link(|link| tell(link, |mux| mux.tell_members(names.clone())));
@@ -264,6 +277,8 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
     spawn(hub, async move {
         let (sync, mut number) = (&link.substreams.sync, number);
         loop {
+            // The peer may purge tombstones after the answer.
+            note_contact(&here, Horizon::default());
             if persist::deletions::write(&here).await.is_ok() {
                 tell(&link, |mux| mux.answer_sync(number));
             }
@@ -321,6 +336,7 @@ pub(super) async fn hand_over(hub: &Arc<Hub>) {
     publish_members(hub);
     // The end of the host tries it again, and the health of the store reports the error.
     let _ = persist::deletions::write(hub).await;
+    // A peer that never answers must not delay the stop of a host that has nothing for it.
     if hub.tombstones.ledger().len() == 0 {
         return;
     }

@@ -140,7 +140,11 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         Action::Deliver(substream, payload) => {
             return deliver(hub, link, &substream, &payload);
         }
-        Action::Members(names) => deletions::note_members(hub, link, names),
+        Action::Deletes(theirs) => {
+            deletions::note_contact(hub, theirs);
+            deletions::note_members(hub, vec![link.name.clone()]);
+        }
+        Action::Members(names) => deletions::note_members(hub, names),
         Action::Merge(theirs) => deletions::merge(hub, link, &theirs).await,
         Action::Sync(number) => deletions::answer_sync(hub, link, number),
         Action::Resume => resume_later(hub, link),

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::deletions::{Round, delete_if_expired, publish_members};
+use super::deletions::{Round, delete_if_expired, note_contact, publish_members};
 use super::persist;
 use super::wait::within;
 use crate::net::env;
 use crate::net::hub::Hub;
+use crate::proto::ledger::{HEAD, Horizon};
 use crate::proto::{Key, Machine, MemberState};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -23,12 +24,18 @@ const PURGE: Duration = Duration::from_secs(3600);
 const BUSY_TICKS: u32 = 600;
 
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
-    let (mut purged, mut removed, mut busy) = (env::instant(), 0, 0);
+    let interval = PURGE.min(hub.net.keep_tombstones / 4);
+    let (mut purged, mut noted) = (env::instant(), env::instant());
+    let (mut removed, mut busy) = (0, 0);
     loop {
         sleep(TICK).await;
         publish_members(&hub);
         reap(&hub).await;
-        if purged.elapsed() >= PURGE.min(hub.net.keep_tombstones / 4) && purge(&hub).await {
+        if noted.elapsed() >= interval && has_contact(&hub) {
+            note_contact(&hub, Horizon::default());
+            noted = env::instant();
+        }
+        if purged.elapsed() >= interval && purge(&hub).await {
             purged = env::instant();
         }
         let before = std::mem::replace(&mut removed, hub.tombstones.removed.load(Ordering::Relaxed));
@@ -72,6 +79,8 @@ async fn purge(hub: &Hub) -> bool {
         let (old, next) = hub.tombstones.ledger().old(from, now_ms);
         for key in old.into_iter().filter(|key| !hub.documents.contains(key)) {
             hub.tombstones.ledger().purge(key);
+            // The head goes first, because it has the horizon.
+            hub.tombstones.save(HEAD, None);
             hub.tombstones.save(key, None);
             hub.dirty.wake();
         }
@@ -85,6 +94,12 @@ async fn purge(hub: &Hub) -> bool {
 /// Returns whether this host and all members have exchanged their tombstones within a short time.
 async fn sync_with_all(hub: &Hub) -> bool {
     within(ANSWERS, Round::until(hub, |answered| are_all_present(hub, answered))).await.is_some()
+}
+
+fn has_contact(hub: &Hub) -> bool {
+    let mut has_contact = false;
+    hub.each_link(|link| has_contact |= link.substreams.mux().shares_deletions());
+    has_contact
 }
 
 fn linked(hub: &Hub) -> Vec<String> {

@@ -9,13 +9,13 @@ use siphasher::sip::SipHasher24;
 
 use super::digest::{Digest, Key};
 use super::tombstone::Tombstone;
-use crate::proto::error::FrameError;
+use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Lineage;
 use crate::proto::wire::{Reader, Writer};
 
-/// The key under which a store keeps the members that can delete.
-pub(crate) const MEMBERS: Key = [0; 16];
-/// The largest number of such members.
+/// The key under which a store keeps the facts that belong to no document.
+pub(crate) const HEAD: Key = [0; 16];
+/// The largest number of members that the ledger lists.
 pub(super) const MAX_MEMBERS: usize = 4_096;
 /// The number of tombstones that one step of a purge reads.
 const PURGE_STEP: usize = 4_096;
@@ -76,6 +76,26 @@ pub(crate) struct Ledger {
     members: BTreeSet<String>,
     /// The latest stamp of a purged tombstone. A peer that still has one must not bury a newer document with it.
     purged: u64,
+    /// The last time with a link to a member that keeps tombstones, or 0.
+    contact_ms: u64,
+}
+
+/// The times by which two hosts notice a store that has missed purged tombstones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Horizon {
+    /// The latest stamp of a tombstone that the host or one of its peers has purged.
+    pub(super) purged: u64,
+    /// The time of its last link, if that is longer ago than the lifetime of a tombstone. Otherwise 0.
+    pub(super) lapsed_ms: u64,
+}
+
+impl Horizon {
+    /// Hosts purge only tombstones that all members have. So only an old copy of a store can fail this check.
+    pub(super) fn check(self, theirs: Self) -> Result<(), PeerError> {
+        let has_missed = |one: Self, other: Self| one.lapsed_ms > 0 && one.lapsed_ms < other.purged;
+        let is_ours = has_missed(self, theirs);
+        if is_ours || has_missed(theirs, self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
+    }
 }
 
 /// A change of one tombstone.
@@ -101,8 +121,10 @@ impl Ledger {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
         let mut ledger = Self { is_enabled: true, keep_ms, ..Self::default() };
         for (key, bytes) in rows {
-            if key == MEMBERS {
-                ledger.members = read_members(&mut Reader::new(&bytes))?.into_iter().collect();
+            if key == HEAD {
+                let mut from = Reader::new(&bytes);
+                (ledger.purged, ledger.contact_ms) = (from.number()?, from.number()?);
+                ledger.members = read_members(&mut from)?.into_iter().collect();
             } else {
                 ledger.replace(key, &Tombstone::default(), &Tombstone::decode(&bytes)?);
             }
@@ -135,6 +157,11 @@ impl Ledger {
         self.members.len() > before
     }
 
+    /// Notes a link to a member that keeps tombstones. `theirs` is from the start of a link, or the default.
+    pub(crate) fn note_contact(&mut self, theirs: Horizon, now_ms: u64) {
+        (self.purged, self.contact_ms) = (self.purged.max(theirs.purged.min(now_ms)), now_ms);
+    }
+
     /// Removes the tombstone of a document. Call it only for an [old](Self::old) one that all members have, and only if
     /// this host has no document of the name.
     pub(crate) fn purge(&mut self, key: Key) {
@@ -154,6 +181,11 @@ impl Ledger {
         self.is_enabled
     }
 
+    pub(crate) fn horizon(&self, now_ms: u64) -> Horizon {
+        let lapsed_ms = if self.is_old(self.contact_ms, now_ms) { self.contact_ms } else { 0 };
+        Horizon { purged: self.purged, lapsed_ms }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.records.len()
     }
@@ -168,12 +200,14 @@ impl Ledger {
         bytes.map(|bytes| Tombstone::decode(bytes).expect("the ledger has encoded it")).unwrap_or_default()
     }
 
-    /// Returns the row of a document, or of [`MEMBERS`], for the store.
+    /// Returns the row of a document, or of [`HEAD`], for the store.
     pub(crate) fn row(&self, key: &Key) -> Option<Vec<u8>> {
-        if *key != MEMBERS {
+        if *key != HEAD {
             return self.records.get(&twin(*key)).map(|bytes| bytes.to_vec());
         }
         let mut to = Writer::default();
+        to.number(self.purged);
+        to.number(self.contact_ms);
         write_members(&self.members(), &mut to);
         Some(to.finish())
     }

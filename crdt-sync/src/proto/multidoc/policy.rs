@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::backlog::{Backlog, FENCE};
 use super::digest::{Answer, Digest, Key, Range, compare, plan};
-use super::ledger::{Ledger, twin};
+use super::ledger::{Horizon, Ledger, twin};
 use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
@@ -35,6 +35,7 @@ pub(crate) trait Port {
     fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R;
     fn may_see(&self, name: &str) -> bool;
     fn now(&self) -> Duration;
+    fn wall_ms(&self) -> u64;
     fn key_of(&self, name: &str) -> Key;
     fn name_of(&self, key: &Key) -> Option<String>;
     /// Returns the digests of the visible documents among these, sorted.
@@ -64,7 +65,9 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Note that the peer and these members keep tombstones. If one is new, call [`Mux::tell_members`] for all links.
+    /// Call [`Ledger::note_contact`], and continue as for `Members` with the name of the peer.
+    Deletes(Horizon),
+    /// Note that these members keep tombstones. If one is new, call [`Mux::tell_members`] for all links.
     Members(Vec<String>),
     /// Merge the tombstone before the next frame, and then call [`received`](super::deletion::received).
     Merge(Report),
@@ -100,9 +103,9 @@ pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Actio
         MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
         MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(port, key)),
-        MuxEvent::Deletes => {
+        MuxEvent::Deletes(theirs) => {
             greet_deleter(port);
-            return Ok(Action::Members(Vec::new()));
+            return Ok(Action::Deletes(theirs));
         }
         MuxEvent::Members(names) => return Ok(Action::Members(names)),
         MuxEvent::Tombstone(report) => {
@@ -190,7 +193,8 @@ pub(crate) fn tick(port: &mut impl Port) {
 /// Starts to compare the documents of the two hosts.
 fn greet(port: &mut impl Port) {
     if port.ledger(Ledger::is_enabled) {
-        port.mux(Mux::announce_deletions);
+        let ours = port.ledger(|ledger| ledger.horizon(port.wall_ms()));
+        port.mux(|mux| mux.announce_deletions(ours));
     }
     let loaded = port.loaded();
     // The peer has no substream for documents that do not differ. The next change opens one.

@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 
 use super::frame::Frame;
 use super::{CloseReason, Mux, MuxEvent, Terms};
+use crate::proto::error::PeerError;
 use crate::proto::multidoc::digest::Key;
+use crate::proto::multidoc::ledger::Horizon;
 use crate::proto::multidoc::tombstone::Tombstone;
 
-/// A *want* with only this key announces the frames. Version 0.1.1 has no such document, and ignores it.
-pub(super) const ANNOUNCEMENT: Key = *b"takes tombstones";
+/// A *want* with this key announces the frames. A second key has the two times of a [`Horizon`]. Version 0.1.1 has no such
+/// documents, and ignores them.
+const ANNOUNCEMENT: Key = *b"takes tombstones";
 
 /// The state of these frames on one link.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    /// Whether this side has announced them.
-    ours: bool,
+    /// Set if this side has announced them.
+    ours: Option<Horizon>,
     theirs: bool,
     /// The documents whose tombstones wait for room on the stream.
     pub(super) owed: BTreeSet<Key>,
@@ -42,9 +45,10 @@ impl Report {
 
 impl<P: Clone> Mux<P> {
     /// Announces that this host keeps tombstones. Call it before all other answers to the hello.
-    pub(crate) fn announce_deletions(&mut self) {
-        self.deletions.ours = true;
-        self.say(&Frame::Want(vec![ANNOUNCEMENT]));
+    pub(crate) fn announce_deletions(&mut self, ours: Horizon) {
+        self.deletions.ours = Some(ours);
+        let times = u128::from(ours.purged) << 64 | u128::from(ours.lapsed_ms);
+        self.say(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
     pub(crate) fn report(&mut self, report: Report) {
@@ -91,7 +95,7 @@ impl<P: Clone> Mux<P> {
 
     /// Returns whether both sides keep tombstones.
     pub(crate) fn shares_deletions(&self) -> bool {
-        self.deletions.ours && self.deletions.theirs
+        self.deletions.ours.is_some() && self.deletions.theirs
     }
 
     pub(crate) fn is_synced(&self, number: u64) -> bool {
@@ -103,12 +107,15 @@ impl<P: Clone> Mux<P> {
         if self.shares_deletions() { terms } else { Terms { deletions: 0, ..terms } }
     }
 
-    pub(super) fn handle_want<'a>(&mut self, keys: Vec<Key>) -> MuxEvent<'a, P> {
-        if keys != [ANNOUNCEMENT] {
-            return MuxEvent::Want(keys);
-        }
+    pub(super) fn handle_want<'a>(&mut self, keys: Vec<Key>) -> Result<MuxEvent<'a, P>, PeerError> {
+        let [ANNOUNCEMENT, times] = keys[..] else { return Ok(MuxEvent::Want(keys)) };
+        let times = u128::from_be_bytes(times);
+        let theirs = Horizon { purged: (times >> 64) as u64, lapsed_ms: times as u64 };
         let is_new = !std::mem::replace(&mut self.deletions.theirs, true);
-        if is_new && self.deletions.ours { MuxEvent::Deletes } else { MuxEvent::Nothing }
+        match self.deletions.ours {
+            Some(ours) if is_new => ours.check(theirs).map(|()| MuxEvent::Deletes(theirs)),
+            _ => Ok(MuxEvent::Nothing),
+        }
     }
 
     pub(super) fn handle_synced<'a>(&mut self, number: u64) -> MuxEvent<'a, P> {

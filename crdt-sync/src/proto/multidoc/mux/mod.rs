@@ -43,6 +43,7 @@ use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::substream::{Half, Substream};
 use super::digest::{Answer, Digest, Key, MOST, Range};
+use super::ledger::Horizon;
 use crate::proto::error::PeerError;
 
 /// The longest name of a document, in bytes.
@@ -101,7 +102,7 @@ pub(crate) enum MuxEvent<'a, P> {
     /// The driver opens these documents, as far as the peer may see them.
     Want(Vec<Key>),
     /// The peer keeps tombstones.
-    Deletes,
+    Deletes(Horizon),
     /// These members keep tombstones.
     Members(Vec<String>),
     Tombstone(Report),
@@ -348,7 +349,7 @@ impl<P: Clone> Mux<P> {
             }
             Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
             Frame::Digests { range, digests } => Ok(MuxEvent::Digests(range, digests)),
-            Frame::Want(keys) => Ok(self.handle_want(keys)),
+            Frame::Want(keys) => self.handle_want(keys),
             Frame::Tombstone(report) => Ok(MuxEvent::Tombstone(report)),
             Frame::Members(names) => Ok(MuxEvent::Members(names)),
             Frame::Sync(number) => Ok(MuxEvent::Sync(number)),
