@@ -133,7 +133,6 @@ pub(crate) use membership::roster::lags::StoredLag;
 pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::digest::{Digest, Key, key_of};
-#[cfg(feature = "quic")]
 pub use multidoc::ledger::DeletionMark;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
