@@ -55,6 +55,9 @@ fn open_streams_and_sockets_follow_new_rights() {
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     let (mut page, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
     assert!(page.read().unwrap().is_text() && events.next().unwrap() == "null");
+    // A reader gets no socket for a document that does not exist.
+    assert_eq!(host.ask_with("PUT /documents/a", &format!("Authorization: Bearer {ann}\r\n"), "1").0, 200);
+    assert_eq!(events.next().unwrap(), "1");
 
     std::fs::write(&tokens, tokens_before("a=read")).unwrap();
     host.signal("-HUP");
