@@ -184,6 +184,18 @@ impl Dot {
         Self { replica, seq }
     }
 
+    /// Returns the id of a *named* list item. Its number follows from its content, and its replica never writes.
+    ///
+    /// Such an item has a move and content, but no insertion. Replicas that add an item of one name at the same time get one
+    /// item. It is in the list while it has content.
+    pub(crate) const fn name(number: u64) -> Self {
+        Self::new(ReplicaId::from_bytes(*b"named list items"), number)
+    }
+
+    pub(crate) fn is_name(self) -> bool {
+        self == Self::name(self.seq)
+    }
+
     /// Returns the dot if a valid state can have it.
     fn checked(replica: ReplicaId, seq: u64) -> Result<Self, ParseDotError> {
         if (1..=Self::MAX_SEQ).contains(&seq) { Ok(Self { replica, seq }) } else { Err(ParseDotError) }

@@ -65,6 +65,23 @@ fn sources(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize>
     sources
 }
 
+/// Returns the largest number of these pairs whose first numbers ascend.
+pub(crate) fn longest_ascending(common: &[(usize, usize)]) -> Vec<(usize, usize)> {
+    // For each length, the end of an ascending sequence with the smallest old index. (Fredman 1975.)
+    let mut ends: Vec<usize> = Vec::new();
+    let mut previous: Vec<Option<usize>> = Vec::with_capacity(common.len());
+    for (number, (was, _)) in common.iter().enumerate() {
+        let len = ends.partition_point(|end| common[*end].0 < *was);
+        previous.push(len.checked_sub(1).map(|shorter| ends[shorter]));
+        if len == ends.len() { ends.push(number) } else { ends[len] = number }
+    }
+    let mut staying: Vec<_> = core::iter::successors(ends.last().copied(), |number| previous[*number])
+        .map(|number| common[number])
+        .collect();
+    staying.reverse();
+    staying
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -17,9 +17,6 @@ pub(crate) struct Struct {
     pub(crate) vis: Visibility,
     pub(crate) generics: Generics,
     pub(crate) krate: Path,
-    /// The module with the functions `take_back` and `standing`, if the fields depend on each other in an undo. Only
-    /// `Json` has one, so the option `__undo` is not documented.
-    pub(crate) undo: Option<Path>,
     pub(crate) fields: Vec<Member>,
     /// Whether its fields have numbers instead of names.
     pub(crate) is_tuple: bool,
@@ -53,13 +50,13 @@ impl TryFrom<DeriveInput> for Struct {
         if let Some(lifetime) = generics.lifetimes().next() {
             return Err(Error::new(lifetime.span(), "a replicated type owns its data and borrows nothing"));
         }
-        let (krate, undo) = options(&attrs)?;
+        let krate = krate(&attrs)?;
         let fields = fields.into_iter().zip(1..).map(|(field, place)| member(field, place));
         let mut fields = fields.collect::<Result<Vec<_>, _>>()?;
         check_tags(&fields)?;
         fields.iter().try_for_each(|field| check_end(&name, &field.ty))?;
         name_variants(&mut fields);
-        Ok(Self { name, vis, generics, krate, undo, fields, is_tuple })
+        Ok(Self { name, vis, generics, krate, fields, is_tuple })
     }
 }
 
@@ -105,18 +102,16 @@ fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
     })
 }
 
-/// Returns the path of `#[crdt(crate = path)]` or `::crdt_core`, and the module for [`Struct::undo`].
-fn options(attributes: &[Attribute]) -> Result<(Path, Option<Path>), Error> {
-    let (mut krate, mut undo) = (None, None);
+/// Returns the path of `#[crdt(crate = path)]`, or `::crdt_core`.
+fn krate(attributes: &[Attribute]) -> Result<Path, Error> {
+    let mut krate = None;
     each_option(attributes, |option| {
-        let place = match option.path.get_ident() {
-            Some(name) if name == "crate" => &mut krate,
-            Some(name) if name == "__undo" => &mut undo,
-            _ => return Err(option.error("a struct takes `crate = path`")),
-        };
-        once(place, option.value()?.call(Path::parse_mod_style)?, &option)
+        if !option.path.is_ident("crate") {
+            return Err(option.error("a struct takes `crate = path`"));
+        }
+        once(&mut krate, option.value()?.call(Path::parse_mod_style)?, &option)
     })?;
-    Ok((krate.unwrap_or_else(|| parse_quote!(::crdt_core)), undo))
+    Ok(krate.unwrap_or_else(|| parse_quote!(::crdt_core)))
 }
 
 fn member(field: Field, place: u32) -> Result<Member, Error> {

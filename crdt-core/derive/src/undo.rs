@@ -10,25 +10,9 @@ use crate::parse::Struct;
 pub(crate) fn undo(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
-    let (take_back, standing) = match &of.undo {
-        Some(module) => {
-            (quote!(#module::take_back(editor, change);), quote!(#module::standing(view, entry, dot)))
-        }
-        None => (
-            quote! {
-                #(#calls::take_back(&editor.#names, &change.part(|of| ::core::option::Option::Some(&of.#names)));)*
-            },
-            quote! {
-                match entry {
-                    #(#entry::#variants(entry) => #calls::standing(view.map(|view| &view.#names), entry, dot),)*
-                    #entry::Unknown(_) => ::core::default::Default::default(),
-                }
-            },
-        ),
-    };
     quote! {
         fn take_back(editor: &Self::Editor<'_>, change: &#krate::view::Change<'_, Self>) {
-            #take_back
+            #(#calls::take_back(&editor.#names, &change.part(|of| ::core::option::Option::Some(&of.#names)));)*
         }
 
         fn standing(
@@ -36,7 +20,10 @@ pub(crate) fn undo(of: &Struct) -> TokenStream {
             entry: &Self::Entry,
             dot: #krate::Dot,
         ) -> #krate::view::Standing {
-            #standing
+            match entry {
+                #(#entry::#variants(entry) => #calls::standing(view.map(|view| &view.#names), entry, dot),)*
+                #entry::Unknown(_) => ::core::default::Default::default(),
+            }
         }
 
         fn rename_items(entry: &mut Self::Entry, dot: #krate::Dot, names: &#krate::view::Renames) {

@@ -86,10 +86,14 @@
 //!   5 text       pieces and characters as in version 4; n is 1 if it uses the stem
 //!   6 places     the same for a list, with one place in a piece and no characters. In place of the length
 //!                stands 0 for an insertion, or the item's dot with 1 added to its first number, and the stamp
+//!   7 name       a named item; an odd n is 2 * name + 1, an even one 2 * the difference of its number; children follow
 //! padding   zeros
 //! ```
 //! - A dot is the zigzag difference from the number of the previous dot, times two. If the replica differs, 1 is added and
 //!   the position of its id follows. The first dot follows the number 0 of the first id.
+//! - A *named* item has the replica id `named list items` in ASCII, which the ids leave out. If places have one, n is 2 more.
+//!   The number in place of the length is then doubled, or it is 2 * name + 1. The zigzag difference from the stamp of the
+//!   previous name follows. Names from 1,024 on get numbers there, from 0. A part gives the zigzag difference from the last one.
 //! - Children are in the order of their first dots. Pieces are as long as possible, in the order of their first elements.
 //!   Their characters are in the order of their dots. Readers accept other orders too.
 //! - The *stem* is the deepest path, if it has 32 steps or more. Its steps are those of a path in version 1, with `more` as
@@ -136,6 +140,7 @@ mod front;
 mod group;
 mod grouped;
 mod head;
+mod initial;
 mod path;
 mod pieces;
 mod serde_impls;
@@ -151,6 +156,7 @@ mod value;
 pub use bytes::{Reader, Writer};
 pub use error::{DecodeError, EncodeError, Limits};
 pub use group::Group;
+pub use initial::InitialError;
 pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER, decode_path, encode_item, encode_path};
 pub use shape::Shape;
 pub use texts::{NewText, Texts};

@@ -1,5 +1,7 @@
 //! The counter that never goes below zero.
 
+#[cfg(feature = "derive")]
+mod discard;
 mod takeover;
 
 use alloc::boxed::Box;

@@ -2,6 +2,7 @@
 
 use super::delta::sort;
 use super::{Delta, Doc, Observed};
+use crate::clock::CausalContext;
 use crate::dot::Dot;
 use crate::replica::Replica;
 use crate::view::{Crdt, Tx};
@@ -76,12 +77,28 @@ impl<T: Crdt> Doc<T> {
         self.stage_with(me, None, edit)
     }
 
+    /// Returns whether the document never had an entry.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.live_len() == 0 && self.context().is_empty()
+    }
+
     /// Records all that the document shows now. A later edit can be limited to removing these entries.
     ///
     /// See [`update_observed`](Doc::update_observed).
     #[must_use]
     pub fn observe(&self) -> Observed {
         Observed { context: self.context() }
+    }
+
+    /// Works like [`observe`](Doc::observe), but leaves out the replicas without a live entry. An edit has the same result
+    /// with it, and its size does not grow with past writers.
+    #[must_use]
+    pub fn observe_live(&self) -> Observed {
+        let mut context = CausalContext::default();
+        let writers = self.index.replicas().iter().filter(|replica| replica.blocks().next().is_some());
+        context.extend(writers.map(|replica| (replica.id, replica.context.clone())));
+        Observed { context }
     }
 
     /// Edits the document as it was when `observed` was taken. The editor sees and removes only the entries
@@ -228,7 +245,7 @@ impl<T: Crdt> Doc<T> {
         let seen = (observed.map(|observed| &observed.context), self.unread.latest());
         let mut tx = Tx::new::<T>(&self.ids, place, me, (last, next), seen);
         let is_made = edit(T::edit(Some(&self.root), &scratch, &tx));
-        if T::HAS_RIGHTS {
+        if T::HAS_RIGHTS || T::GAINS_RIGHTS {
             T::rights_drawn(&scratch, drawn);
         }
         if !is_made {

@@ -43,7 +43,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
         (number, dot): (usize, LocalDot),
         insert: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> Result<T::Slot, E>,
     ) -> Result<T::Slot, E> {
-        let mut at = At { ids: &self.doc.ids, unknown: &mut self.doc.unknown, holder: ROOT };
+        let mut at = At::new(&self.doc.ids, &mut self.doc.unknown, ROOT);
         let slot = insert(&mut self.doc.root, &mut at, dot)?;
         // Grow in steps, so that only entries that exist touch memory.
         if number == self.slots.len() {
@@ -73,7 +73,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
         runs: &[(u32, u64, u64)],
         put: impl FnOnce(&mut T, &mut At<'_>, &mut dyn FnMut(T::Slot)) -> bool,
     ) -> bool {
-        let mut at = At { ids: &self.doc.ids, unknown: &mut self.doc.unknown, holder: ROOT };
+        let mut at = At::new(&self.doc.ids, &mut self.doc.unknown, ROOT);
         let (texts, slots) = &mut self.texts;
         let mut from = slots.len();
         if !put(&mut self.doc.root, &mut at, &mut |slot| slots.push(slot)) {

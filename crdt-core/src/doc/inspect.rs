@@ -16,7 +16,21 @@ use crate::view::{Crdt, LocalDot};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Observed {
-    pub(super) context: CausalContext,
+    pub(crate) context: CausalContext,
+}
+
+impl Observed {
+    /// Returns the dots that the user has seen.
+    #[must_use]
+    pub fn dots(&self) -> &CausalContext {
+        &self.context
+    }
+}
+
+impl From<CausalContext> for Observed {
+    fn from(context: CausalContext) -> Self {
+        Self { context }
+    }
 }
 
 /// Concurrent writes to one path that contradict each other.

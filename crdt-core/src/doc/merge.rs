@@ -75,7 +75,7 @@ impl<T: Crdt> Doc<T> {
         }
         self.index.see(place, first, last);
         let mut add = |(dot, entry): &(Dot, T::Entry)| {
-            let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+            let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
             let slot = self.root.take_in_copy(&mut at, LocalDot::new(place, dot.seq), entry);
             self.index.add_run(place, (dot.seq, runs::span::<T>(entry)), slot, T::is_same_slot);
         };
@@ -95,7 +95,7 @@ impl<T: Crdt> Doc<T> {
             return false;
         }
         self.index.see(place, first.seq, first.seq + (count - 1));
-        let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         let entries = &mut run.iter().map(|(_, entry)| entry);
         let slot = self.root.take_in_run(&mut at, LocalDot::new(place, first.seq), entries);
         self.index.add_run(place, (first.seq, count), slot, T::is_same_slot);
@@ -376,7 +376,7 @@ impl<T: Crdt> Doc<T> {
         if !self.index.see(place, seq, seq) {
             return false;
         }
-        let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         let slot = insert(&mut self.root, &mut at, LocalDot::new(place, seq));
         self.index.add(place, seq, slot, T::is_same_slot);
         true
@@ -403,7 +403,7 @@ impl<T: Crdt> Doc<T> {
         if !self.unread.is_empty() && self.remove_unread(dot) {
             return seq;
         }
-        let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         if !T::HAS_RUNS || seq == first || !self.unread.is_empty() {
             if let Some(slot) = self.index.remove(place, seq) {
                 self.root.take_out(&mut at, dot, slot);

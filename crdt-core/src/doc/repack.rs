@@ -23,7 +23,7 @@ impl<T: Crdt> Doc<T> {
         let (mut root, mut unknown) = (T::default(), Unknown::default());
         let mut run = Vec::new();
         self.index.give_out(|first, count, slot| {
-            let mut at = At { ids: &ids, unknown: &mut unknown, holder: ROOT };
+            let mut at = At::new(&ids, &mut unknown, ROOT);
             if count == 1 {
                 return root.take_in(&mut at, moved(first), self.root.entry_at(look, first, slot));
             }
@@ -36,7 +36,7 @@ impl<T: Crdt> Doc<T> {
         });
         self.unread.move_dots(&moved);
         for (dot, kept) in self.unread.iter() {
-            let mut at = At { ids: &ids, unknown: &mut unknown, holder: ROOT };
+            let mut at = At::new(&ids, &mut unknown, ROOT);
             (kept.mark)(&mut root, &mut at, dot, &kept.bytes, true);
         }
         self.index.end_idle_replicas();

@@ -138,7 +138,7 @@ impl<T: Crdt> Doc<T> {
 
     /// Keeps an unreadable entry. The caller adds its dot to the index.
     pub(super) fn keep_unread(&mut self, dot: LocalDot, kept: Kept) {
-        let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, true);
         self.unread.insert(dot, kept);
     }
@@ -148,7 +148,7 @@ impl<T: Crdt> Doc<T> {
     pub(super) fn remove_unread(&mut self, dot: LocalDot) -> bool {
         let Some(kept) = self.unread.remove(dot) else { return false };
         self.index.remove_unread(dot.replica(), dot.seq());
-        let mut at = At { ids: &self.ids, unknown: &mut self.unknown, holder: ROOT };
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, false);
         true
     }

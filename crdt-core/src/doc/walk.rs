@@ -323,7 +323,7 @@ impl<T: Crdt> Walk<T> {
             return positioned.shows;
         }
         let Self { scratch_view, unknown, .. } = self;
-        let mut at = At { ids: &doc.ids, unknown, holder: ROOT };
+        let mut at = At::new(&doc.ids, unknown, ROOT);
         let mut slots = <Few<_>>::default();
         for (dot, entry) in group {
             let Some(place) = doc.ids.place(dot.replica) else { continue };

@@ -1,10 +1,12 @@
 //! The value of a node's register.
 
 use alloc::borrow::ToOwned;
+use alloc::boxed::Box;
 use alloc::string::String;
 use core::fmt;
 
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use super::{Kind, Number, Value};
@@ -13,7 +15,8 @@ use super::{Kind, Number, Value};
 /// the node.
 ///
 /// Plain values have their natural form in MessagePack. A container is a byte string of one byte: 0 for a map,
-/// 1 for a list, 2 for a text, 3 for a counter. Builds that do not know a form keep it and pass it on.
+/// 1 for a list, 2 for a text, 3 for a counter. A stock is the byte 4 and eight bytes of its id.
+/// Builds that do not know a form keep it and pass it on.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Atom {
     Null,
@@ -24,6 +27,9 @@ pub enum Atom {
     List,
     Text,
     Counter,
+    Stock(u64),
+    /// An array or an object that is replaced as a whole.
+    Whole(Box<Value>),
 }
 
 impl Atom {
@@ -33,7 +39,8 @@ impl Atom {
             Self::List => Kind::List,
             Self::Text => Kind::Text,
             Self::Counter => Kind::Counter,
-            Self::Null | Self::Bool(_) | Self::Number(_) | Self::String(_) => Kind::Value,
+            Self::Stock(_) => Kind::Stock,
+            Self::Null | Self::Bool(_) | Self::Number(_) | Self::String(_) | Self::Whole(_) => Kind::Value,
         }
     }
 
@@ -44,8 +51,14 @@ impl Atom {
             Self::Bool(value) => Value::Bool(*value),
             Self::Number(number) => Value::Number(*number),
             Self::String(text) => Value::String(text.clone()),
-            Self::Map | Self::List | Self::Text | Self::Counter => return None,
+            Self::Whole(value) => Value::clone(value),
+            Self::Map | Self::List | Self::Text | Self::Counter | Self::Stock(_) => return None,
         })
+    }
+
+    /// Returns the number of a plain integer.
+    pub(super) fn integer(&self) -> Option<i128> {
+        if let Self::Number(number) = self { number.as_integer() } else { None }
     }
 }
 
@@ -60,6 +73,8 @@ impl Serialize for Atom {
             Self::List => to.serialize_bytes(&[1]),
             Self::Text => to.serialize_bytes(&[2]),
             Self::Counter => to.serialize_bytes(&[3]),
+            Self::Stock(id) => to.serialize_bytes(&[&[4][..], &id.to_be_bytes()].concat()),
+            Self::Whole(value) => value.serialize(to),
         }
     }
 }
@@ -72,7 +87,7 @@ impl<'de> Deserialize<'de> for Atom {
 
 struct AtomVisitor;
 
-impl Visitor<'_> for AtomVisitor {
+impl<'de> Visitor<'de> for AtomVisitor {
     type Value = Atom;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -110,7 +125,18 @@ impl Visitor<'_> for AtomVisitor {
             [1] => Ok(Atom::List),
             [2] => Ok(Atom::Text),
             [3] => Ok(Atom::Counter),
+            [4, id @ ..] if id.len() == 8 => {
+                Ok(Atom::Stock(id.iter().fold(0, |id, byte| id << 8 | u64::from(*byte))))
+            }
             _ => Err(E::custom("this build does not know this kind of container")),
         }
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Atom, A::Error> {
+        Ok(Atom::Whole(Box::new(Value::deserialize(SeqAccessDeserializer::new(items))?)))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, pairs: A) -> Result<Atom, A::Error> {
+        Ok(Atom::Whole(Box::new(Value::deserialize(MapAccessDeserializer::new(pairs))?)))
     }
 }

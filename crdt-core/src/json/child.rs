@@ -1,17 +1,22 @@
 //! A node below another one.
 
 use alloc::boxed::Box;
+#[cfg(feature = "codec")]
+use alloc::vec::Vec;
 use core::cell::OnceCell;
 use core::fmt;
 
+use super::node::Node;
 use super::routes::{ChildSlot, Routes};
-use super::{Json, JsonEditor, JsonEntry, JsonScratch};
+use super::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot};
 use crate::clock::Stamp;
 #[cfg(feature = "codec")]
 use crate::codec::{self, DecodeError, EncodeError, NewText, Reader, Texts, Trace, Tree, Wire, Writer};
-use crate::dot::Dot;
+use crate::dot::{Dot, ReplicaId};
 use crate::view::runs::span;
-use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Standing, Tx};
+use crate::view::{
+    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+};
 
 /// A node in a map or a list of another node.
 ///
@@ -20,7 +25,28 @@ use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Rena
 #[derive(Clone, Default)]
 pub struct Child {
     pub(super) json: Json,
-    routes: Routes,
+}
+
+impl Child {
+    fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
+        match &mut self.json.0 {
+            Node::Plain(_) => Routes::default().fold(slot, dots),
+            Node::Full(full) => full.routes.fold(slot, dots),
+        }
+    }
+
+    fn unfold(&self, slot: ChildSlot) -> JsonSlot {
+        match &self.json.0 {
+            Node::Plain(_) => Routes::default().unfold(slot),
+            Node::Full(full) => full.routes.unfold(slot),
+        }
+    }
+
+    fn release(&mut self, slot: ChildSlot, dots: u32) {
+        if let Node::Full(full) = &mut self.json.0 {
+            full.routes.release(slot, dots);
+        }
+    }
 }
 
 impl fmt::Debug for Child {
@@ -51,16 +77,17 @@ impl Crdt for Child {
 
     // Not that of `Json`, which has children.
     const HAS_RUNS: bool = true;
+    const HAS_RIGHTS: bool = true;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): ChildEntry) -> ChildSlot {
         let dots = span::<Json>(&entry);
         let slot = self.json.take_in(at, dot, *entry);
-        self.routes.fold(slot, dots)
+        self.fold(slot, dots)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): &ChildEntry) -> ChildSlot {
         let slot = self.json.take_in_copy(at, dot, entry);
-        self.routes.fold(slot, span::<Json>(entry))
+        self.fold(slot, span::<Json>(entry))
     }
 
     fn take_in_from(
@@ -71,21 +98,21 @@ impl Crdt for Child {
         look: Look<'_>,
         (there, slot): (LocalDot, ChildSlot),
     ) -> ChildSlot {
-        let slot = self.json.take_in_from(at, dot, &other.json, look, (there, other.routes.unfold(slot)));
-        self.routes.fold(slot, 1)
+        let slot = self.json.take_in_from(at, dot, &other.json, look, (there, other.unfold(slot)));
+        self.fold(slot, 1)
     }
 
     fn look_ahead(&self, other: &Self, slot: ChildSlot) -> u32 {
-        self.json.look_ahead(&other.json, other.routes.unfold(slot))
+        self.json.look_ahead(&other.json, other.unfold(slot))
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: ChildSlot) {
-        self.json.take_out(at, dot, self.routes.unfold(slot));
-        self.routes.release(slot, 1);
+        self.json.take_out(at, dot, self.unfold(slot));
+        self.release(slot, 1);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: ChildSlot) -> ChildEntry {
-        ChildEntry(Box::new(self.json.entry_at(at, dot, self.routes.unfold(slot))))
+        ChildEntry(Box::new(self.json.entry_at(at, dot, self.unfold(slot))))
     }
 
     fn is_same_slot(one: ChildSlot, other: ChildSlot) -> bool {
@@ -105,12 +132,12 @@ impl Crdt for Child {
         let mut count = 0;
         let entries = run.map(|ChildEntry(entry)| &**entry).inspect(|_| count += 1);
         let slot = self.json.take_in_run(at, first, &mut { entries });
-        self.routes.fold(slot, count)
+        self.fold(slot, count)
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: ChildSlot) {
-        self.json.take_out_run(at, first, count, self.routes.unfold(slot));
-        self.routes.release(slot, count as u32);
+        self.json.take_out_run(at, first, count, self.unfold(slot));
+        self.release(slot, count as u32);
     }
 
     fn run_at(
@@ -122,11 +149,11 @@ impl Crdt for Child {
         each: &mut dyn FnMut(ChildEntry),
     ) {
         let each = &mut |entry| each(ChildEntry(Box::new(entry)));
-        self.json.run_at(at, first, count, self.routes.unfold(slot), each);
+        self.json.run_at(at, first, count, self.unfold(slot), each);
     }
 
     fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: ChildSlot) -> Option<ChildEntry> {
-        let entry = self.json.run_entry(at, first, count, self.routes.unfold(slot))?;
+        let entry = self.json.run_entry(at, first, count, self.unfold(slot))?;
         Some(ChildEntry(Box::new(entry)))
     }
 
@@ -139,7 +166,7 @@ impl Crdt for Child {
     }
 
     fn siblings(&self, dot: LocalDot, slot: ChildSlot, each: &mut dyn FnMut(LocalDot)) {
-        self.json.siblings(dot, self.routes.unfold(slot), each);
+        self.json.siblings(dot, self.unfold(slot), each);
     }
 
     fn is_bottom(&self) -> bool {
@@ -150,12 +177,20 @@ impl Crdt for Child {
         Crdt::is_empty(&self.json)
     }
 
+    fn is_leftover(&self) -> bool {
+        self.json.is_leftover()
+    }
+
     fn stamp(ChildEntry(entry): &ChildEntry) -> Option<Stamp> {
         Json::stamp(entry)
     }
 
     fn edit<'a>(base: Option<&'a Self>, scratch: &'a ChildScratch, tx: &'a Tx<'a>) -> JsonEditor<'a> {
-        Json::edit(base.map(|base| &base.json), scratch.0.get_or_init(Box::default), tx)
+        Json::edit(
+            base.map(|base| &base.json),
+            scratch.0.get_or_init(|| Box::new(JsonScratch::of_child())),
+            tx,
+        )
     }
 
     fn reads_empty(editor: &JsonEditor<'_>) -> bool {
@@ -163,11 +198,11 @@ impl Crdt for Child {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.json.heap_bytes() + self.routes.heap_bytes()
+        self.json.heap_bytes()
     }
 
     fn contest(&self, dot: LocalDot, slot: ChildSlot) -> Option<LocalDot> {
-        self.json.contest(dot, self.routes.unfold(slot))
+        self.json.contest(dot, self.unfold(slot))
     }
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
@@ -194,6 +229,20 @@ impl Crdt for Child {
 
     fn rename_items(ChildEntry(entry): &mut ChildEntry, dot: Dot, names: &Renames) {
         Json::rename_items(entry, dot, names);
+    }
+
+    fn rights(editor: &JsonEditor<'_>, ChildEntry(at): &ChildEntry, with: &mut dyn FnMut(&dyn Rights)) {
+        Json::rights(editor, at, with);
+    }
+
+    fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(ChildEntry)) {
+        self.json.rights_of(holder, &mut |at| each(ChildEntry(Box::new(at))));
+    }
+
+    fn rights_drawn(scratch: &ChildScratch, each: &mut dyn FnMut(ChildEntry, u64)) {
+        if let Some(scratch) = scratch.0.get() {
+            Json::rights_drawn(scratch, &mut |at, lacking| each(ChildEntry(Box::new(at)), lacking));
+        }
     }
 }
 
@@ -226,7 +275,7 @@ impl Wire for Child {
         slot: ChildSlot,
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
-        self.json.encode_slot(at, dot, self.routes.unfold(slot), out)
+        self.json.encode_slot(at, dot, self.unfold(slot), out)
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<ChildEntry, DecodeError> {
@@ -250,9 +299,9 @@ impl Wire for Child {
         before: Option<ChildSlot>,
         input: &mut Reader<'_>,
     ) -> Result<ChildSlot, DecodeError> {
-        let before = before.map(|slot| self.routes.unfold(slot));
+        let before = before.map(|slot| self.unfold(slot));
         let slot = input.nested(|input| self.json.decode_slot(at, dot, before, input))?;
-        Ok(self.routes.fold(slot, 1))
+        Ok(self.fold(slot, 1))
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
@@ -285,7 +334,9 @@ impl Wire for Child {
         text: &mut NewText<'_, '_>,
         each: &mut dyn FnMut(ChildSlot),
     ) -> bool {
-        let Self { json, routes } = self;
-        text.nest() && json.put_text(at, text, &mut |slot| each(routes.fold(slot, 1)))
+        let mut slots = Vec::new();
+        let is_here = text.nest() && self.json.put_text(at, text, &mut |slot| slots.push(slot));
+        slots.into_iter().for_each(|slot| each(self.fold(slot, 1)));
+        is_here
     }
 }

@@ -1,12 +1,17 @@
 //! The differences between two sequences.
 
+use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::{Range, RangeInclusive};
 
-/// The maximum number of differing elements that the search handles. It also limits its memory to about 2 MiB.
+use crate::sort;
+
+/// One search handles at most this many differences. The number also limits its memory to about 2 MiB.
 const MAX_DIFFERENCES: usize = 512;
-/// The search does about this number of comparisons at most.
+/// The same for comparisons that are slow.
+const FEW_DIFFERENCES: usize = 32;
+/// One search does about this number of comparisons at most.
 const MAX_STEPS: usize = 1 << 24;
 
 /// A range of the old sequence, and the range of the new one that replaces it.
@@ -16,16 +21,23 @@ pub(super) struct Change {
     pub(super) new: Range<usize>,
 }
 
-/// Returns the changes from `old` to `new`, in order. Elements outside them are alike.
+/// The indices of an element that stays.
+type Pair = (usize, usize);
+
+/// Returns the changes from `old` to `new`, in order. Elements outside them are equal.
 ///
-/// The result is shortest if the sequences are similar. If they have too many differences, the part between
-/// their equal ends is one change. (Myers 1986, "An O(ND) Difference Algorithm and Its Variations".)
-pub(super) fn changes<A, B>(old: &[A], new: &[B], alike: impl Fn(&A, &B) -> bool) -> Vec<Change> {
-    let start = old.iter().zip(new).take_while(|(old, new)| alike(old, new)).count();
+/// The result is shortest if the sequences are similar (Myers 1986, "An O(ND) Difference Algorithm and Its Variations").
+/// Otherwise elements that occur once in each divide them, as in a patience diff. The parts are searched piece by piece.
+pub(super) fn changes<T: Ord>(old: &[T], new: &[T]) -> Vec<Change> {
+    let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
     let (old, new) = (&old[start..], &new[start..]);
-    let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| alike(old, new)).count();
+    let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
     let (old, new) = (&old[..old.len() - end], &new[..new.len() - end]);
-    let mut pairs = pairs(old, new, alike).unwrap_or_default();
+    let most = MAX_DIFFERENCES.min(MAX_STEPS / (old.len() + new.len()).max(1));
+    let (mut pairs, reached) = search(old, new, most, &T::eq);
+    if reached != (old.len(), new.len()) {
+        pairs = anchored(old, new);
+    }
     pairs.push((old.len(), new.len()));
     let (mut changes, mut from) = (Vec::new(), (0, 0));
     for (x, y) in pairs {
@@ -37,13 +49,53 @@ pub(super) fn changes<A, B>(old: &[A], new: &[B], alike: impl Fn(&A, &B) -> bool
     changes
 }
 
-/// Returns the indices of the elements that stay, or `None` if there are too many differences.
-fn pairs<A, B>(old: &[A], new: &[B], alike: impl Fn(&A, &B) -> bool) -> Option<Vec<(usize, usize)>> {
-    let len = old.len() + new.len();
-    let most = len.min(MAX_DIFFERENCES).min(MAX_STEPS / len.max(1));
+/// Returns the alike elements that stay, or `None` if there are more than a few differences.
+pub(super) fn few_pairs<T>(old: &[T], new: &[T], alike: &dyn Fn(&T, &T) -> bool) -> Option<Vec<Pair>> {
+    let (pairs, reached) = search(old, new, FEW_DIFFERENCES, alike);
+    (reached == (old.len(), new.len())).then_some(pairs)
+}
+
+/// Returns the elements that stay, for sequences with many differences.
+fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
+    let mut places: BTreeMap<&T, [(usize, usize); 2]> = BTreeMap::new();
+    for (side, elements) in [old, new].into_iter().enumerate() {
+        for (at, element) in elements.iter().enumerate() {
+            let (count, last) = &mut places.entry(element).or_default()[side];
+            (*count, *last) = (*count + 1, at);
+        }
+    }
+    let mut unique: Vec<Pair> = places
+        .values()
+        .filter(|[old, new]| (old.0, new.0) == (1, 1))
+        .map(|[old, new]| (old.1, new.1))
+        .collect();
+    sort::by_key(&mut unique, |(_, y)| *y);
+    let (mut pairs, mut from) = (Vec::new(), (0, 0));
+    for (x, y) in sort::longest_ascending(&unique).into_iter().chain([(old.len(), new.len())]) {
+        while from.0 < x && from.1 < y {
+            let (found, reached) = search(&old[from.0..x], &new[from.1..y], MAX_DIFFERENCES / 4, &T::eq);
+            // Unrelated texts have half of their elements in common: the spaces.
+            if (from.0 + reached.0, from.1 + reached.1) != (x, y)
+                && 10 * found.len() < 3 * (reached.0 + reached.1)
+            {
+                break;
+            }
+            pairs.extend(found.into_iter().map(|(x, y)| (from.0 + x, from.1 + y)));
+            from = (from.0 + reached.0, from.1 + reached.1);
+        }
+        pairs.push((x, y));
+        from = (x + 1, y + 1);
+    }
+    pairs.pop();
+    pairs
+}
+
+/// Goes as far through both sequences as this many differences allow. Returns the elements that stay, and the indices reached.
+fn search<T>(old: &[T], new: &[T], most: usize, alike: &dyn Fn(&T, &T) -> bool) -> (Vec<Pair>, Pair) {
+    let most = most.min(old.len() + new.len());
     // The furthest index in `old` on each diagonal. Diagonal k, which is x − y, is at k + most + 1.
     let (mut furthest, middle) = (vec![0_usize; 2 * most + 3], most + 1);
-    let mut steps = Vec::new();
+    let (mut steps, mut best) = (Vec::new(), ((0, 0), 1));
     for count in 0..=most {
         steps.push(furthest[middle - count..=middle + count].to_vec());
         for diagonal in (middle - count..=middle + count).step_by(2) {
@@ -53,12 +105,15 @@ fn pairs<A, B>(old: &[A], new: &[B], alike: impl Fn(&A, &B) -> bool) -> Option<V
                 (x, y) = (x + 1, y + 1);
             }
             furthest[diagonal] = x;
-            if x >= old.len() && y >= new.len() {
-                return Some(trace(&steps, (old.len(), new.len())));
+            if x <= old.len() && y <= new.len() && x + y > best.0.0 + best.0.1 {
+                best = ((x, y), steps.len());
             }
         }
+        if best.0 == (old.len(), new.len()) {
+            break;
+        }
     }
-    None
+    (trace(&steps[..best.1], best.0), best.0)
 }
 
 /// Returns the first index in `old` that the next step reaches on a diagonal, and whether the step is an
@@ -114,7 +169,7 @@ mod tests {
             let mut some = |most| (0..roll(most)).map(|_| roll(3) as u8).collect::<Vec<_>>();
             let (old, new) = (some(12), some(12));
             let (mut built, mut from, mut kept) = (Vec::new(), 0, 0);
-            for change in changes(&old, &new, |old, new| old == new) {
+            for change in changes(&old, &new) {
                 built.extend(&old[from..change.old.start]);
                 kept += change.old.start - from;
                 built.extend(&new[change.new]);
@@ -127,10 +182,21 @@ mod tests {
     }
 
     #[test]
-    fn sequences_that_differ_too_much_are_one_change_between_their_equal_ends() {
-        let old: Vec<usize> = (0..5000).collect();
-        let new: Vec<usize> = (0..5000).map(|n| if n % 2 == 0 || n < 10 { n } else { n + 9000 }).collect();
-        let found = changes(&old, &new, |old, new| old == new);
-        assert_eq!(found, [super::Change { old: 11..5000, new: 11..5000 }]);
+    fn thousands_of_scattered_changes_are_found_with_and_without_unique_elements() {
+        for period in [usize::MAX, 10] {
+            let old: Vec<usize> = (0..20_000).map(|at| at % period).collect();
+            let new: Vec<usize> =
+                (0..20_000).map(|at| if at % 5 == 0 { 99_999 } else { at % period }).collect();
+            let changed: usize =
+                changes(&old, &new).iter().map(|change| change.old.len() + change.new.len()).sum();
+            assert_eq!(changed, 2 * 4000, "period {period}");
+        }
+    }
+
+    #[test]
+    fn unrelated_texts_are_one_change() {
+        let words =
+            |first: usize| (0..5001).map(|at| if at % 2 == 0 { first + at } else { 0 }).collect::<Vec<_>>();
+        assert_eq!(changes(&words(1), &words(10_000)), [super::Change { old: 0..5001, new: 0..5001 }]);
     }
 }

@@ -36,6 +36,38 @@ pub enum Error {
     LongKey,
     /// A plain string exceeds [`MAX_STRING_BYTES`].
     LongString,
+    /// A value does not fit the [kind](super::Kinds) that was declared for its place.
+    Declared {
+        /// The declared kind.
+        kind: Kind,
+    },
+    /// An item that is written at a step `FIELD=VALUE` lacks this field or has another value in it.
+    OtherItem {
+        /// The step.
+        step: String,
+    },
+    /// A value would replace a [stock](Kind::Stock). Only `add` changes a stock.
+    Stock {
+        /// The number of the stock.
+        units: u64,
+    },
+    /// A stock has too few units.
+    SoldOut {
+        /// The units that the call takes.
+        asked: u64,
+        /// The number of the stock.
+        units: u64,
+    },
+    /// A stock has enough units, but other replicas hold the rights to them. A node asks its peers, so try again when the
+    /// document has changed.
+    Rights {
+        /// The units that the call takes.
+        asked: u64,
+        /// The units that this replica may take.
+        held: u64,
+    },
+    /// The key of a [request](super::JsonEditor::once) was used for another one.
+    KeyReused,
 }
 
 impl fmt::Display for Error {
@@ -59,6 +91,17 @@ impl fmt::Display for Error {
             Self::LongString => {
                 write!(f, "the string is longer than {MAX_STRING_BYTES} bytes; use a text instead")
             }
+            Self::Declared { kind: Kind::Stock } => f.write_str("a stock needs an integer from 0"),
+            Self::Declared { kind } => write!(f, "the place is declared as a {kind}, and the value is none"),
+            Self::OtherItem { step } => write!(f, "an item at {step:?} must have this field with this value"),
+            Self::Stock { units } => {
+                write!(f, "a stock of {units} cannot be set to another value; add the difference, or remove it first")
+            }
+            Self::SoldOut { asked, units } => write!(f, "the stock has {units} units, so {asked} cannot be taken"),
+            Self::Rights { asked, held } => {
+                write!(f, "this replica may take {held} units of the stock, and {asked} need rights of others")
+            }
+            Self::KeyReused => f.write_str("the key was used for another request"),
         }
     }
 }

@@ -1,72 +1,210 @@
-//! The items of an old list that a new one takes over.
+//! The items of an old list that a new one takes over, and the ids of new items.
 
-use alloc::collections::BTreeMap;
-use alloc::string::{String, ToString};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::Value;
-use super::diff::{Change, changes};
-use crate::sort;
+use super::atom::Atom;
+use super::diff::{self, Change};
+use super::{Error, JsonEditor, Kind, Value, likeness, notes};
+use crate::dot::Dot;
+
+/// Names have this many bits. Only items that replicas add to one list at the same time can collide.
+const NAME_BITS: u32 = 48;
+
+/// The source of the ids that `set` gives to new items in and below a node. Later variants take fewer bytes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Naming {
+    /// A hash of the item's id or value. So equal writes of two replicas give one item.
+    #[default]
+    Content,
+    /// The index. The node is in a new item whose own name stands for all its content.
+    Index,
+    /// A dot. The node is in a new item that no other replica can write.
+    Dot,
+}
 
 /// The old item that becomes an item of the new list.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Source {
+struct Source {
     /// The index in the old list.
-    pub(super) at: usize,
+    at: usize,
     /// Whether the order of the items changes at this one.
-    pub(super) is_moved: bool,
+    is_moved: bool,
+}
+
+/// An item for a comparison.
+struct Item<'a> {
+    value: &'a Value,
+    /// The hash of its id, or of its value if it has none.
+    key: u64,
+    has_id: bool,
+}
+
+impl<'a> Item<'a> {
+    fn new(value: &'a Value, field: &str) -> Self {
+        let id = value.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
+        Self { value, key: id.map_or_else(|| likeness::hash(value), key_of_id), has_id: id.is_some() }
+    }
+
+    fn is_container(&self) -> bool {
+        matches!(self.value, Value::List(_) | Value::Map(_))
+    }
+}
+
+fn key_of_id(id: &Value) -> u64 {
+    !likeness::hash(id)
+}
+
+impl JsonEditor<'_> {
+    /// Inserts an item that is new even if the list has an equal one.
+    pub(super) fn insert_item(&self, at: usize) -> Self {
+        let Some(step) = self.next_step() else { return self.new_item(at, None, Naming::Dot) };
+        let item = self.new_item(at, Some((step, &mut 0)), Naming::Index);
+        item.write(Atom::Null);
+        item
+    }
+
+    /// Appends an item with the name that [`assign_items`](Self::assign_items) gives to this id.
+    pub(super) fn push_with_id(&self, id: &Value) -> Result<Self, Error> {
+        self.check_depth()?;
+        self.declare(Atom::List)?;
+        Ok(self.new_item(self.size(), Some((key_of_id(id), &mut 0)), Naming::Content))
+    }
+
+    /// Inserts an item. `name` is a hash, and the number of items with this hash so far. The caller writes content into a
+    /// named item.
+    fn new_item(&self, at: usize, name: Option<(u64, &mut u64)>, below: Naming) -> Self {
+        let list = self.list.open();
+        let item = match (self.place.naming.get(), name) {
+            (Naming::Dot, _) | (_, None) => list.insert(at),
+            (naming, Some((hash, repeats))) => loop {
+                let hash = if *repeats == 0 { hash } else { notes::hash_of(&[hash, 0]) };
+                let first = if naming == Naming::Index { at as u64 } else { hash >> (64 - NAME_BITS) };
+                let name = Dot::name(first + *repeats + 1);
+                *repeats += 1;
+                if list.index_of(name).is_none() {
+                    let item = list.insert_named(at, name);
+                    item.place.needs_content.set(true);
+                    break item;
+                }
+            },
+        };
+        item.place.naming.set(below);
+        self.child(item, None)
+    }
+
+    pub(super) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
+        let (list, kinds) = (self.list.open(), self.kinds());
+        list.drop_leftovers();
+        let values: Vec<Value> = (0..list.len()).map(|at| list.entry(at).value()).collect();
+        let ids: Vec<_> = (0..values.len()).filter_map(|at| list.id(at)).collect();
+        let old: Vec<Item<'_>> = values.iter().map(|value| Item::new(value, kinds.id())).collect();
+        let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id())).collect();
+        let are_whole = kinds.below(None).kind() == Some(Kind::Value);
+        let sources = sources(&old, &new, are_whole);
+        let mut is_used = vec![false; old.len()];
+        sources.iter().flatten().for_each(|source| is_used[source.at] = true);
+        for at in (0..old.len()).rev().filter(|at| !is_used[*at]) {
+            list.remove(at);
+        }
+        let mut next = 0;
+        for source in sources.iter().flatten() {
+            let Some(from) = list.index_of(ids[source.at]) else { continue };
+            if source.is_moved {
+                // Its own removal moves the items behind it.
+                next -= usize::from(from < next);
+                list.move_to(from, next);
+                next += 1;
+            } else {
+                next = from + 1;
+            }
+        }
+        let mut repeats = BTreeMap::new();
+        for (at, (source, item)) in sources.iter().zip(&new).enumerate() {
+            let editor = match (source, self.place.naming.get()) {
+                (Some(_), _) => self.item(at)?,
+                (None, Naming::Content) => {
+                    let below = if item.has_id { Naming::Content } else { Naming::Index };
+                    self.new_item(at, Some((item.key, repeats.entry(item.key).or_default())), below)
+                }
+                (None, naming) => self.new_item(at, Some((0, &mut 0)), naming),
+            };
+            editor.assign(item.value)?;
+        }
+        Ok(())
+    }
 }
 
 /// Returns the source of each new item. Each old item is the source of at most one.
-pub(super) fn sources(old: &[Value], new: &[Value]) -> Vec<Option<Source>> {
+fn sources(old: &[Item<'_>], new: &[Item<'_>], are_whole: bool) -> Vec<Option<Source>> {
     let mut sources = vec![None; new.len()];
-    let mut gaps = changes(old, new, is_same);
-    gaps.push(Change { old: old.len()..old.len(), new: new.len()..new.len() });
+    if old.is_empty() {
+        return sources;
+    }
+    let keys = |items: &[Item<'_>]| items.iter().map(|item| item.key).collect::<Vec<_>>();
+    let gaps = diff::changes(&keys(old), &keys(new));
+    let end = Change { old: old.len()..old.len(), new: new.len()..new.len() };
     let (mut at, mut to) = (0, 0);
-    for gap in &gaps {
+    for gap in gaps.iter().chain([&end]) {
         for (at, to) in (at..gap.old.start).zip(to..gap.new.start) {
             sources[to] = Some(Source { at, is_moved: false });
         }
         (at, to) = (gap.old.end, gap.new.end);
     }
-    let mut lost: BTreeMap<Id, usize> =
-        sort::map_of(gaps.iter().flat_map(|gap| gap.old.clone()).filter_map(|at| Some((id(&old[at])?, at))));
+    let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
+    for at in gaps.iter().flat_map(|gap| gap.old.clone()).filter(|at| old[*at].is_container()) {
+        lost.entry(old[at].key).or_default().push_back(at);
+    }
+    let mut is_moved = vec![false; old.len()];
     for to in gaps.iter().flat_map(|gap| gap.new.clone()) {
-        let found = id(&new[to]).and_then(|id| lost.remove(&id));
-        sources[to] = found.map(|at| Source { at, is_moved: true });
+        if let Some(at) = lost.get_mut(&new[to].key).and_then(VecDeque::pop_front) {
+            (sources[to], is_moved[at]) = (Some(Source { at, is_moved: true }), true);
+        }
     }
     for gap in gaps {
-        for (at, to) in gap.old.zip(gap.new) {
-            if can_become(&old[at], &new[to]) {
-                sources[to] = Some(Source { at, is_moved: false });
-            }
-        }
+        let free: Vec<usize> = gap.old.filter(|at| !is_moved[*at] && !old[*at].has_id).collect();
+        let open: Vec<usize> = gap.new.filter(|to| sources[*to].is_none() && !new[*to].has_id).collect();
+        let alike = |at: &usize, to: &usize, level| is_alike(&old[*at], &new[*to], level, are_whole);
+        pair_up((&free, &open), 0, &alike, &mut |at, to| sources[to] = Some(Source { at, is_moved: false }));
     }
     sources
 }
 
-/// The `id` of an object, and whether it is a string.
-type Id = (bool, String);
+/// The number of levels of [`is_alike`].
+const LEVELS: u8 = 3;
 
-fn id(item: &Value) -> Option<Id> {
-    match item.get("id")? {
-        Value::String(id) => Some((true, id.clone())),
-        Value::Number(id) => Some((false, id.to_string())),
-        _ => None,
+/// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
+fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8, are_whole: bool) -> bool {
+    if are_whole || !old.is_container() && !new.is_container() {
+        return level == LEVELS - 1;
     }
+    if core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
+        return false;
+    }
+    let (kept, weight) = (likeness::kept(old.value, new.value), likeness::weight(old.value));
+    [kept == weight, 2 * kept > weight, 2 * kept >= weight][usize::from(level)]
 }
 
-fn is_same(old: &Value, new: &Value) -> bool {
-    old == new || (old.get("id").is_some() && id(old).is_some() && id(old) == id(new))
-}
-
-/// Returns whether an item without an id can replace the value of an existing item at its index.
-fn can_become(old: &Value, new: &Value) -> bool {
-    let is_container = |value: &Value| matches!(value, Value::List(_) | Value::Map(_));
-    match (old, new) {
-        (Value::Map(_), Value::Map(_)) => id(old).is_none() && id(new).is_none(),
-        (Value::List(_), Value::List(_)) => true,
-        _ => !is_container(old) && !is_container(new),
+/// Pairs indices in their order: first the most similar items, then others between them.
+fn pair_up(
+    (old, new): (&[usize], &[usize]),
+    level: u8,
+    alike: &dyn Fn(&usize, &usize, u8) -> bool,
+    pair: &mut dyn FnMut(usize, usize),
+) {
+    if level == LEVELS || old.is_empty() || new.is_empty() {
+        return;
     }
+    let is_alike = |at: &usize, to: &usize| alike(at, to, level);
+    let in_order =
+        || (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at])).map(|at| (at, at));
+    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| in_order().collect());
+    let (mut x, mut y) = (0, 0);
+    for (at, to) in pairs {
+        pair_up((&old[x..at], &new[y..to]), level + 1, alike, pair);
+        pair(old[at], new[to]);
+        (x, y) = (at + 1, to + 1);
+    }
+    pair_up((&old[x..], &new[y..]), level + 1, alike, pair);
 }

@@ -1,7 +1,7 @@
 //! A part of a node that takes memory only while it has entries.
 
 use alloc::boxed::Box;
-use core::cell::{Cell, OnceCell};
+use core::cell::OnceCell;
 use core::fmt;
 
 use crate::clock::Stamp;
@@ -9,8 +9,10 @@ use crate::clock::Stamp;
 use crate::codec::{
     DecodeError, EncodeError, Group, NewText, Reader, Route, Texts, Trace, Tree, Wire, Writer,
 };
-use crate::dot::Dot;
-use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Standing, Tx};
+use crate::dot::{Dot, ReplicaId};
+use crate::view::{
+    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+};
 
 /// A value of another type in a box. There is no box while the value has no entries.
 #[derive(Clone)]
@@ -32,6 +34,11 @@ impl<T> Lazy<T> {
     /// Returns the value, if it has entries.
     pub(super) fn get(&self) -> Option<&T> {
         self.0.as_deref()
+    }
+
+    /// Returns the value for a change that adds and removes no entry.
+    pub(super) fn get_mut(&mut self) -> Option<&mut T> {
+        self.0.as_deref_mut()
     }
 
     fn full(&self) -> &T {
@@ -62,6 +69,7 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
 
     const HAS_STAMPS: bool = T::HAS_STAMPS;
     const HAS_RUNS: bool = T::HAS_RUNS;
+    const HAS_RIGHTS: bool = T::HAS_RIGHTS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: T::Entry) -> T::Slot {
         self.open().take_in(at, dot, entry)
@@ -202,6 +210,22 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
     fn rename_items(entry: &mut T::Entry, dot: Dot, names: &Renames) {
         T::rename_items(entry, dot, names);
     }
+
+    fn rights(editor: &LazyEditor<'_, T>, at: &T::Entry, with: &mut dyn FnMut(&dyn Rights)) {
+        T::rights(&editor.open(), at, with);
+    }
+
+    fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(T::Entry)) {
+        if let Some(value) = self.get() {
+            value.rights_of(holder, each);
+        }
+    }
+
+    fn rights_drawn(scratch: &LazyScratch<T>, each: &mut dyn FnMut(T::Entry, u64)) {
+        if let Some(scratch) = scratch.inner.get() {
+            T::rights_drawn(scratch, each);
+        }
+    }
 }
 
 impl<T: Reset + Default> Reset for Lazy<T> {
@@ -292,13 +316,11 @@ impl<T: Wire + Default> Wire for Lazy<T> {
 /// The changes of an edit to a [`Lazy`] value.
 pub struct LazyScratch<T: Crdt> {
     inner: OnceCell<Box<T::Scratch>>,
-    /// The number of nodes above this one. The parent sets it when it opens the node.
-    depth: Cell<u8>,
 }
 
 impl<T: Crdt> Default for LazyScratch<T> {
     fn default() -> Self {
-        Self { inner: OnceCell::new(), depth: Cell::new(0) }
+        Self { inner: OnceCell::new() }
     }
 }
 
@@ -323,6 +345,12 @@ impl<T: Crdt> Clone for LazyEditor<'_, T> {
 
 impl<T: Crdt> Copy for LazyEditor<'_, T> {}
 
+impl<T: Crdt> fmt::Debug for LazyEditor<'_, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LazyEditor").finish_non_exhaustive()
+    }
+}
+
 impl<'a, T: Crdt> LazyEditor<'a, T> {
     pub(super) fn open(&self) -> T::Editor<'a> {
         T::edit(self.base, self.scratch.inner.get_or_init(Box::default), self.tx)
@@ -333,15 +361,7 @@ impl<'a, T: Crdt> LazyEditor<'a, T> {
     }
 
     /// Returns whether neither the document nor this edit has entries here.
-    fn is_untouched(&self) -> bool {
+    pub(super) fn is_untouched(&self) -> bool {
         self.base.is_none() && self.scratch.inner.get().is_none()
-    }
-
-    pub(super) fn depth(&self) -> u8 {
-        self.scratch.depth.get()
-    }
-
-    pub(super) fn set_depth(&self, depth: u8) {
-        self.scratch.depth.set(depth);
     }
 }

@@ -4,30 +4,44 @@
 
 mod atom;
 mod child;
+mod conflicts;
+mod counter;
 mod diff;
 mod editor;
 mod error;
 mod held;
 mod items;
+mod kinds;
 mod lazy;
+mod likeness;
+mod node;
+mod notes;
+mod parts;
 mod patch;
 mod path;
+mod pointer;
+mod repeats;
 mod routes;
 mod set;
+mod stock;
 mod undo;
 mod value;
+#[cfg(feature = "codec")]
+mod wire;
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Serialize, Serializer};
 
+pub use conflicts::{Conflict, Reason};
+pub use editor::{JsonEditor, JsonScratch};
 pub use error::Error;
+pub use kinds::Kinds;
+pub use parts::{JsonEntry, JsonSlot};
 pub use patch::Patch;
 pub use value::{Number, Value};
 
-use crate::counter::PnCounter;
 use crate::list::List;
 use crate::map::OrMap;
 use crate::sort;
@@ -35,8 +49,7 @@ use crate::text::Text;
 use crate::view::Crdt;
 use atom::Atom;
 use child::Child;
-use held::Held;
-use lazy::Lazy;
+use node::Node;
 
 /// The maximum number of levels below the root. It equals the default of
 /// [`Limits::max_depth`](crate::codec::Limits::max_depth).
@@ -58,7 +71,8 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// | map | [`OrMap`] | object |
 /// | list | [`List`] | array |
 /// | text | [`Text`] | string |
-/// | counter | [`PnCounter`] | number |
+/// | counter | [`PnCounter`](crate::PnCounter) | number |
+/// | stock | [`BoundedCounter`](crate::BoundedCounter) | number |
 /// | plain value | [`LwwRegister`](crate::LwwRegister) | `null`, boolean, number, string |
 ///
 /// | at the same time | result |
@@ -68,7 +82,13 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// | two plain values in one place | the later one shows, the other is in [`others`](Json::others) |
 /// | values of different kinds in one place | the later one shows, the other is in [`others`](Json::others) |
 /// | a plain value replaces a map, and an edit in that map | the plain value shows, and the edit is in [`others`](Json::others) |
-/// | a removal, and an edit inside the removed value | the value stays, with only the data of that edit |
+/// | a removal, and an edit inside the removed value | the value is removed, and the edit is in [`conflicts`](Json::conflicts) |
+/// | a removal, and a write of the whole value | the written value stays |
+/// | a list is removed, and an item is inserted | the list stays, with only that item |
+/// | one list item is written by two calls of `set` | one item |
+/// | a counter is set twice | the later number, plus the additions that neither call has seen |
+///
+/// A document from version 0.1.1 shows edits inside removed values until [`hide_fragments`](JsonEditor::hide_fragments).
 ///
 /// ```
 /// use crdt_core::json::{Kind, Value};
@@ -96,24 +116,16 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// JSON Merge Patch.
 ///
 /// # Texts and strings
-/// A string in a JSON value becomes a plain value, which is replaced as a whole. Call
-/// [`text`](JsonEditor::text) once in an empty place to create a text, in which several users can type. From
-/// then on, `set` with a string changes only the words that differ. In the same way, [`add`](JsonEditor::add)
-/// creates a counter, and `set` with an integer adds the difference.
+/// A string in a JSON value becomes a plain value, which is replaced as a whole. [`text`](JsonEditor::text) makes it a text, in
+/// which several users can type. From then on, `set` with a string changes only the words that differ. In the same way,
+/// [`add`](JsonEditor::add) makes an integer a counter. [`Kinds`] declare texts, counters and stock in advance.
 ///
 /// # Limits
 /// Values nest up to [`MAX_DEPTH`] levels. Keys have up to [`MAX_KEY_BYTES`], and plain strings up to
 /// [`MAX_STRING_BYTES`]. A change beyond these limits is an [`Error`] and writes nothing.
-#[derive(Clone, crdt_core_derive::Crdt)]
-#[crdt(crate = crate, __undo = undo)]
+#[derive(Clone)]
 #[doc(alias("dynamic", "schemaless", "object", "automerge"))]
-pub struct Json {
-    value: Held,
-    map: Lazy<OrMap<String, Child>>,
-    list: Lazy<List<Child>>,
-    text: Lazy<Text>,
-    count: Lazy<PnCounter>,
-}
+pub struct Json(Node);
 
 /// The kind of a value in a [`Json`] document.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -129,10 +141,26 @@ pub enum Kind {
     Text,
     /// A counter.
     Counter,
+    /// A counter that never falls below zero. [`Kinds`] declare it. Nodes move its rights only if the whole document is a
+    /// [`Json`].
+    Stock,
 }
 
 impl Kind {
     const CONTAINERS: [Self; 4] = [Self::Map, Self::List, Self::Text, Self::Counter];
+
+    /// Returns the kind that a node shows. `first` is the latest value of its register, and `has` tells its content.
+    fn shown(first: Option<&Atom>, hides_fragments: bool, has: &dyn Fn(Self) -> bool) -> Option<Self> {
+        match first {
+            Some(atom) if hides_fragments && atom.integer().is_some() && has(Self::Counter) => {
+                Some(Self::Counter)
+            }
+            Some(atom) => Some(atom.kind()),
+            // Another replica removed the value while this content was written. Inserted items are whole values.
+            None if hides_fragments => has(Self::List).then_some(Self::List),
+            None => Self::CONTAINERS.into_iter().find(|kind| has(*kind)),
+        }
+    }
 }
 
 impl fmt::Display for Kind {
@@ -143,6 +171,7 @@ impl fmt::Display for Kind {
             Self::List => "list",
             Self::Text => "text",
             Self::Counter => "counter",
+            Self::Stock => "stock",
         })
     }
 }
@@ -151,22 +180,20 @@ impl Json {
     /// Returns the kind of the value that shows. Returns `None` if there is no value, as in a new document.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
-        match self.value.inner.first() {
-            Some(shown) => Some(shown.value.kind()),
-            // Another replica removed the value while this data was written.
-            None => Kind::CONTAINERS.into_iter().find(|kind| self.has(*kind)),
-        }
+        Kind::shown(self.held().inner.first().map(|first| &first.value), self.hides_fragments(), &|kind| {
+            self.has(kind)
+        })
     }
 
     /// Returns whether there is content of this kind, even if another kind shows.
     fn has(&self, kind: Kind) -> bool {
-        match kind {
-            Kind::Value => !self.value.inner.is_empty(),
-            Kind::Map => !Crdt::is_empty(&self.map),
-            Kind::List => !Crdt::is_empty(&self.list),
-            Kind::Text => !Crdt::is_empty(&self.text),
-            Kind::Counter => !Crdt::is_empty(&self.count),
-        }
+        self.parts().is_some_and(|parts| match kind {
+            Kind::Map => !Crdt::is_empty(&parts.map),
+            Kind::List => !Crdt::is_empty(&parts.list),
+            Kind::Text => !Crdt::is_empty(&parts.text),
+            Kind::Counter => !Crdt::is_empty(&parts.count),
+            Kind::Value | Kind::Stock => false,
+        })
     }
 
     /// Returns the value of a key, if this is a map that has it.
@@ -181,16 +208,6 @@ impl Json {
         Some(&self.as_list()?.get(index)?.json)
     }
 
-    /// Returns the value at a JSON Pointer (RFC 6901), such as `/cards/0/name`. The root has the empty pointer.
-    #[must_use]
-    pub fn pointer(&self, pointer: &str) -> Option<&Self> {
-        let steps = path::steps(pointer).ok()?;
-        steps.iter().try_fold(self, |json, step| match json.kind()? {
-            Kind::List => json.item(path::index(step)?),
-            _ => json.get(step),
-        })
-    }
-
     /// Returns the keys of a map in their order, and nothing for other kinds.
     pub fn keys(&self) -> impl Iterator<Item = &str> + '_ {
         self.as_map().into_iter().flat_map(OrMap::sorted).map(|(key, _)| key.as_str())
@@ -200,9 +217,9 @@ impl Json {
     #[must_use]
     pub fn size(&self) -> usize {
         match self.kind() {
-            Some(Kind::Map) => self.map.get().map_or(0, OrMap::len),
-            Some(Kind::List) => self.list.get().map_or(0, List::len),
-            Some(Kind::Text) => self.text.get().map_or(0, Text::len),
+            Some(Kind::Map) => self.as_map().map_or(0, OrMap::len),
+            Some(Kind::List) => self.as_list().map_or(0, List::len),
+            Some(Kind::Text) => self.parts().and_then(|parts| parts.text.get()).map_or(0, Text::len),
             _ => 0,
         }
     }
@@ -211,15 +228,15 @@ impl Json {
     /// caret.
     #[must_use]
     pub fn as_text(&self) -> Option<&Text> {
-        if self.kind() == Some(Kind::Text) { self.text.get() } else { None }
+        if self.kind() == Some(Kind::Text) { self.parts().and_then(|parts| parts.text.get()) } else { None }
     }
 
     fn as_map(&self) -> Option<&OrMap<String, Child>> {
-        if self.kind() == Some(Kind::Map) { self.map.get() } else { None }
+        if self.kind() == Some(Kind::Map) { self.parts().and_then(|parts| parts.map.get()) } else { None }
     }
 
     fn as_list(&self) -> Option<&List<Child>> {
-        if self.kind() == Some(Kind::List) { self.list.get() } else { None }
+        if self.kind() == Some(Kind::List) { self.parts().and_then(|parts| parts.list.get()) } else { None }
     }
 
     /// Returns a copy of the value as plain JSON. A place without a value is `null`.
@@ -227,7 +244,7 @@ impl Json {
     pub fn value(&self) -> Value {
         match self.kind() {
             Some(Kind::Value) => {
-                self.value.inner.first().and_then(|shown| shown.value.plain()).unwrap_or_default()
+                self.held().inner.first().and_then(|shown| shown.value.plain()).unwrap_or_default()
             }
             Some(kind) => self.content(kind),
             None => Value::Null,
@@ -239,33 +256,21 @@ impl Json {
         match kind {
             Kind::Value => Value::Null,
             Kind::Map => {
-                let map = self.map.get().into_iter().flat_map(OrMap::iter);
+                let map = self.parts().and_then(|parts| parts.map.get()).into_iter().flat_map(OrMap::iter);
                 Value::Map(sort::map_of(map.map(|(key, child)| (key.clone(), child.json.value()))))
             }
             Kind::List => {
-                let items = self.list.get().into_iter().flat_map(List::iter);
+                let items = self.parts().and_then(|parts| parts.list.get()).into_iter().flat_map(List::iter);
                 Value::List(items.map(|child| child.json.value()).collect())
             }
-            Kind::Text => Value::String(self.text.get().map_or_else(String::new, |text| text.slice(..))),
-            Kind::Counter => Value::Number(Number::from_wide(self.count.get().map_or(0, PnCounter::value))),
+            Kind::Text => Value::String(
+                self.parts()
+                    .and_then(|parts| parts.text.get())
+                    .map_or_else(String::new, |text| text.slice(..)),
+            ),
+            Kind::Counter => Value::Number(Number::from_wide(self.count())),
+            Kind::Stock => Value::Number(Number::from_wide(self.units())),
         }
-    }
-
-    /// Returns the values that do not show, because another one was written in the same place at the same time.
-    /// The next [`set`](JsonEditor::set) of this place removes them.
-    #[must_use]
-    pub fn others(&self) -> Vec<Value> {
-        let atoms: Vec<&Atom> = self.value.inner.iter().map(|written| &written.value).collect();
-        let mut plain = Vec::new();
-        for atom in atoms.iter().skip(1).filter(|atom| Some(*atom) != atoms.first()) {
-            plain.extend(atom.plain().filter(|value| !plain.contains(value)));
-        }
-        let shown = self.kind();
-        let is_hidden = |kind: &Kind| {
-            Some(*kind) != shown && (self.has(*kind) || atoms.iter().any(|atom| atom.kind() == *kind))
-        };
-        plain.extend(Kind::CONTAINERS.into_iter().filter(is_hidden).map(|kind| self.content(kind)));
-        plain
     }
 }
 
@@ -280,12 +285,17 @@ impl Serialize for Json {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self.kind() {
             Some(Kind::Map) => {
-                let map = self.map.get().map(OrMap::sorted).unwrap_or_default();
+                let map =
+                    self.parts().and_then(|parts| parts.map.get()).map(OrMap::sorted).unwrap_or_default();
                 to.collect_map(map.into_iter().map(|(key, child)| (key, &child.json)))
             }
-            Some(Kind::List) => {
-                to.collect_seq(self.list.get().into_iter().flat_map(List::iter).map(|child| &child.json))
-            }
+            Some(Kind::List) => to.collect_seq(
+                self.parts()
+                    .and_then(|parts| parts.list.get())
+                    .into_iter()
+                    .flat_map(List::iter)
+                    .map(|child| &child.json),
+            ),
             _ => self.value().serialize(to),
         }
     }

@@ -76,19 +76,24 @@ impl Doc<Json> {
             root.add(*dot, entry);
         }
         root.record(self);
-        let before: Vec<_> = pointers.iter().map(|pointer| Some(locate(self, pointer)?.0)).collect();
+        // A pointer without a node can lead into a value that is replaced as a whole.
+        let steps =
+            |pointer| locate(self, pointer).map(|(steps, _)| steps).ok_or_else(|| self.value_at(pointer));
+        let before: Vec<_> = pointers.iter().copied().map(steps).collect();
         // An entry that this build cannot read shows nothing, but can keep its key or item.
         let has_unreadable = delta.unreadable_len() + self.unreadable_len() > 0;
+        let hid_fragments = self.hides_fragments() || self.kind().is_none();
         let changed = self.merge(delta);
-        let patches_of = |(pointer, before): (&&str, Option<Vec<Step>>)| {
+        let is_all_new = has_unreadable || self.hides_fragments() && !hid_fragments;
+        let patches_of = |(pointer, before): (&&str, Result<Vec<Step>, Option<Value>>)| {
             let (after, mut patches) = (locate(self, pointer), Vec::new());
             match after {
                 _ if !changed => {}
-                Some((steps, json)) if before.as_ref() == Some(&steps) && !has_unreadable => {
+                Some((steps, json)) if before.as_ref() == Ok(&steps) && !is_all_new => {
                     root.find(&steps).into_iter().for_each(|node| node.compare(json, "", &mut patches));
                 }
-                None if before.is_none() => {}
-                _ => patches.push(set("", after.map(|(_, json)| json.value()).unwrap_or_default())),
+                None if before == Err(self.value_at(pointer)) => {}
+                _ => patches.push(set("", self.value_at(pointer).unwrap_or_default())),
             }
             patches
         };
@@ -108,7 +113,7 @@ fn locate<'a>(mut json: &'a Json, pointer: &str) -> Option<(Vec<Step>, &'a Json)
     let mut steps = Vec::new();
     for key in path::steps(pointer).ok()? {
         let step = match json.as_list() {
-            Some(list) => Step::Item(list.id(path::index(&key)?)?),
+            Some(list) => Step::Item(list.id(json.index(&key)?)?),
             None => Step::Key(key),
         };
         json = child(json, &step)?.1;
@@ -226,7 +231,7 @@ impl Touched {
         let mut writes = Vec::new();
         for (step, node) in &self.children {
             let Step::Key(key) = step else { continue };
-            let at = format!("{at}/{}", key.replace('~', "~0").replace('/', "~1"));
+            let at = format!("{at}/{}", path::escaped(key));
             match (&node.before, json.get(key)) {
                 (Some(_), Some(json)) => node.compare(json, &at, &mut writes),
                 (Some(_), None) => patches.push(Patch::Remove { at }),

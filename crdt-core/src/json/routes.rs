@@ -39,6 +39,8 @@ impl ChildSlot {
 enum Leaf {
     Value,
     Count,
+    Note(u32),
+    Stock(u32),
     Unknown,
     Text(TextSlot),
     /// A character whose path contains a list item.
@@ -82,6 +84,17 @@ enum Step {
 }
 
 impl Routes {
+    /// Returns whether a slot belongs to a stock at any depth.
+    pub(super) fn is_stock(slot: JsonSlot) -> bool {
+        match slot {
+            JsonSlot::Stocks(_) => true,
+            JsonSlot::Map((_, below)) | JsonSlot::List(ListSlot { part: ListPart::Content(below), .. }) => {
+                matches!(below.leaf, Leaf::Stock(_))
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the number of a route for this many more dots.
     fn add(&mut self, step: Step, next: u32, dots: u32) -> u32 {
         let (Step::Key(slot) | Step::Item(slot)) = step;
@@ -151,6 +164,8 @@ impl Routes {
             JsonSlot::Value(()) => return here(Leaf::Value),
             JsonSlot::Count(()) => return here(Leaf::Count),
             JsonSlot::Text(slot) => return here(Leaf::Text(slot)),
+            JsonSlot::Notes((topic, ())) => return here(Leaf::Note(topic)),
+            JsonSlot::Stocks((id, ())) => return here(Leaf::Stock(id)),
             JsonSlot::Unknown => return here(Leaf::Unknown),
             JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) }) => {
                 return here(Leaf::Place { item, branch });
@@ -172,6 +187,8 @@ impl Routes {
             return match leaf {
                 Leaf::Value => JsonSlot::Value(()),
                 Leaf::Count => JsonSlot::Count(()),
+                Leaf::Note(topic) => JsonSlot::Notes((topic, ())),
+                Leaf::Stock(id) => JsonSlot::Stocks((id, ())),
                 Leaf::Unknown => JsonSlot::Unknown,
                 Leaf::Text(slot) | Leaf::TextInList(slot) => JsonSlot::Text(slot),
                 Leaf::Place { item, branch } => {

@@ -1,14 +1,12 @@
 //! Whole values that become differences.
 
+use alloc::boxed::Box;
 use alloc::string::String;
-use alloc::vec;
 use alloc::vec::Vec;
 
 use super::atom::Atom;
 use super::diff::changes;
-use super::editor::step;
-use super::items;
-use super::{Error, JsonEditor, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Number, Value};
+use super::{Error, JsonEditor, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};
 use crate::text::TextEditor;
 
 impl JsonEditor<'_> {
@@ -17,8 +15,11 @@ impl JsonEditor<'_> {
     /// - Maps are compared by key.
     /// - Lists are compared like the lines of a file. Objects with equal `id` are the same item. They keep
     ///   concurrent changes if they are changed or moved.
-    /// - In a text, the words that differ are replaced. For a counter, an integer adds the difference.
-    /// - [Other values](super::Json::others) of this place are removed.
+    /// - An object or array without `id` is changed in place if at least half of its values stay, where a string counts as
+    ///   three. Otherwise it is replaced, so that a concurrent edit does not land on another item.
+    /// - If two replicas add an equal item, or one with an equal `id`, the list has it once.
+    /// - In a text, the words that differ are replaced. A counter gets the number, and concurrent additions count on top.
+    /// - [Conflicts](super::Json::conflicts) here and below are removed.
     ///
     /// ```
     /// use crdt_core::json::Value;
@@ -34,130 +35,131 @@ impl JsonEditor<'_> {
     /// ```
     ///
     /// # Errors
-    /// If the value exceeds a [limit](super::Json#limits).
+    /// If the value exceeds a [limit](super::Json#limits) or does not fit the declared [kinds](super::Kinds). If it would change
+    /// a [stock](Kind::Stock): other parts may be written then, so return the error from [`try_update`](crate::Doc::try_update).
     pub fn set(&self, value: impl Into<Value>) -> Result<(), Error> {
         let value = value.into();
         check(&value, self.depth())?;
-        self.assign(&value);
-        Ok(())
+        self.kinds().check(&value)?;
+        self.assign(&value)
     }
 
     /// Applies a JSON Merge Patch (RFC 7396): objects are merged key by key, `null` removes a key, and any other
     /// value is [set](JsonEditor::set).
     ///
     /// # Errors
-    /// If the patch exceeds a [limit](super::Json#limits).
+    /// As [`set`](JsonEditor::set).
     pub fn merge_patch(&self, patch: &Value) -> Result<(), Error> {
         check(patch, self.depth())?;
-        self.patch(patch);
+        self.kinds().check(patch)?;
+        self.patch(patch)
+    }
+
+    fn patch(&self, patch: &Value) -> Result<(), Error> {
+        let Value::Map(pairs) = patch else { return self.assign(patch) };
+        let kind = self.kind();
+        if self.is_whole() || self.declared_kind() == Some(Kind::Value) || kind == Some(Kind::Stock) {
+            return self.assign(&patched(self.value(), patch));
+        }
+        if kind != Some(Kind::Map) {
+            self.remove_content();
+        }
+        self.keep_kind(Atom::Map);
+        for (key, value) in pairs {
+            if *value == Value::Null {
+                self.map.open().remove(key);
+            } else {
+                self.key(key).patch(value)?;
+            }
+        }
         Ok(())
     }
 
-    fn patch(&self, patch: &Value) {
-        let Value::Map(patch) = patch else { return self.assign(patch) };
-        if self.kind() != Some(Kind::Map) {
-            self.clear();
-        }
-        if self.value.inner.is_empty() {
-            self.write(Atom::Map);
-        }
-        let map = self.map.open();
-        for (key, value) in patch {
-            if *value == Value::Null {
-                map.remove(key);
-            } else {
-                self.child(map.entry(key)).patch(value);
-            }
-        }
-    }
-
-    fn assign(&self, value: &Value) {
+    pub(super) fn assign(&self, value: &Value) -> Result<(), Error> {
         let kind = self.kind();
-        match value {
-            Value::Map(new) => {
-                self.settle(Atom::Map);
-                let map = self.map.open();
-                map.keys().iter().filter(|key| !new.contains_key(*key)).for_each(|key| _ = map.remove(key));
-                new.iter().for_each(|(key, value)| self.child(map.entry(key)).assign(value));
-            }
-            Value::List(new) => {
-                self.settle(Atom::List);
-                self.assign_items(new);
-            }
-            Value::String(new) if kind == Some(Kind::Text) => {
+        if kind.is_none() && self.base.is_some() {
+            self.remove_content();
+        }
+        let integer = if let Value::Number(number) = value { number.as_integer() } else { None };
+        let wanted = self.declared_kind().or(kind.filter(|kind| *kind != Kind::Value || self.is_whole()));
+        match (value, integer, wanted) {
+            _ if kind == Some(Kind::Stock) => return self.assign_units(integer),
+            (_, Some(units), Some(Kind::Stock)) => self.create_stock(units)?,
+            (_, Some(number), Some(Kind::Counter)) => self.assign_count(number),
+            (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
                 self.settle(Atom::Text);
                 replace_words(&self.text.open(), new);
             }
-            Value::Number(new) if kind == Some(Kind::Counter) && new.as_integer().is_some() => {
-                self.settle(Atom::Counter);
-                self.assign_count(*new);
+            (Value::String(new), _, Some(Kind::Text)) => self.create_text(new),
+            (Value::Map(_) | Value::List(_), _, Some(Kind::Value)) => {
+                self.settle(Atom::Whole(Box::new(value.clone())))
             }
-            Value::String(text) => self.settle(Atom::String(text.clone())),
-            Value::Number(number) => self.settle(Atom::Number(*number)),
-            Value::Bool(value) => self.settle(Atom::Bool(*value)),
-            Value::Null => self.settle(Atom::Null),
+            (Value::Map(new), ..) => {
+                self.settle(Atom::Map);
+                let map = self.map.open();
+                map.keys().iter().filter(|key| !new.contains_key(*key)).for_each(|key| _ = map.remove(key));
+                map.drop_leftovers();
+                new.iter().try_for_each(|(key, value)| self.key(key).assign(value))?;
+            }
+            (Value::List(new), ..) => {
+                self.settle(Atom::List);
+                self.assign_items(new)?;
+            }
+            (Value::String(text), ..) => self.settle(Atom::String(text.clone())),
+            (Value::Number(number), ..) => self.settle(Atom::Number(*number)),
+            (Value::Bool(value), ..) => self.settle(Atom::Bool(*value)),
+            (Value::Null, ..) => self.settle(Atom::Null),
         }
+        Ok(())
     }
 
     /// Makes this the only value here, and removes the content of other kinds.
     fn settle(&self, atom: Atom) {
-        let kind = atom.kind();
-        let is_only =
-            self.value.inner.read(|seen| !seen.is_empty() && seen.iter().all(|seen| seen.value == atom));
-        if !is_only {
-            self.write(atom);
-        }
-        for other in Kind::CONTAINERS.into_iter().filter(|other| *other != kind && self.has(*other)) {
-            match other {
-                Kind::Map => self.map.open().clear(),
-                Kind::List => self.list.open().clear(),
-                Kind::Text => self.text.open().remove(..),
-                Kind::Counter => self.count.open().reset(),
-                Kind::Value => {}
-            }
+        self.remove_content_except(atom.kind());
+        let (shows, is_only) = self.value.inner.read(|seen| {
+            (
+                seen.first().is_some_and(|first| first.value == atom),
+                seen.iter().all(|seen| seen.value == atom),
+            )
+        });
+        match (shows, is_only) {
+            (true, true) => {}
+            // A new kind without its content would survive a concurrent removal as a fragment.
+            (true, false) if atom.kind() != Kind::Value => self.value.inner.retain(|seen| seen.value == atom),
+            _ => self.write(atom),
         }
     }
 
-    fn assign_count(&self, new: Number) {
-        let count = self.count.open();
-        let new = new.as_integer().unwrap_or_default();
-        let difference = new.saturating_sub(count.value());
-        match u64::try_from(difference.unsigned_abs()) {
-            Ok(amount) => step(&count, difference < 0, amount),
-            Err(_) => {
-                count.reset();
-                step(&count, new < 0, u64::try_from(new.unsigned_abs()).unwrap_or(u64::MAX));
-            }
-        }
+    /// Replaces the value here by a new text.
+    pub(super) fn create_text(&self, content: &str) {
+        self.remove_content_except(Kind::Value);
+        self.write(Atom::Text);
+        self.text.open().push_str(content);
     }
 
-    fn assign_items(&self, new: &[Value]) {
-        let list = self.list.open();
-        let old: Vec<Value> = (0..list.len()).map(|at| list.entry(at).value()).collect();
-        let ids: Vec<_> = (0..old.len()).filter_map(|at| list.id(at)).collect();
-        let sources = items::sources(&old, new);
-        let mut is_used = vec![false; old.len()];
-        sources.iter().flatten().for_each(|source| is_used[source.at] = true);
-        for at in (0..old.len()).rev().filter(|at| !is_used[*at]) {
-            list.remove(at);
+    /// Accepts the present number of a stock, and ends its conflicts.
+    fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
+        let units = self.units();
+        if number != Some(units) {
+            return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
         }
-        let mut next = 0;
-        for source in sources.iter().flatten() {
-            let Some(from) = list.index_of(ids[source.at]) else { continue };
-            if source.is_moved {
-                // Its own removal moves the items behind it.
-                next -= usize::from(from < next);
-                list.move_to(from, next);
-                next += 1;
-            } else {
-                next = from + 1;
-            }
-        }
-        for (at, (source, value)) in sources.iter().zip(new).enumerate() {
-            let item = if source.is_none() { list.insert(at) } else { list.entry(at) };
-            self.child(item).assign(value);
+        self.value.inner.retain(|seen| seen.value.kind() == Kind::Stock);
+        self.remove_number_notes();
+        Ok(())
+    }
+}
+
+/// Returns a plain value after a JSON Merge Patch.
+fn patched(value: Value, patch: &Value) -> Value {
+    let Value::Map(pairs) = patch else { return patch.clone() };
+    let mut map = if let Value::Map(map) = value { map } else { Default::default() };
+    for (key, patch) in pairs {
+        let old = map.remove(key).unwrap_or_default();
+        if *patch != Value::Null {
+            map.insert(key.clone(), patched(old, patch));
         }
     }
+    Value::Map(map)
 }
 
 /// Replaces the words of a text that differ. The equal ends of a replaced part stay.
@@ -166,7 +168,7 @@ fn replace_words(text: &TextEditor<'_>, new: &str) {
     let (old, new) = (words(&old), words(new));
     let mut end = text.len();
     let mut last = old.len();
-    for change in changes(&old, &new, |old, new| old == new).into_iter().rev() {
+    for change in changes(&old, &new).into_iter().rev() {
         let len = |words: &[&str]| words.iter().map(|word| word.chars().count()).sum::<usize>();
         end -= len(&old[change.old.end..last]);
         last = change.old.start;

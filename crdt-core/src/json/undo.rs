@@ -14,7 +14,7 @@ pub(super) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     // The replaced value would hide the content of the others.
     let only_added = change.without_removed();
     let rest = if kept.is_some() { &only_added } else { change };
-    for kind in Kind::CONTAINERS.into_iter().filter(|kind| Some(*kind) != created) {
+    for kind in Kind::CONTAINERS.into_iter().chain([Kind::Stock]).filter(|kind| Some(*kind) != created) {
         take_back_part(node, rest, kind);
     }
     if kept.is_none() || kept == kind_of_others(node, change) {
@@ -24,20 +24,23 @@ pub(super) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
 
 /// Returns the standing of an entry. The node is a container of its content, but not of its register.
 pub(super) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Standing {
+    let parts = node.and_then(Json::parts);
     let (kind, inner) = match entry {
         JsonEntry::Value(written) => {
             let kind = written.value.kind();
             return Standing::first(kind != Kind::Value && node.is_none_or(|node| !node.has(kind)));
         }
-        JsonEntry::Map(entry) => (Kind::Map, Crdt::standing(node.map(|node| &node.map), entry, dot)),
-        JsonEntry::List(entry) => (Kind::List, Crdt::standing(node.map(|node| &node.list), entry, dot)),
+        JsonEntry::Map(entry) => (Kind::Map, Crdt::standing(parts.map(|parts| &parts.map), entry, dot)),
+        JsonEntry::List(entry) => (Kind::List, Crdt::standing(parts.map(|parts| &parts.list), entry, dot)),
         JsonEntry::Text(_) => (Kind::Text, Standing::default()),
-        JsonEntry::Count(entry) => (Kind::Counter, Crdt::standing(node.map(|node| &node.count), entry, dot)),
-        JsonEntry::Unknown(_) => return Standing::default(),
+        JsonEntry::Count(entry) => {
+            (Kind::Counter, Crdt::standing(parts.map(|parts| &parts.count), entry, dot))
+        }
+        JsonEntry::Notes(_) | JsonEntry::Stocks(_) | JsonEntry::Unknown(_) => return Standing::default(),
     };
     inner.inside(match node.filter(|node| node.kind() == Some(kind)) {
         None => Presence::Absent,
-        Some(node) if node.value.inner.is_empty() => Presence::Loose,
+        Some(node) if node.held().inner.is_empty() => Presence::Loose,
         Some(_) => Presence::Firm,
     })
 }
@@ -45,19 +48,19 @@ pub(super) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Stan
 /// Returns the kind of the container that shows, if all its content is of the change or newer.
 fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     let kind = node.kind().filter(|kind| *kind != Kind::Value)?;
-    let Some(added) = change.added().filter(|added| !added.value.inner.is_empty()) else {
+    let Some(added) = change.added().filter(|added| !added.held().inner.is_empty()) else {
         // The change removed a value of another kind. Content without a register entry has arrived since.
-        let replaced = change.removed()?.value.inner.first()?.value.kind();
+        let replaced = change.removed()?.held().inner.first()?.value.kind();
         let is_restored = change.added().is_some_and(|added| added.has(kind));
         return (node.value.inner.is_empty() && replaced != kind && !is_restored).then_some(kind);
     };
-    let own = &added.value.inner;
+    let own = &added.held().inner;
     (own.first()?.value.kind() == kind && change.is_first(own.dots().next()?)).then_some(kind)
 }
 
 /// Returns the kind that would show without the entries that the change wrote into the register.
 fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
-    let added = &change.added()?.value.inner;
+    let added = &change.added()?.held().inner;
     node.value.inner.read(|seen| {
         let others = seen.iter().find(|seen| added.iter().all(|own| own.stamp != seen.stamp));
         others.map(|written| written.value.kind())
@@ -67,10 +70,14 @@ fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Ki
 /// Takes back the change of one container, or of the register.
 fn take_back_part(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) {
     match kind {
-        Kind::Value => Crdt::take_back(&node.value, &change.part(|of| Some(&of.value))),
-        Kind::Map => Crdt::take_back(&node.map, &change.part(|of| Some(&of.map))),
-        Kind::List => Crdt::take_back(&node.list, &change.part(|of| Some(&of.list))),
-        Kind::Text => Crdt::take_back(&node.text, &change.part(|of| Some(&of.text))),
-        Kind::Counter => Crdt::take_back(&node.count, &change.part(|of| Some(&of.count))),
+        Kind::Value => Crdt::take_back(&node.value, &change.part(|of| Some(of.held()))),
+        Kind::Map => Crdt::take_back(&node.map, &change.part(|of| Some(&of.parts()?.map))),
+        Kind::List => Crdt::take_back(&node.list, &change.part(|of| Some(&of.parts()?.list))),
+        Kind::Text => Crdt::take_back(&node.text, &change.part(|of| Some(&of.parts()?.text))),
+        Kind::Counter => {
+            Crdt::take_back(&node.count, &change.part(|of| Some(&of.parts()?.count)));
+            node.take_back_start(&change.part(|of| of.parts()?.notes.get()));
+        }
+        Kind::Stock => Crdt::take_back(&node.stocks, &change.part(|of| Some(&of.parts()?.stocks))),
     }
 }

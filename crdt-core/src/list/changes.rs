@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::List;
 use crate::dot::Dot;
+use crate::sort;
 
 /// One difference between two states of a [`List`], as a component that shows the list applies it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,17 +63,5 @@ fn staying(old: &[Dot], new: &[Dot]) -> Vec<(usize, usize)> {
     let places: BTreeMap<Dot, usize> = old.iter().enumerate().map(|(at, id)| (*id, at)).collect();
     let common: Vec<(usize, usize)> =
         new.iter().enumerate().filter_map(|(is, id)| Some((*places.get(id)?, is))).collect();
-    // For each length, the end of an ascending sequence with the smallest old index. (Fredman 1975.)
-    let mut ends: Vec<usize> = Vec::new();
-    let mut previous: Vec<Option<usize>> = Vec::with_capacity(common.len());
-    for (number, (was, _)) in common.iter().enumerate() {
-        let len = ends.partition_point(|end| common[*end].0 < *was);
-        previous.push(len.checked_sub(1).map(|shorter| ends[shorter]));
-        if len == ends.len() { ends.push(number) } else { ends[len] = number }
-    }
-    let mut staying: Vec<_> = core::iter::successors(ends.last().copied(), |number| previous[*number])
-        .map(|number| common[number])
-        .collect();
-    staying.reverse();
-    staying
+    sort::longest_ascending(&common)
 }

@@ -27,6 +27,9 @@ struct Places {
     new: Vec<New>,
     /// The number of the last new place of each item that has one.
     last: BTreeMap<Dot, usize>,
+    /// The stamp of all named items that the edit adds. So of two equal edits, one decides the whole order.
+    #[cfg(feature = "derive")]
+    stamp: Option<Stamp>,
     /// Who writes.
     me: Option<ReplicaId>,
 }
@@ -107,6 +110,24 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.item(item)
     }
 
+    /// Adds a [named](Dot::name) item that is not in the list. The caller must write content into it.
+    #[cfg(feature = "derive")]
+    pub(crate) fn insert_named(&self, at: usize, item: Dot) -> V::Editor<'a> {
+        self.with(|places| {
+            let stamp = *places.stamp.get_or_insert_with(|| self.tx.stamp(None));
+            self.supersede_moves(places, item);
+            places.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
+            places.add(item, Some(stamp));
+        });
+        self.item(item)
+    }
+
+    /// Returns whether the item at an index leaves the list with its content, because it has no insertion.
+    #[cfg(feature = "derive")]
+    pub(crate) fn needs_content(&self, at: usize) -> bool {
+        self.id(at).is_some_and(Dot::is_name)
+    }
+
     /// Appends an item at the end, and gives its editor.
     pub fn push(&self) -> V::Editor<'a> {
         self.insert(self.len())
@@ -167,7 +188,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     {
         let item = self.withdraw(at);
         let value = self.item(item);
-        if !V::reads_empty(&value) {
+        if !V::reads_empty(&value) || self.stored(item).is_some_and(|(_, item)| item.value.is_leftover()) {
             V::reset(&value);
         }
         if let Some((base, (slot, _))) = self.base.zip(self.stored(item)) {
@@ -272,6 +293,20 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         V: Reset,
     {
         (0..self.len()).rev().for_each(|at| self.remove(at));
+        self.drop_leftovers();
+    }
+
+    /// Removes the [leftovers](List::leftovers) that this replica has seen.
+    pub fn drop_leftovers(&self)
+    where
+        V: Reset,
+    {
+        for (item, _) in self.base.into_iter().flat_map(List::leftovers) {
+            if self.index_of(item).is_none() {
+                V::reset(&self.item(item));
+                self.with(|places| self.supersede_moves(places, item));
+            }
+        }
     }
 
     /// Returns the number of items.

@@ -1,10 +1,9 @@
 //! The items of a list, and their visible positions.
 
-use alloc::collections::BTreeMap;
-
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 
+use super::moves::Moves;
 use crate::clock::Stamp;
 use crate::dot::Dot;
 use crate::sequence::{Sequence, Spot};
@@ -17,12 +16,18 @@ pub(super) struct Item<V> {
     /// The position of its insertion. `None` if it was removed, even if other replicas still write to it.
     pub(super) inserted: Option<Spot>,
     /// The positions of concurrent moves. The last one counts.
-    pub(super) moves: BTreeMap<(Stamp, Dot), Spot>,
+    pub(super) moves: Moves,
     /// Its visible position, if it is visible.
     pub(super) shown: Option<Spot>,
     /// Whether it shows after all others, because one replica wrote to it while another one removed it with
     /// its position.
     pub(super) is_at_end: bool,
+}
+
+impl<V: Crdt> Item<V> {
+    pub(super) fn is_leftover(&self) -> bool {
+        self.shown.is_none() && self.value.is_leftover()
+    }
 }
 
 #[derive(Clone)]

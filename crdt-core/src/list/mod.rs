@@ -4,6 +4,7 @@ mod changes;
 mod editor;
 mod entry;
 mod items;
+mod moves;
 mod undo;
 #[cfg(feature = "codec")]
 mod wire;
@@ -151,10 +152,27 @@ impl<V: serde::Serialize> serde::Serialize for List<V> {
 }
 
 impl<V: Crdt> List<V> {
+    /// Returns the ids and the content of the [leftovers](Crdt::is_leftover): edits of items that another replica
+    /// removed at the same time. The order depends on the history of this replica.
+    pub fn leftovers(&self) -> impl Iterator<Item = (Dot, &V)> + '_ {
+        let hidden = self.items.all.heads().filter(|(_, _, item)| item.is_leftover());
+        hidden.map(|(_, id, item)| (*id, &item.value))
+    }
+
+    /// Changes the value of every item, also of those that do not show.
+    #[cfg(feature = "derive")]
+    pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {
+        let slots: Vec<u32> = self.items.all.heads().map(|(slot, ..)| slot).collect();
+        for slot in slots {
+            self.change(slot, at, change);
+            self.items.settle(slot);
+        }
+    }
+
     /// Changes the value in `slot`, with its surroundings.
     fn change<R>(&mut self, slot: u32, at: &At<'_>, change: impl FnOnce(&mut V, &mut At<'_>) -> R) -> R {
         let Items { all, unknown, .. } = &mut self.items;
-        change(&mut all.payload_mut(slot).value, &mut At { ids: at.ids, unknown, holder: slot })
+        change(&mut all.payload_mut(slot).value, &mut At { unknown, holder: slot, ..*at })
     }
 
     fn look<'a>(&'a self, at: Look<'a>, slot: u32) -> Look<'a> {
@@ -226,7 +244,7 @@ impl<V: Crdt> Crdt for List<V> {
                 let own = at.ids().dot(dot);
                 let places = self.items.all.payload_mut(item);
                 match self.items.moves.remove(&own) {
-                    Some((_, stamp)) => _ = places.moves.remove(&(stamp, own)),
+                    Some((_, stamp)) => places.moves.remove((stamp, own)),
                     None => places.inserted = None,
                 }
                 self.items.settle(item);
@@ -332,8 +350,7 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn heap_bytes(&self) -> usize {
         let Items { all, unknown, moves, sequence } = &self.items;
-        let of =
-            |item: &Item<V>| item.value.heap_bytes() + 2 * item.moves.len() * size_of::<(Stamp, Dot, Spot)>();
+        let of = |item: &Item<V>| item.value.heap_bytes() + item.moves.heap_bytes();
         all.heap_bytes()
             + unknown.heap_bytes()
             + moves.allocation_size()
@@ -361,7 +378,9 @@ impl<V: Crdt> Crdt for List<V> {
         match part {
             Part::Content(slot) => self.items.all.get(item).1.value.contest(dot, slot),
             Part::Place(branch) => {
-                let is_contested = self.items.all.get(item).1.moves.len() > 1 && self.is_move(dot, branch);
+                // Equal writes place a named item twice, which is no conflict.
+                let (id, Item { moves, .. }) = self.items.all.get(item);
+                let is_contested = moves.len() > 1 && !id.is_name() && self.is_move(dot, branch);
                 if is_contested { self.moves(item).next_back() } else { None }
             }
         }

@@ -118,6 +118,16 @@ pub trait Crdt: Default + 'static {
     /// [`BoundedCounter`](crate::BoundedCounter) does. If false, the rights methods are not called.
     const HAS_RIGHTS: bool = false;
 
+    /// Whether some documents of this type have rights, and the others must not pay for them. It has an effect only for the
+    /// type of a whole document.
+    #[doc(hidden)]
+    const GAINS_RIGHTS: bool = false;
+
+    /// Whether an edit that arrives before the value that it edits looks like a [leftover](Crdt::is_leftover), which an
+    /// unrelated write can drop. Nodes then send their updates in the order of their logs.
+    #[doc(hidden)]
+    const NEEDS_ORDER: bool = false;
+
     /// Whether editors of the type may [stamp](Tx::stamp) their writes. If false, an edit does not read the
     /// clock, which can take as long as the edit itself.
     const HAS_STAMPS: bool = true;
@@ -255,6 +265,12 @@ pub trait Crdt: Default + 'static {
     /// Returns whether the view reads like a new one. It may still have entries, such as tombstones.
     fn is_empty(&self) -> bool;
 
+    /// Returns whether the view has the entries of an edit, but another replica removed the edited value at the same
+    /// time. Such a view [is empty](Crdt::is_empty). Maps and lists list it among their leftovers, and drop it with a removal.
+    fn is_leftover(&self) -> bool {
+        false
+    }
+
     /// Returns the stamp of an entry, so that clocks can observe it.
     fn stamp(entry: &Self::Entry) -> Option<Stamp>;
 
@@ -312,6 +328,13 @@ pub trait Crdt: Default + 'static {
     /// matter.
     fn rights(editor: &Self::Editor<'_>, at: &Self::Entry, with: &mut dyn FnMut(&dyn Rights)) {
         let _ = (editor, at, with);
+    }
+
+    /// Returns whether the document has rights now. A type without [`HAS_RIGHTS`](Crdt::HAS_RIGHTS) can have some only with
+    /// [`GAINS_RIGHTS`](Crdt::GAINS_RIGHTS).
+    #[doc(hidden)]
+    fn has_rights(&self) -> bool {
+        Self::HAS_RIGHTS
     }
 
     /// Calls `each` for every path where the replica holds rights, with an entry of that path.

@@ -181,6 +181,16 @@ impl<E, O> PlaceEditor<'_, E, O> {
         self.scratch.entries.borrow_mut().drain(|(dot, _)| self.tx.supersede(dot));
     }
 
+    /// Removes the entries of earlier updates for which `keep` returns false.
+    #[cfg(feature = "derive")]
+    pub(crate) fn retain(&self, keep: impl Fn(&E) -> bool) {
+        self.fold_seen((), |(), (dot, entry)| {
+            if !keep(entry) {
+                self.tx.supersede(*dot);
+            }
+        });
+    }
+
     /// Passes the entries to `read`, including the changes of this update. The edit's own entry comes first,
     /// then the others in order.
     pub fn read<R>(&self, read: impl FnOnce(&[&E]) -> R) -> R {

@@ -31,6 +31,9 @@ pub struct Tx<'a> {
     /// Whether the writer has written something that the document has not seen.
     is_behind: bool,
     superseded: RefCell<Few<(u32, Intervals)>>,
+    /// The name of the next step of a request that can run on several replicas.
+    #[cfg(feature = "derive")]
+    pub(crate) step: Cell<Option<u64>>,
 }
 
 impl<'a> Tx<'a> {
@@ -47,7 +50,31 @@ impl<'a> Tx<'a> {
         let unread = unread.filter(|unread| is_near(*unread, now_millis)).unwrap_or_default();
         let (replica, superseded) = (replica.id(), RefCell::default());
         let is_behind = first > seen.saturating_add(1);
-        Self { ids, me, replica, hlc, now_millis, next, first, observed, unread, is_behind, superseded }
+        Self {
+            ids,
+            me,
+            replica,
+            hlc,
+            now_millis,
+            next,
+            first,
+            observed,
+            unread,
+            is_behind,
+            superseded,
+            #[cfg(feature = "derive")]
+            step: Cell::new(None),
+        }
+    }
+
+    /// Returns the state of an edit that has changed nothing, and sees only these dots. It is for reads.
+    #[cfg(feature = "derive")]
+    pub(crate) fn observing<'b>(&self, observed: &'b CausalContext) -> Tx<'b>
+    where
+        'a: 'b,
+    {
+        let (hlc, next, step) = (self.hlc.clone(), self.next.clone(), Cell::new(None));
+        Tx { observed: Some(observed), superseded: RefCell::default(), hlc, next, step, ..*self }
     }
 
     /// Returns the document's replica ids, as they were before the edit.
@@ -161,6 +188,12 @@ impl<'a> Tx<'a> {
         let superseded = self.superseded.borrow();
         let at = superseded.binary_search_by_key(&dot.replica(), |(place, _)| *place);
         at.is_ok_and(|at| superseded[at].1.contains(dot.seq()))
+    }
+
+    /// Returns the number of the next dot.
+    #[cfg(feature = "derive")]
+    pub(crate) fn next_seq(&self) -> u64 {
+        self.next.get()
     }
 
     /// Returns how many dots the edit has created.

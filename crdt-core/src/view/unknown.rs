@@ -50,9 +50,15 @@ pub struct At<'a> {
     pub(crate) ids: &'a Ids,
     pub(crate) unknown: &'a mut Unknown,
     pub(crate) holder: u32,
+    /// Whether a `Json` above has the rule that removed values stay removed.
+    pub(crate) hides_fragments: bool,
 }
 
-impl At<'_> {
+impl<'a> At<'a> {
+    pub(crate) fn new(ids: &'a Ids, unknown: &'a mut Unknown, holder: u32) -> Self {
+        Self { ids, unknown, holder, hides_fragments: false }
+    }
+
     /// Returns the document's replica ids.
     #[must_use]
     pub fn ids(&self) -> &Ids {

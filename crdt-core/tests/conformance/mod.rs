@@ -45,7 +45,7 @@ files! {
     lww_map: LwwMap<String, String>, 18;
     text: Text, 12;
     list: List<LwwRegister<String>>, 11;
-    json: Json, 15;
+    json: Json, 18;
     structs("struct"): Profile, 2;
     #[cfg(feature = "exhaustive")]
     or_map_g_counter: Keyed<GCounter>, 3;

@@ -74,9 +74,7 @@ fn check_bytes<T: Wire>(name: &str, doc: &Doc<T>, bytes: &[u8]) {
 fn check_paths<T: Wire + Debug>(name: &str, doc: &Doc<T>, whole: &str) {
     let lines = GOLDEN.lines().filter_map(|line| line.strip_prefix(name)?.split_once(' '));
     for (_, hex) in lines {
-        let digits = hex.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).expect("digits are text"));
-        let bytes: Vec<u8> = digits.map(|two| u8::from_str_radix(two, 16).expect("two digits")).collect();
-        let back = Doc::<T>::decode(&bytes, &Limits::default()).expect("what was written is read");
+        let back = Doc::<T>::decode(&bytes_of(hex), &Limits::default()).expect("what was written is read");
         assert!(back == *doc, "{name}");
         assert_eq!(shown(&back), shown(doc));
         let forms = [
@@ -88,6 +86,11 @@ fn check_paths<T: Wire + Debug>(name: &str, doc: &Doc<T>, whole: &str) {
             check_bytes(&format!("{name}-{form}"), doc, &bytes.expect("plain values have bytes"));
         }
     }
+}
+
+fn bytes_of(hex: &str) -> Vec<u8> {
+    let digits = hex.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).expect("digits are text"));
+    digits.map(|two| u8::from_str_radix(two, 16).expect("two digits")).collect()
 }
 
 /// Returns the printed value, without the order of the elements of sets.
@@ -296,7 +299,26 @@ fn json() {
             }
         },
     );
-    check_paths("Json", &json, "grouped");
+    // Version 0.1.1 wrote the same value without a marker.
+    let line = GOLDEN.lines().find_map(|line| line.strip_prefix("Json-compact ")).expect("the line exists");
+    let released =
+        Doc::<Json>::decode(&bytes_of(line), &Limits::default()).expect("what was written is read");
+    assert!(released.value() == json.value() && !released.hides_fragments());
+    check_paths("Json", &released, "grouped");
+}
+
+/// Named items, notes, a whole value and a stock.
+#[test]
+fn json_with_rules() {
+    let kinds = serde_json::from_str(r#"{"/pos": "whole", "/tea": "stock", "/n": "counter"}"#)
+        .expect("they are valid");
+    let value = r#"{"l": ["p", {"id": 1}, [2]], "pos": [1, 2], "tea": 5, "n": 3}"#;
+    let value: crdt_core::json::Value = serde_json::from_str(value).expect("it is JSON");
+    let json = written::<Json>(
+        |json, _| json.with_kinds(&kinds).set(value.clone()).expect("it is new"),
+        |json, _| json.once(b"key", b"").and_then(|_| json.at("/n")?.add(1)).expect("it is a counter"),
+    );
+    check_paths("Rules", &json, "grouped");
 }
 
 #[test]
@@ -305,6 +327,6 @@ fn every_line_is_checked() {
     let types = "GCounter PnCounter BoundedCounter EwFlag DwFlag LwwRegister MvRegister RankedRegister Max Min \
                  OrSet OrSet-compact GSet RwSet LwwMap LwwMap-compact OrMap OrMap-compact OrMap-grouped Shop \
                  Shop-compact Shops Shops-compact Shops-grouped Text Text-compact Text-grouped \
-                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree";
+                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree Rules-compact Rules-grouped Rules-tree";
     assert_eq!(names, types.split_whitespace().collect::<Vec<_>>());
 }

@@ -39,8 +39,8 @@ fn a_change_that_does_not_fit_the_value_is_refused() {
     let mut check = |edit: &dyn Fn(JsonEditor<'_>) -> Result<(), Error>, error: Error| {
         assert_eq!(refused(&mut person, edit), error);
     };
-    check(&|json| at(json, "/n").add(1), kind(Kind::Value, Kind::Counter));
-    check(&|json| at(json, "/s").text().map(drop), kind(Kind::Value, Kind::Text));
+    check(&|json| at(json, "/s").add(1), kind(Kind::Value, Kind::Counter));
+    check(&|json| at(json, "/n").text().map(drop), kind(Kind::Value, Kind::Text));
     check(&|json| at(json, "/s").entry("x").map(drop), kind(Kind::Value, Kind::Map));
     check(&|json| json.push().map(drop), kind(Kind::Map, Kind::List));
     check(&|json| at(json, "/l").entry("x").map(drop), kind(Kind::List, Kind::Map));
@@ -131,5 +131,5 @@ fn a_kind_of_a_newer_build_is_kept_and_can_be_removed() {
     let unread = person.doc.unreadable()[0].to_string();
     assert!(unread.contains("\"a\"") && unread.contains("\"b\""), "{unread}");
     person.edit(|json| json.remove_at("/a").unwrap());
-    assert_eq!((person.doc.live_len(), person.doc.unreadable_len()), (1, 0));
+    assert_eq!((person.doc.live_len(), person.doc.unreadable_len()), (2, 0), "the marker and the root");
 }

@@ -55,7 +55,7 @@ fn of_two_kinds_the_later_shows_and_the_other_stays_readable() {
     people[1].edit(|json| json.entry("size").unwrap().set(5).unwrap());
     assert_eq!(meet(&mut people), json!({ "size": 5 }));
     assert!(people[0].doc.get("size").unwrap().others().is_empty());
-    assert_eq!(people[0].doc.live_len(), 2, "the map of the root and the number");
+    assert_eq!(people[0].doc.live_len(), 3, "the marker, the map of the root and the number");
 }
 
 #[test]
@@ -68,8 +68,8 @@ fn an_edit_in_a_replaced_map_stays_readable() {
 }
 
 #[test]
-fn an_edit_beside_a_removal_stays_alone() {
-    let mut people = Person::pair(json!({ "user": { "name": "Ann" }, "list": [["a"], ["b"]] }));
+fn in_an_old_document_an_edit_beside_a_removal_stays_alone() {
+    let mut people = Person::old_pair(json!({ "user": { "name": "Ann" }, "list": [["a"], ["b"]] }));
     people[0].edit(|json| {
         json.remove_at("/user").unwrap();
         json.remove_at("/list/0").unwrap();

@@ -2,8 +2,12 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod editing;
+mod items;
+mod kinds;
 mod merging;
+mod numbers;
 mod patches;
+mod removals;
 mod whole;
 
 use crdt_core::json::Value;
@@ -32,6 +36,34 @@ impl Person {
         [ann, bob]
     }
 
+    /// The same with a document as version 0.1.1 writes it: without the rule that removed values stay removed.
+    fn old_pair(value: serde_json::Value) -> [Self; 2] {
+        let mut people = Self::pair(serde_json::Value::Null);
+        people[0].edit(|json| {
+            <Json as crdt_core::view::Reset>::reset(&json);
+            json.set(plain(value)).unwrap();
+        });
+        meet(&mut people);
+        assert!(!people[1].doc.hides_fragments());
+        people
+    }
+
+    fn set(&mut self, at: &str, value: serde_json::Value) {
+        self.edit(|json| json.set_at(at, plain(value)).unwrap());
+    }
+
+    fn add(&mut self, at: &str, amount: i64) {
+        self.edit(|json| json.at(at).unwrap().add(amount).unwrap());
+    }
+
+    fn remove(&mut self, at: &str) {
+        self.edit(|json| json.remove_at(at).unwrap());
+    }
+
+    fn conflicts(&self) -> serde_json::Value {
+        serde_json::to_value(self.doc.conflicts()).unwrap()
+    }
+
     fn edit(&mut self, edit: impl FnOnce(JsonEditor<'_>)) {
         _ = self.write(edit);
     }
@@ -52,6 +84,8 @@ fn meet([ann, bob]: &mut [Person; 2]) -> serde_json::Value {
     bob.doc.merge_from(&before);
     assert!(ann.doc == bob.doc && ann.doc.encode() == bob.doc.encode());
     assert_eq!(ann.json(), bob.json());
+    let loaded = Doc::<Json>::decode(&ann.doc.encode().unwrap(), &Default::default()).unwrap();
+    assert_eq!((loaded.value(), loaded.conflicts()), (bob.doc.value(), bob.doc.conflicts()));
     ann.json()
 }
 

@@ -133,7 +133,7 @@ fn a_set_keeps_texts_and_counters_and_writes_only_the_difference() {
     });
     let delta =
         person.write(|json| json.set(plain(json!({ "note": "Take the dog home", "visits": 12 }))).unwrap());
-    assert_eq!(delta.entries().len(), 4, "three characters and the counter");
+    assert_eq!(delta.entries().len(), 6, "three characters, and the counter's kind, start and increment");
     assert_eq!(person.json(), json!({ "note": "Take the dog home", "visits": 12 }));
     let kinds = ["note", "visits"].map(|key| person.doc.get(key).and_then(Json::kind));
     assert_eq!(kinds.map(|kind| kind.unwrap().to_string()), ["text", "counter"]);

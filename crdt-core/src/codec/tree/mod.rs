@@ -29,6 +29,10 @@ const ITEM: u8 = 3;
 const ENTRY: u8 = 4;
 const TEXT: u8 = 5;
 const PLACES: u8 = 6;
+const NAME: u8 = 7;
+
+/// Names of items from this one on get numbers.
+const LONG_NAME: u64 = 1 << 10;
 
 /// Shorter keys get numbers.
 const SHORT_KEY: usize = 64;

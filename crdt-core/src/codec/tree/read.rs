@@ -5,7 +5,8 @@ use core::mem;
 
 use super::route::{COPIES, Hop, Leaf, Route};
 use super::{
-    ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, PLACES, SHORT_KEY, STEP_BYTES, TEXT, allowance, malformed, stem,
+    ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, LONG_NAME, PLACES, SHORT_KEY, STEP_BYTES, TEXT, allowance, malformed,
+    stem,
 };
 use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::codec::front::unfold;
@@ -98,6 +99,8 @@ struct Parser<'a, 'b> {
     /// Empty once a sequence has used it.
     stem: Vec<Step>,
     keys: Vec<&'a [u8]>,
+    /// The long names in the places so far, the number of the one that was used last, and the last stamp of a name.
+    names: (Vec<u64>, u64, u64),
     /// The position of the last dot's replica, and its number.
     dot: (usize, u64),
     route: Vec<Hop<'a>>,
@@ -134,6 +137,7 @@ impl<'a, 'b> Parser<'a, 'b> {
             writers,
             stem,
             keys,
+            names: Default::default(),
             dot: (0, 0),
             route,
             route_bytes: 0,
@@ -194,7 +198,14 @@ impl<'a, 'b> Parser<'a, 'b> {
                 self.keys.get(index).copied().map(Hop::Key).ok_or(malformed("a known key came before"))
             }
             ITEM => self.dot(number).map(|(place, seq)| Hop::Item(Dot::new(self.writers.ids[place], seq))),
-            _ => Err(malformed("a part has a kind from 0 to 6")),
+            // The last kind is a name.
+            _ if number & 1 == 1 => name(number >> 1).map(Hop::Item),
+            _ => {
+                let (names, last, _) = &mut self.names;
+                *last = last.wrapping_add_signed(from_zigzag(u64::try_from(number >> 1).unwrap_or(u64::MAX)));
+                let known = usize::try_from(*last).ok().and_then(|last| names.get(last));
+                known.map(|known| Hop::Item(Dot::name(*known))).ok_or(malformed("a known name came before"))
+            }
         }
     }
 
@@ -212,7 +223,9 @@ impl<'a, 'b> Parser<'a, 'b> {
         if place < self.live.len() && (1..=Dot::MAX_SEQ).contains(&seq) { Ok(self.dot) } else { Err(RULE) }
     }
 
-    fn sequence(&mut self, kind: u8, uses_stem: u128) -> Result<(), DecodeError> {
+    fn sequence(&mut self, kind: u8, flags: u128) -> Result<(), DecodeError> {
+        let has_names = kind == PLACES && flags & 2 == 2;
+        let uses_stem = flags - 2 * u128::from(has_names);
         let mut way = Way::default();
         if uses_stem > u128::from(!self.stem.is_empty()) {
             return Err(malformed("at most one sequence uses the stem"));
@@ -231,7 +244,7 @@ impl<'a, 'b> Parser<'a, 'b> {
                 characters = characters.saturating_add(piece.len as usize);
                 pieces.push((writer, path, piece));
             } else {
-                let moved = self.moved()?;
+                let moved = self.moved(has_names)?;
                 self.emit((writer, key.unsigned_abs()), &Leaf::Place(path, key < 0, moved))?;
             }
         }
@@ -246,8 +259,15 @@ impl<'a, 'b> Parser<'a, 'b> {
     }
 
     /// Reads the item and the stamp of a move, or nothing for an insertion.
-    fn moved(&mut self) -> Result<Option<(Dot, Stamp)>, DecodeError> {
-        let Some(number) = self.input.wide()?.checked_sub(1) else { return Ok(None) };
+    fn moved(&mut self, has_names: bool) -> Result<Option<(Dot, Stamp)>, DecodeError> {
+        let number = self.input.wide()?;
+        if has_names && number & 1 == 1 {
+            let (item, (names, _, stamp)) = (name(number >> 1)?, &mut self.names);
+            *stamp = stamp.wrapping_add_signed(from_zigzag(self.input.number()?));
+            names.extend((item.seq >= LONG_NAME).then_some(item.seq));
+            return Ok(Some((item, Stamp::from_bits(*stamp))));
+        }
+        let Some(number) = (number >> u8::from(has_names)).checked_sub(1) else { return Ok(None) };
         let (place, seq) = self.dot(number)?;
         let stamp = Stamp::from_bits(u64::from_be_bytes(self.input.array()?));
         Ok(Some((Dot::new(self.writers.ids[place], seq), stamp)))
@@ -285,6 +305,11 @@ impl<'a, 'b> Parser<'a, 'b> {
         self.room = route.room;
         if route.needs_singles { Ok(false) } else { read.map(|()| true) }
     }
+}
+
+fn name(number: u128) -> Result<Dot, DecodeError> {
+    let number = u64::try_from(number).ok().filter(|number| (1..=Dot::MAX_SEQ).contains(number));
+    number.map(Dot::name).ok_or(malformed("a name is a number from 1 to 2^62"))
 }
 
 /// Returns the cost of a copy of a step.

@@ -121,7 +121,7 @@ impl Subject for Json {
             JsonChange::Patch(patch) => place.merge_patch(patch),
             JsonChange::Clear => {
                 place.clear();
-                assert_eq!(place.kind(), None, "a removal is visible to its writer");
+                assert_eq!(place.value(), Value::Null, "a removal is visible to its writer");
                 Ok(())
             }
             JsonChange::Add(amount) => place.add(*amount),

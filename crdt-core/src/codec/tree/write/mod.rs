@@ -162,7 +162,7 @@ impl Tree {
 
     /// Enters an item of a list.
     pub(crate) fn item(&mut self, item: Dot) {
-        if self.enter(Label::Item(item)) {
+        if self.enter(Label::Item(item)) && !item.is_name() {
             self.named.insert(item.replica);
         }
     }
@@ -220,7 +220,7 @@ impl Tree {
         }
         let (piece, elements) = self.element(PLACES, place, 1);
         elements.pieces.push((piece, Content::Place(moved)));
-        self.named.extend(moved.map(|(item, _)| item.replica));
+        self.named.extend(moved.filter(|(item, _)| !item.is_name()).map(|(item, _)| item.replica));
         self.copied += self.route_bytes;
     }
 

@@ -14,7 +14,8 @@ use crate::codec::front::fold;
 use crate::codec::head::encode_runs;
 use crate::codec::pieces::{Level, Writers, encode_start, zigzag};
 use crate::codec::tree::{
-    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, SHORT_KEY, TREE, stem,
+    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, LONG_NAME, NAME, SHORT_KEY, TREE,
+    stem,
 };
 use crate::dot::Dot;
 use crate::sequence::{ROOT, Step};
@@ -49,8 +50,8 @@ impl Tree {
             );
         }
         let writers = Writers::new(self.named.iter().copied().collect());
-        let mut to =
-            Output { tree: &self, out, writers, stem, keys: BTreeMap::new(), dot: (0, 0), entry: &[] };
+        let (keys, names) = (BTreeMap::new(), Names::default());
+        let mut to = Output { tree: &self, out, writers, stem, keys, names, dot: (0, 0), entry: &[] };
         to.children(NONE);
         let mut bytes = to.out.into_bytes();
         // Padding pays for long routes with many small entries, which a decoder would refuse otherwise.
@@ -85,9 +86,20 @@ struct Output<'a> {
     writers: Writers,
     stem: Option<(usize, Vec<u32>)>,
     keys: BTreeMap<&'a [u8], usize>,
+    names: Names,
     /// The position of the last dot's replica, and its number.
     dot: (usize, u64),
     entry: &'a [u8],
+}
+
+/// The named items of the places so far.
+#[derive(Default)]
+struct Names {
+    numbers: BTreeMap<u64, u64>,
+    count: u64,
+    /// The number that was used last, and the last stamp.
+    last: u64,
+    stamp: u64,
 }
 
 impl<'a> Output<'a> {
@@ -100,6 +112,15 @@ impl<'a> Output<'a> {
             match label {
                 Label::Field(tag) => self.out.number(head((*tag).into(), FIELD)),
                 Label::Key(key) => self.key(&bytes[key.clone()], &head),
+                Label::Item(item) if item.is_name() => {
+                    let number = match self.names.numbers.get(&item.seq) {
+                        Some(known) => {
+                            2 * zigzag(known.wrapping_sub(mem::replace(&mut self.names.last, *known)) as i64)
+                        }
+                        None => 2 * item.seq + 1,
+                    };
+                    self.out.number(head(number.into(), NAME));
+                }
                 Label::Item(item) => self.dot(*item, &|number| head(number, ITEM)),
                 Label::Entry(dot, entry) => {
                     self.dot(*dot, &|number| head(number, ENTRY));
@@ -107,8 +128,11 @@ impl<'a> Output<'a> {
                 }
                 Label::Sequence(kind) => {
                     let stem = self.stem.take_if(|(at, _)| *at == *first as usize).unwrap_or_default().1;
-                    self.out.number(head((!stem.is_empty()).into(), *kind));
-                    self.sequence(&tree.sequences[*first as usize], &stem);
+                    let elements = &tree.sequences[*first as usize];
+                    let is_named = |(_, content): &(_, _)| matches!(content, Content::Place(Some((item, _))) if item.is_name());
+                    let has_names = elements.pieces.iter().any(is_named);
+                    self.out.number(head(u128::from(!stem.is_empty()) + 2 * u128::from(has_names), *kind));
+                    self.sequence(elements, &stem, has_names);
                 }
             }
             if !matches!(label, Label::Entry(..) | Label::Sequence(_)) {
@@ -131,7 +155,7 @@ impl<'a> Output<'a> {
         self.dot = (place, dot.seq);
     }
 
-    fn sequence(&mut self, Elements { branches, pieces, text }: &Elements, stem: &[u32]) {
+    fn sequence(&mut self, Elements { branches, pieces, text }: &Elements, stem: &[u32], has_names: bool) {
         let nodes = branches.nodes();
         // The way begins at the end of the stem. Pieces that leave it later come first, so that no step is needed twice.
         let mut shared = Vec::new();
@@ -157,8 +181,9 @@ impl<'a> Output<'a> {
             characters += piece.len as usize;
             match content {
                 Content::Text(_) | Content::Place(None) => self.out.number(piece.len - 1),
+                Content::Place(Some((item, stamp))) if item.is_name() => self.name(item.seq, stamp.to_bits()),
                 Content::Place(Some((item, stamp))) => {
-                    self.dot(*item, &|number| number + 1);
+                    self.dot(*item, &|number| (number + 1) << u8::from(has_names));
                     self.out.raw(&stamp.to_bits().to_be_bytes());
                 }
             }
@@ -170,6 +195,16 @@ impl<'a> Output<'a> {
             if let Content::Text(bytes) = content {
                 self.out.raw(text[bytes.clone()].as_bytes());
             }
+        }
+    }
+
+    /// Writes the name and the stamp of a move.
+    fn name(&mut self, name: u64, stamp: u64) {
+        self.out.number(2 * name + 1);
+        self.out.number(zigzag(stamp.wrapping_sub(mem::replace(&mut self.names.stamp, stamp)) as i64));
+        if name >= LONG_NAME {
+            self.names.numbers.insert(name, self.names.count);
+            self.names.count += 1;
         }
     }
 

@@ -1,0 +1,69 @@
+//! Initial content that counts once, however many replicas write it.
+
+use siphasher::sip128::SipHasher24;
+
+use crate::codec::{EncodeError, Wire};
+use crate::doc::{Delta, Doc};
+use crate::dot::ReplicaId;
+use crate::replica::Replica;
+
+impl<T: Wire> Delta<T> {
+    /// Returns the initial content of a document. If several replicas merge equal content, it counts once.
+    ///
+    /// The replica id of the delta is a hash of its content, so equal content has equal dots. It has the time 0, so every
+    /// other write wins against it. `write` is called twice and must do the same each time. Merge the delta only into a
+    /// document [without a history](Doc::is_new): content that differs from the earlier one would be added to it.
+    ///
+    /// ```
+    /// use crdt_core::{Delta, Doc, Replica, Text};
+    ///
+    /// let welcome = || Delta::<Text>::initial(|note| Ok::<_, Box<dyn std::error::Error>>(note.push_str("Welcome.")));
+    /// let (mut here, mut there) = (Doc::<Text>::new(), Doc::<Text>::new());
+    /// here.merge(welcome()?);
+    /// there.merge(welcome()?);
+    /// let _ = there.update(&mut Replica::random(), |note| note.push_str(" Hello."));
+    /// here.merge_from(&there);
+    /// assert_eq!(here.to_string(), "Welcome. Hello.");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The error of `write`. If the content cannot be encoded, or has a [`BoundedCounter`](crate::BoundedCounter) with
+    /// units: no replica could use their rights.
+    pub fn initial<E: From<InitialError>>(write: impl Fn(T::Editor<'_>) -> Result<(), E>) -> Result<Self, E> {
+        let (mut draft, nobody) = (Doc::<T>::new(), ReplicaId::from_u128(0));
+        let ((), delta) = draft.try_update(&mut Replica::new(nobody), &write)?;
+        let mut has_rights = false;
+        draft.rights_of(nobody, &mut |_| has_rights = true);
+        if has_rights {
+            return Err(InitialError::Rights.into());
+        }
+        let hash = SipHasher24::new().hash(&delta.encode().map_err(InitialError::Encode)?);
+        let ((), delta) =
+            Doc::<T>::new().stage(&mut Replica::new(ReplicaId::from_bytes(hash.as_bytes())), &write)?;
+        Ok(delta)
+    }
+}
+
+/// The reason why content cannot be [initial content](Delta::initial).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InitialError {
+    /// The content has units of a stock.
+    Rights,
+    /// The content cannot be encoded.
+    Encode(EncodeError),
+}
+
+impl core::fmt::Display for InitialError {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Rights => {
+                f.write_str("initial content cannot have stock; add the units in an ordinary change")
+            }
+            Self::Encode(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for InitialError {}

@@ -1,0 +1,158 @@
+//! Values that were written but do not show.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::Serialize;
+
+use super::atom::Atom;
+use super::notes::{self, RECEIPT, START};
+use super::{Json, Kind, Number, Value, path};
+use crate::list::List;
+use crate::map::OrMap;
+use crate::sort;
+
+/// A value that a replica wrote, and that lost against a concurrent change.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Conflict {
+    /// The place, as a JSON Pointer. It ends with `/-` for an item that is no longer in its list.
+    pub at: String,
+    /// The value that lost.
+    pub value: Value,
+    /// The change that it lost against.
+    pub reason: Reason,
+}
+
+/// The cause of a [`Conflict`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Reason {
+    /// Another value was written in the same place.
+    Overwritten,
+    /// The value is an edit inside something that was removed.
+    Removed,
+    /// One request changed a stock on two replicas. The value is the amount that counts once too often.
+    Repeated,
+}
+
+impl Json {
+    /// Returns the values that lost against concurrent changes, here and below. The next
+    /// [`set`](super::JsonEditor::set) of their place or one above it removes them.
+    #[must_use]
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        let mut found = Vec::new();
+        self.find_conflicts("", &mut found);
+        found
+    }
+
+    /// Returns the [conflicts](Json::conflicts) at or below a [pointer](Json::pointer), also if the value there was removed.
+    /// Their places begin at this node.
+    #[must_use]
+    pub fn conflicts_at(&self, pointer: &str) -> Vec<Conflict> {
+        let mut found = Vec::new();
+        if let Some(json) = self.pointer(pointer) {
+            json.find_conflicts(pointer, &mut found);
+        } else if let Some((parent, _)) = pointer.rsplit_once('/') {
+            self.pointer(parent).into_iter().for_each(|json| json.find_conflicts(parent, &mut found));
+            found.retain(|conflict| conflict.at == pointer);
+        }
+        found
+    }
+
+    fn find_conflicts(&self, at: &str, found: &mut Vec<Conflict>) {
+        let reason = if self.kind().is_some() { Reason::Overwritten } else { Reason::Removed };
+        found.extend(self.others().into_iter().map(|value| Conflict { at: at.into(), value, reason }));
+        let may_have = |json: &Self| json.parts().is_some() || json.held().inner.iter().len() > 1;
+        if let Some(map) = self.as_map() {
+            let children = map.iter().chain(map.leftovers()).filter(|(_, child)| may_have(&child.json));
+            for (key, child) in sort::map_of(children) {
+                child.json.find_conflicts(&format!("{at}/{}", path::escaped(key)), found);
+            }
+        } else if let Some(list) = self.as_list() {
+            for (index, child) in list.iter().enumerate().filter(|(_, child)| may_have(&child.json)) {
+                child.json.find_conflicts(&format!("{at}/{index}"), found);
+            }
+            for child in sort::map_of(list.leftovers()).into_values() {
+                child.json.find_conflicts(&format!("{at}/-"), found);
+            }
+        } else if self.kind() == Some(Kind::Stock) {
+            let receipts = sort::map_of(self.notes().filter(|(topic, _)| topic.0 == RECEIPT));
+            for receipt in receipts.values().flat_map(|place| place.iter().skip(1)) {
+                found.push(Conflict {
+                    at: at.into(),
+                    value: integer(notes::number(receipt)),
+                    reason: Reason::Repeated,
+                });
+            }
+        }
+    }
+
+    /// Returns the values that do not show, because another one was written in the same place at the same time.
+    /// The next [`set`](super::JsonEditor::set) of this place removes them.
+    #[must_use]
+    pub fn others(&self) -> Vec<Value> {
+        let shown = self.kind();
+        let atoms: Vec<&Atom> = self.held().inner.iter().map(|written| &written.value).collect();
+        let mut starts = Vec::new();
+        let mut others = Vec::new();
+        for written in self.held().inner.iter() {
+            match written.value.integer().filter(|_| shown == Some(Kind::Counter) && self.hides_fragments()) {
+                Some(start) => starts.push((written.stamp, start)),
+                None if Some(&&written.value) == atoms.first() => {}
+                None => others.extend(written.value.plain()),
+            }
+        }
+        if shown == Some(Kind::Counter) {
+            starts.extend(self.notes_on(START).map(|start| (start.stamp, notes::number(start))));
+            let latest = starts.iter().max().map(|(_, start)| *start);
+            others.extend(
+                starts.iter().filter(|(_, start)| Some(*start) != latest).map(|(_, start)| integer(*start)),
+            );
+        }
+        let mut distinct = Vec::new();
+        for value in others {
+            distinct.extend((!distinct.contains(&value)).then_some(value));
+        }
+        let is_written = |kind| atoms.iter().any(|atom| atom.kind() == kind);
+        let hidden = Kind::CONTAINERS.into_iter().chain([Kind::Stock]).filter(|kind| Some(*kind) != shown);
+        distinct.extend(
+            hidden.filter_map(|kind| {
+                self.fragment(kind).or_else(|| is_written(kind).then(|| self.content(kind)))
+            }),
+        );
+        distinct
+    }
+
+    /// Returns the content of one kind with all leftovers in it, if there is any.
+    fn fragment(&self, kind: Kind) -> Option<Value> {
+        let parts = self.parts()?;
+        let rest = |json: &Self| match json.kind() {
+            Some(_) => Some(json.value()),
+            None => Kind::CONTAINERS.into_iter().find_map(|kind| json.fragment(kind)),
+        };
+        match kind {
+            Kind::Map => {
+                let map = parts.map.get().into_iter().flat_map(|map| OrMap::iter(map).chain(map.leftovers()));
+                let map =
+                    sort::map_of(map.filter_map(|(key, child)| Some((key.clone(), rest(&child.json)?))));
+                (!map.is_empty()).then_some(Value::Map(map))
+            }
+            Kind::List => {
+                let list = parts.list.get()?;
+                let hidden =
+                    sort::map_of(list.leftovers()).into_values().filter_map(|child| rest(&child.json));
+                let items: Vec<Value> =
+                    List::iter(list).map(|child| child.json.value()).chain(hidden).collect();
+                (!items.is_empty()).then_some(Value::List(items))
+            }
+            _ => self.has(kind).then(|| self.content(kind)),
+        }
+    }
+}
+
+fn integer(number: i128) -> Value {
+    Value::Number(Number::from_wide(number))
+}

@@ -1,0 +1,127 @@
+//! Counters that can be set.
+//!
+//! A number is its latest *start* plus the additions that no `set` has seen. A start is a plain integer, or a note together
+//! with an increment of the same amount. So version 0.1.1, which reads only increments, shows the same number unless two
+//! starts are concurrent.
+
+use alloc::vec::Vec;
+
+use super::atom::Atom;
+use super::notes::{self, Note, Notes, RECEIPT, START};
+use super::{Error, Json, JsonEditor, Kind};
+use crate::clock::Stamp;
+use crate::counter::PnCounter;
+use crate::register::{Latest, Stamped};
+use crate::view::{Change, Crdt, Place};
+
+/// Returns the latest start, minus the increments of all starts. Only documents that hide fragments take a plain integer for a
+/// start, because stored ones must keep their values.
+fn offset(atoms: &[&Stamped<Atom>], starts: &[&Note], hides_fragments: bool) -> i128 {
+    let plain =
+        atoms.iter().filter(|_| hides_fragments).filter_map(|atom| Some((atom.stamp, atom.value.integer()?)));
+    let noted = starts.iter().map(|start| (start.stamp, notes::number(start)));
+    plain.chain(noted.clone()).max().map_or(0, |(_, start)| start)
+        - noted.map(|(_, start)| start).sum::<i128>()
+}
+
+/// Returns the amount of the further runs of one addition.
+fn repeated<'a>(receipts: impl Iterator<Item = &'a Note>) -> i128 {
+    receipts.skip(1).map(notes::number).sum()
+}
+
+impl Json {
+    /// Returns the number of a counter.
+    pub(super) fn count(&self) -> i128 {
+        let added = self.parts().and_then(|parts| parts.count.get()).map_or(0, PnCounter::value);
+        let (atoms, starts): (Vec<_>, Vec<_>) =
+            (self.held().inner.iter().collect(), self.notes_on(START).collect());
+        let receipts = self.notes().filter(|(topic, _)| topic.0 == RECEIPT);
+        let repeated: i128 = receipts.map(|(_, place)| repeated(place.iter())).sum();
+        added.saturating_add(offset(&atoms, &starts, self.hides_fragments()) - repeated)
+    }
+}
+
+impl JsonEditor<'_> {
+    /// Adds to a counter or a [stock](Kind::Stock). The amount can be negative. A plain integer becomes a counter, and so does
+    /// a place without a value.
+    ///
+    /// # Errors
+    /// If this place has a value of another kind. If a stock has too few units, or this replica lacks the rights to them.
+    pub fn add(&self, amount: i64) -> Result<(), Error> {
+        let plain = self.value.inner.read(|seen| Some((seen.first()?.stamp, seen.first()?.value.integer()?)));
+        match (self.kind(), plain, self.declared_kind()) {
+            (Some(Kind::Stock), ..) | (None, _, Some(Kind::Stock)) => self.add_to_stock(amount)?,
+            (Some(Kind::Value), Some((_, start)), Some(Kind::Stock)) => {
+                self.create_stock(start)?;
+                self.add_to_stock(amount)?;
+            }
+            (Some(Kind::Value), Some((stamp, start)), _) => {
+                // With the old stamp, a concurrent write wins as it would against the integer.
+                self.start_at(stamp, start);
+                self.step(amount.into());
+            }
+            (Some(Kind::Counter), ..) => {
+                self.keep_kind(Atom::Counter);
+                self.step(amount.into());
+            }
+            _ => {
+                self.declare(Atom::Counter)?;
+                self.step(amount.into());
+            }
+        }
+        if let Some(step) = self.next_step().filter(|_| amount != 0) {
+            self.write_note((RECEIPT, step, 0), self.tx.stamp(None), amount.into());
+        }
+        Ok(())
+    }
+
+    /// Makes this place a counter with this number. Additions that this replica has not seen count on top of it.
+    pub(super) fn assign_count(&self, number: i128) {
+        if self.kind() != Some(Kind::Counter) || self.count() != number {
+            return self.start_at(self.value.inner.stamp(), number);
+        }
+        self.remove_content_except(Kind::Counter);
+        if self.value.inner.read(|seen| seen.iter().any(|seen| seen.value != Atom::Counter) && seen.len() > 1)
+        {
+            self.start_at(self.value.inner.stamp(), number);
+        }
+    }
+
+    fn start_at(&self, stamp: Stamp, number: i128) {
+        self.remove_content_except(Kind::Value);
+        self.write_stamped(stamp, Atom::Counter);
+        self.write_note(START, stamp, number);
+        self.step(number);
+    }
+
+    fn step(&self, amount: i128) {
+        let (count, size) = (self.count.open(), amount.unsigned_abs() as u64);
+        if amount < 0 { count.sub(size) } else { count.add(size) }
+    }
+
+    /// Returns the number of a counter.
+    pub(super) fn count(&self) -> i128 {
+        let receipts = self.notes.open().keys().into_iter().filter(|topic| topic.0 == RECEIPT);
+        let repeated: i128 =
+            receipts.map(|topic| self.note(topic).read(|seen| repeated(seen.iter().copied()))).sum();
+        let hides = self.hides_fragments();
+        let offset =
+            self.value.inner.read(|atoms| self.note(START).read(|starts| offset(atoms, starts, hides)));
+        self.count.open().value().saturating_add(offset - repeated)
+    }
+
+    /// Removes the starts and the receipts, which describe the increments.
+    pub(super) fn remove_number_notes(&self) {
+        if !self.notes.is_untouched() {
+            self.notes.open().retain(|topic, _| *topic != START && topic.0 != RECEIPT);
+        }
+    }
+
+    /// Takes back starts. Other notes stay: they tell what has happened.
+    pub(super) fn take_back_start(&self, change: &Change<'_, Notes>) {
+        let change = change.part(|notes| notes.get(&START));
+        if !change.is_empty() {
+            Place::<Note, Latest>::take_back(&self.note(START), &change);
+        }
+    }
+}

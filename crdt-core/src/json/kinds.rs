@@ -1,0 +1,155 @@
+//! The kinds that a writer declares for places.
+
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use serde::de::{Deserialize, Deserializer};
+
+use super::{Error, Kind, Value, path};
+
+/// The kinds of new values, by their places. Pass them to [`JsonEditor::with_kinds`](super::JsonEditor::with_kinds).
+///
+/// JSON does not say how a value should merge. `[17, 23]` can be a point or two product numbers, and a string can be a name or
+/// a shared text. A step `*` in a pointer stands for each key and each list item.
+///
+/// | in JSON | a value there |
+/// |---|---|
+/// | `"whole"` | is replaced as a whole, also if it is an array or an object |
+/// | `"text"` | is a [text](Kind::Text) |
+/// | `"counter"` | is a [counter](Kind::Counter) |
+/// | `"stock"` | is a [stock](Kind::Stock) |
+/// | `{"id": "sku"}` | is a list whose items are identified by the field `sku` instead of `id` |
+///
+/// A place keeps its kind without a further declaration. Each writer must repeat the id field of a list.
+///
+/// ```
+/// use crdt_core::json::{Kind, Kinds, Value};
+/// use crdt_core::{Doc, Json, Replica};
+///
+/// let kinds: Kinds = serde_json::from_str(r#"{"/pos": "whole", "/stock/*": "stock", "/items": {"id": "sku"}}"#)?;
+/// let value: Value = serde_json::from_str(r#"{"pos": [52.5, 13.4], "stock": {"tea": 5}}"#)?;
+/// let mut shop = Doc::<Json>::new();
+/// let _ = shop.try_update(&mut Replica::random(), |shop| shop.with_kinds(&kinds).set(value))?;
+/// assert_eq!(shop.pointer("/pos").and_then(Json::kind), Some(Kind::Value));
+/// assert_eq!(shop.pointer("/stock/tea").and_then(Json::kind), Some(Kind::Stock));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Kinds {
+    rules: Vec<Arc<Rule>>,
+    /// The number of steps that lead to the place of these rules.
+    depth: usize,
+}
+
+#[derive(Debug)]
+struct Rule {
+    steps: Vec<String>,
+    kind: Kind,
+    /// For a list, the field that identifies its items.
+    id: Option<String>,
+}
+
+impl Kinds {
+    /// Declares the kind of the places at a pointer. [`Kind::Value`] means that they are replaced as a whole.
+    ///
+    /// # Errors
+    /// If the pointer is invalid.
+    pub fn with(self, pointer: &str, kind: Kind) -> Result<Self, Error> {
+        Ok(self.add(Rule { steps: path::steps(pointer)?, kind, id: None }))
+    }
+
+    /// Declares the field that identifies the items of the lists at a pointer.
+    ///
+    /// # Errors
+    /// If the pointer is invalid.
+    pub fn with_id(self, pointer: &str, field: &str) -> Result<Self, Error> {
+        Ok(self.add(Rule { steps: path::steps(pointer)?, kind: Kind::List, id: Some(field.to_owned()) }))
+    }
+
+    /// Returns whether some place has this kind.
+    #[must_use]
+    pub fn contains(&self, kind: Kind) -> bool {
+        self.rules.iter().any(|rule| rule.kind == kind)
+    }
+
+    fn add(mut self, rule: Rule) -> Self {
+        self.rules.push(Arc::new(rule));
+        self
+    }
+
+    /// Returns the rules for the value of a key. List items have no key, and only `*` applies to them.
+    pub(super) fn below(&self, key: Option<&str>) -> Self {
+        let applies = |step: &String| step == "*" || Some(step.as_str()) == key;
+        let rules = self.rules.iter().filter(|rule| rule.steps.get(self.depth).is_some_and(applies));
+        Self { rules: rules.cloned().collect(), depth: self.depth + 1 }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Returns the rule of this place with the fewest `*`.
+    fn here(&self) -> Option<&Rule> {
+        let here = self.rules.iter().filter(|rule| rule.steps.len() == self.depth);
+        here.min_by_key(|rule| rule.steps.iter().filter(|step| *step == "*").count()).map(|rule| &**rule)
+    }
+
+    pub(super) fn kind(&self) -> Option<Kind> {
+        Some(self.here()?.kind)
+    }
+
+    /// Returns the field that identifies the items of this list.
+    pub(super) fn id(&self) -> &str {
+        self.here().and_then(|rule| rule.id.as_deref()).unwrap_or("id")
+    }
+
+    /// Checks that a value fits the kinds. `null` fits all.
+    pub(super) fn check(&self, value: &Value) -> Result<(), Error> {
+        let integer = if let Value::Number(number) = value { number.as_integer() } else { None };
+        match (self.kind(), value) {
+            _ if self.is_empty() => Ok(()),
+            (_, Value::Null) | (Some(Kind::Value), _) | (Some(Kind::Text), Value::String(_)) => Ok(()),
+            (Some(Kind::Counter), _) if integer.is_some() => Ok(()),
+            (Some(Kind::Stock), _) if integer >= Some(0) => Ok(()),
+            (None | Some(Kind::List), Value::List(items)) => {
+                let below = self.below(None);
+                items.iter().try_for_each(|item| below.check(item))
+            }
+            (None | Some(Kind::Map), Value::Map(map)) => {
+                map.iter().try_for_each(|(key, value)| self.below(Some(key)).check(value))
+            }
+            (Some(kind), _) => Err(Error::Declared { kind }),
+            (None, _) => Ok(()),
+        }
+    }
+}
+
+/// From an object whose keys are pointers.
+impl<'de> Deserialize<'de> for Kinds {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let Value::Map(rules) = Value::deserialize(from)? else {
+            return Err(serde::de::Error::custom(r#"kinds are an object such as {"/note": "text"}"#));
+        };
+        let add = |kinds: Self, (pointer, rule): (&String, &Value)| {
+            let added = match (rule, rule.get("id")) {
+                (Value::String(name), _) if name == "whole" => kinds.with(pointer, Kind::Value),
+                (Value::String(name), _) if name == "text" => kinds.with(pointer, Kind::Text),
+                (Value::String(name), _) if name == "counter" => kinds.with(pointer, Kind::Counter),
+                (Value::String(name), _) if name == "stock" => kinds.with(pointer, Kind::Stock),
+                (Value::Map(all), Some(Value::String(field))) if all.len() == 1 => {
+                    kinds.with_id(pointer, field)
+                }
+                _ => {
+                    return Err(format!(
+                        r#"{pointer:?} needs "whole", "text", "counter", "stock" or {{"id": FIELD}}"#
+                    ));
+                }
+            };
+            added.map_err(|error| format!("{pointer:?}: {error}"))
+        };
+        rules.iter().try_fold(Self::default(), add).map_err(serde::de::Error::custom)
+    }
+}

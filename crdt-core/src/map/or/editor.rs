@@ -1,0 +1,203 @@
+//! Edits of an observed-remove map.
+
+use alloc::borrow::ToOwned;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::hash::Hash;
+
+use super::OrMap;
+use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
+
+/// Changes an [`OrMap`] within one update.
+pub struct OrMapEditor<'a, K, V: Crdt> {
+    pub(super) base: Option<&'a OrMap<K, V>>,
+    pub(super) scratch: &'a Frozen<K, V::Scratch>,
+    pub(super) tx: &'a Tx<'a>,
+}
+
+impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
+    /// Returns the editor for the value of a key, even if the key is not in the map.
+    ///
+    /// This call writes nothing. The key is in the map as soon as its value has content.
+    pub fn entry<Q>(&self, key: &Q) -> V::Editor<'a>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+    {
+        V::edit(self.base_value(key), self.scratch.get_or_default(key), self.tx)
+    }
+
+    /// Returns whether the key is in the map, with the changes so far.
+    #[must_use]
+    pub fn contains_key<Q>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        // Reads of an absent key must leave no trace in the scratch.
+        let fresh = V::Scratch::default();
+        let scratch = self.scratch.get(key).unwrap_or(&fresh);
+        let value = !V::reads_empty(&V::edit(self.base_value(key), scratch, self.tx));
+        value || self.unknown(key).any(|dot| !self.tx.is_superseded(dot))
+    }
+
+    /// Returns the number of keys, with the changes so far. It looks at every key.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        let mut count = 0;
+        self.for_each_key(|_| count += 1);
+        count
+    }
+
+    /// Returns whether the map has no keys, with the changes so far.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        let mut any = false;
+        self.for_each_key(|_| any = true);
+        !any
+    }
+
+    /// Returns a copy of the keys, with the changes so far. You can edit the map while you iterate over it.
+    #[must_use]
+    pub fn keys(&self) -> Vec<K>
+    where
+        K: Clone,
+    {
+        let mut keys = Vec::new();
+        self.for_each_key(|key| keys.push(key.clone()));
+        keys
+    }
+
+    /// Iterates over copies of the keys, with the editors of their values and the changes so far. You can edit the map
+    /// during the loop.
+    ///
+    /// ```
+    /// use crdt_core::{BoundedCounter, Crdt, Doc, OrMap, PnCounter, Replica};
+    ///
+    /// #[derive(Crdt)]
+    /// struct Shop {
+    ///     stock: OrMap<String, BoundedCounter>,
+    ///     cart: OrMap<String, PnCounter>,
+    /// }
+    ///
+    /// let (mut me, mut shop) = (Replica::random(), Doc::<Shop>::default());
+    /// let _ = shop.update(&mut me, |shop| {
+    ///     shop.stock.entry("pen").add(5);
+    ///     shop.cart.entry("pen").add(2);
+    /// });
+    /// let sold = shop.try_update(&mut me, |shop| {
+    ///     for (item, count) in shop.cart.iter() {
+    ///         shop.stock.entry(&item).sub(count.value().unsigned_abs() as u64)?;
+    ///     }
+    ///     Ok::<(), crdt_core::InsufficientRights>(shop.cart.clear())
+    /// });
+    /// assert!(sold.is_ok() && shop.stock["pen"].value() == 3 && shop.cart.is_empty());
+    /// ```
+    pub fn iter(&self) -> impl Iterator<Item = (K, V::Editor<'a>)> + '_
+    where
+        K: Clone,
+    {
+        self.keys().into_iter().map(|key| {
+            let value = self.entry(&key);
+            (key, value)
+        })
+    }
+
+    fn for_each_key(&self, mut each: impl FnMut(&K)) {
+        // Include keys whose value reads empty: an edit with an older observation may see content there.
+        let stored = self.base.into_iter().flat_map(|base| base.values.heads()).map(|(_, key, _)| key);
+        stored.filter(|key| self.contains_key(*key)).for_each(&mut each);
+        let is_new = |key: &K| self.base_value(key).is_none();
+        self.scratch.for_each(|key, _| {
+            if is_new(key) && self.contains_key(key) {
+                each(key);
+            }
+        });
+    }
+
+    /// Returns the stored value of a key, even if it reads empty.
+    fn base_value<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&'a V>
+    where
+        K: Borrow<Q>,
+    {
+        Some(self.base?.values.find(key)?.1)
+    }
+
+    /// Returns the dots of the key's entries in unknown fields.
+    fn unknown<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> impl Iterator<Item = LocalDot> + 'a
+    where
+        K: Borrow<Q>,
+    {
+        let found = self.base.and_then(|base| Some((base, base.values.head(key)?)));
+        found.into_iter().flat_map(|(base, slot)| base.unknown.dots(slot))
+    }
+}
+
+impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
+    /// Removes all that this replica has seen under the key, and returns whether the key was in the map.
+    ///
+    /// Concurrent writes by other replicas under the key stay. If the key is absent, nothing changes and
+    /// nothing is sent.
+    pub fn remove<Q>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+        V: Reset,
+    {
+        let was_in = self.contains_key(key);
+        if was_in || self.base_value(key).is_some_and(V::is_leftover) {
+            V::reset(&self.entry(key));
+            self.unknown(key).for_each(|dot| self.tx.supersede(dot));
+        }
+        was_in
+    }
+
+    /// Removes every key.
+    pub fn clear(&self)
+    where
+        K: Clone,
+        V: Reset,
+    {
+        self.keys().iter().for_each(|key| _ = self.remove(key));
+        self.drop_leftovers();
+    }
+
+    /// Removes the [leftovers](OrMap::leftovers) that this replica has seen.
+    pub fn drop_leftovers(&self)
+    where
+        K: Clone,
+        V: Reset,
+    {
+        for (key, _) in self.base.into_iter().flat_map(OrMap::leftovers) {
+            if !self.contains_key(key) {
+                V::reset(&self.entry(key));
+            }
+        }
+    }
+
+    /// Removes the keys for which `keep` returns false. `keep` gets each key with the editor of its value.
+    ///
+    /// ```
+    /// use crdt_core::{Doc, OrMap, PnCounter, Replica, ReplicaId};
+    ///
+    /// let mut me = Replica::new(ReplicaId::from_u128(1));
+    /// let mut stock = Doc::<OrMap<String, PnCounter>>::default();
+    /// let _ = stock.update(&mut me, |stock| {
+    ///     stock.entry("pens").add(3);
+    ///     stock.entry("ink").sub(1);
+    ///     stock.retain(|_, count| count.value() > 0);
+    /// });
+    /// assert!(stock.contains_key("pens") && !stock.contains_key("ink"));
+    /// ```
+    pub fn retain(&self, mut keep: impl FnMut(&K, V::Editor<'_>) -> bool)
+    where
+        K: Clone,
+        V: Reset,
+    {
+        for key in self.keys() {
+            if !keep(&key, self.entry(&key)) {
+                self.remove(&key);
+            }
+        }
+    }
+}
