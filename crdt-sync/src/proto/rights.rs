@@ -74,6 +74,10 @@ pub(super) struct Rights {
     pub(super) grown: bool,
     /// Set if the store lists the starts of this node.
     pub(super) inherited: Option<Box<InheritedRights>>,
+    /// Whether the store lists this start only when the document has got rights.
+    pub(super) lists_later: bool,
+    /// Whether a document that began without rights has told its peers an id for them.
+    pub(super) has_gained: bool,
     /// Whether a write lacked rights while no peer could give any.
     pub(super) lacks_peers: bool,
     /// Whether members refuse this node, because another process has its name.

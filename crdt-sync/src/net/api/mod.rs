@@ -9,12 +9,14 @@
 //! - `retire`: retirement of members, and of earlier starts
 //! - `backup`: copies of the store
 //! - `deletion`: deletion and expiry of named documents
+//! - `catch_up`: the wait for the updates of all members
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests
 
 pub(super) mod admin;
 pub(super) mod backup;
 pub(super) mod builder;
+pub(super) mod catch_up;
 pub(super) mod deletion;
 pub(super) mod host;
 pub(super) mod host_builder;

@@ -186,6 +186,15 @@ impl<T: Replicated> Node<T> {
         Ok(self.write(|engine, now| engine.try_update(now, Some(observed), edit))??)
     }
 
+    /// Writes [initial content](Delta::initial) if the document never had an entry. Otherwise it writes nothing, and
+    /// [`Written::update`](crate::Written::update) is `None`. If several nodes write equal content, it counts once.
+    ///
+    /// # Errors
+    /// As [`update`](Node::update).
+    pub fn initialize(&self, content: Delta<T>) -> Result<Written<()>, NodeError> {
+        self.write(|engine, now| engine.initialize(now, content))?.map_err(NodeError::Update)
+    }
+
     /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.
     ///
     /// Reads continue. Writes fail with [`UpdateError::Frozen`](crate::proto::UpdateError::Frozen). The node

@@ -128,6 +128,16 @@ pub(crate) trait Document {
     /// Returns whether the document type can have rights that move between replicas.
     fn has_rights(&self) -> bool;
 
+    /// Returns whether the document can get its first rights while it is open.
+    fn gains_rights(&self) -> bool {
+        false
+    }
+
+    /// Returns whether updates must not overtake each other on a link.
+    fn needs_order(&self) -> bool {
+        false
+    }
+
     /// Returns the path of each counter for which this replica has rights.
     fn rights_of(&self, holder: ReplicaId) -> Vec<Place>;
 
@@ -246,6 +256,11 @@ impl<T: Wire> Typed<T> {
 
     pub(crate) fn doc(&self) -> &Doc<T> {
         &self.doc
+    }
+
+    /// Stages initial content, or an empty delta if the document has a history.
+    pub(crate) fn stage_initial(&mut self, content: Delta<T>) {
+        self.staged = if self.doc.is_new() { content } else { Delta::default() };
     }
 
     /// Stages the result of an edit, or an empty delta if the edit returns false. `edit` is called once.
@@ -464,7 +479,15 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn has_rights(&self) -> bool {
-        T::HAS_RIGHTS
+        T::has_rights(&self.doc)
+    }
+
+    fn gains_rights(&self) -> bool {
+        T::GAINS_RIGHTS
+    }
+
+    fn needs_order(&self) -> bool {
+        T::NEEDS_ORDER
     }
 
     fn rights_of(&self, holder: ReplicaId) -> Vec<Place> {

@@ -253,6 +253,15 @@ impl<T: Wire> Engine<T> {
         self.machine.try_update(now, None, edit)
     }
 
+    /// Writes [initial content](Delta::initial) if the document never had an entry. Otherwise it writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// As [`update`](Self::update).
+    pub fn initialize(&mut self, now: Now, content: Delta<T>) -> Result<Written<()>, UpdateError> {
+        self.machine.initialize(now, content)
+    }
+
     /// Edits the document as of an earlier observation, like
     /// [`Doc::update_observed`](crdt_core::Doc::update_observed). The closure does not see or remove data
     /// that has arrived since.

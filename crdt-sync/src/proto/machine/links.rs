@@ -31,7 +31,8 @@ impl Machine {
             return;
         }
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
-        let relay = Relay::new(now.mono, &self.config);
+        let mut relay = Relay::new(now.mono, &self.config);
+        relay.keeps_order = self.state.doc().needs_order();
         let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
         self.peers.insert(peer, Peer::new((name, role), limits, deadline, self.state.log().start(), relay));
     }

@@ -2,7 +2,9 @@
 //!
 //! `Engine` documents the methods. It adds the type of the document.
 
+mod catch_up;
 mod clones;
+mod first_rights;
 mod freeze;
 mod guests;
 mod input;
@@ -236,6 +238,7 @@ impl Machine {
         self.exchange.changed(&self.config, now.mono, &mut self.rng);
         self.report_at.get_or_insert(now.mono.saturating_add(self.config.ack_delay));
         self.rights.grown = true;
+        self.gain_rights(now);
         if self.state.pack() {
             self.share_vector();
             self.watch_limits();

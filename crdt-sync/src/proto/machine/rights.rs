@@ -66,7 +66,8 @@ impl Machine {
 
     /// Returns the feature flags for the hello.
     pub(super) fn features(&self) -> u64 {
-        TAKES_GROUPS | if self.moves_rights() { MOVES_RIGHTS } else { 0 }
+        let may_gain = CAN_BE_MEMBER && self.state.doc().gains_rights() && self.config.move_rights;
+        TAKES_GROUPS | if self.moves_rights() || may_gain { MOVES_RIGHTS } else { 0 }
     }
 
     /// Enables the exchange of rights if the peer's hello has the feature. A node needs a replica id to
@@ -75,16 +76,20 @@ impl Machine {
         if self.features() & theirs & MOVES_RIGHTS == 0 {
             return;
         }
-        self.ready_writer(now);
+        let takes_rights = self.takes_rights();
+        if takes_rights {
+            self.ready_writer(now);
+        }
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.share.agreed = true;
-            peer.waiting.writer = true;
+            peer.waiting.writer = takes_rights;
         }
     }
 
     /// Tells peers the replica id of this start, and whether the node is leaving.
     pub(super) fn announce(&mut self) {
-        let agreed = self.peers.values_mut().filter(|peer| peer.share.agreed);
+        let takes_rights = self.takes_rights();
+        let agreed = self.peers.values_mut().filter(|peer| peer.share.agreed && takes_rights);
         agreed.for_each(|peer| peer.waiting.writer = true);
     }
 
@@ -124,9 +129,11 @@ impl Machine {
     /// the rights of earlier starts. The store lists both before they are used. Returns `None` if the
     /// document has no rights.
     pub(crate) fn starting_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
+        self.rights.lists_later = !self.state.doc().has_rights() && self.state.doc().gains_rights();
         if !self.state.doc().has_rights() {
             return None;
         }
+        self.gain_rights(now);
         self.ready_writer(now);
         let mut transfer_id = [0; 16];
         self.rng.fill_bytes(&mut transfer_id);
@@ -221,9 +228,10 @@ impl Machine {
     }
 
     /// Holds back the last update, which moved rights, until the store has it.
-    fn await_durable(&mut self) {
+    pub(super) fn await_durable(&mut self) {
         let end = self.state.log().end();
-        let may_return = self.rights.inherited.is_some() || !self.rights.retirements.is_empty();
+        let may_return =
+            self.rights.inherited.is_some() || self.rights.lists_later || !self.rights.retirements.is_empty();
         if let Some(disk) = self.disk.as_mut().filter(|_| may_return) {
             disk.await_durable(end);
         }

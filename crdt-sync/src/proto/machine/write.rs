@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use crdt_core::codec::Wire;
-use crdt_core::{Dot, Observed, ReplicaId};
+use crdt_core::{Delta, Dot, Observed, ReplicaId};
 use rand::Rng;
 
 use super::Machine;
@@ -47,6 +47,13 @@ impl<T: Wire> Machine<Typed<T>> {
         Ok(Written::new(value, self.any().token(), update))
     }
 
+    pub(crate) fn initialize(&mut self, now: Now, content: Delta<T>) -> Result<Written<()>, UpdateError> {
+        self.any_mut().begin_write(now)?;
+        self.state.writing().0.stage_initial(content);
+        let update = self.any_mut().finish_edit(Vec::new(), false, now)?;
+        Ok(Written::new((), self.any().token(), update))
+    }
+
     /// Makes a write. It is compiled once per document type, not for each closure. `edit` is called once and
     /// returns whether it succeeded.
     fn write(
@@ -81,6 +88,7 @@ impl Machine {
     pub(crate) fn resume(&mut self, parked: ParkedWriter) -> bool {
         let resumes = self.state.resume(parked.writer);
         if resumes {
+            self.rights.lists_later = parked.inherited.is_none() && self.state.doc().gains_rights();
             self.rights.inherited = parked.inherited;
         }
         resumes
@@ -131,6 +139,9 @@ impl Machine {
             self.note_size(self.state.log().last_size());
             self.tell(Event::Applied { update, from: None });
             self.grown(now);
+            if self.needs_listing() {
+                self.await_durable();
+            }
         }
         self.drew(drawn, now);
         written

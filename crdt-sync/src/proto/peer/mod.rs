@@ -376,22 +376,25 @@ impl Peer {
     /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
     ///
     /// If the peer may get an update from another node, it waits for a moment. Later updates can then go
-    /// first.
+    /// first, unless the document needs the order of the log.
     pub(super) fn next<'a>(&mut self, log: &'a Log, now: Duration) -> Next<'a> {
         let first = if self.gap { None } else { self.skip_known(log) };
         if self.gap {
             return Next::NeedsTransfer;
         }
-        if let Some((place, first)) = first.filter(|(place, first)| self.is_due(place.start, first, now)) {
-            return Next::Send(place, first);
-        }
+        let waiting = match first {
+            Some((place, first)) if self.is_due(place.start, &first, now) => return Next::Send(place, first),
+            // No other node has an own update that waits for the store, so none depends on it.
+            first => first.filter(|(_, first)| self.relay.keeps_order && !first.own),
+        };
         self.relay.ahead = self.relay.ahead.max(self.cursor);
         while let Some((update, end)) = log.get(self.relay.ahead) {
             if self.takes_update(&update)
                 && self.is_due(self.relay.ahead, &update, now)
                 && !update.is_in(self.holdings.known())
             {
-                return Next::Send(self.relay.ahead..end, update);
+                let (place, update) = waiting.unwrap_or((self.relay.ahead..end, update));
+                return Next::Send(place, update);
             }
             self.relay.ahead = end;
         }

@@ -31,6 +31,8 @@ use crate::proto::log::{Position, Update};
 pub(in crate::proto) struct Relay {
     /// Whether this node is linked to all members. The peer then probably is, too.
     pub(in crate::proto) in_mesh: bool,
+    /// Whether an update that is due takes the waiting ones before it along.
+    pub(in crate::proto) keeps_order: bool,
     /// The writers whose updates the peer gets from another source.
     pruned: BTreeSet<ReplicaId>,
     /// The writers whose updates the peer got from this node without reporting a duplicate. The value is the
@@ -87,6 +89,7 @@ impl Relay {
     pub(in crate::proto) fn new(now: Duration, config: &Config) -> Self {
         Self {
             in_mesh: false,
+            keeps_order: false,
             pruned: BTreeSet::new(),
             given: BTreeMap::new(),
             hold: config.relay_delay,

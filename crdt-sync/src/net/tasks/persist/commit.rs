@@ -10,14 +10,17 @@ use crate::net::hub::Hub;
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
 use crate::proto::{Backoff, Batch, Machine};
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, inherit};
 
 /// The pauses between attempts to write to a failing store.
 pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
 /// Returns the next batch of a document, and its state hash if the store then has everything, or 0. Releases the engine's
 /// lock between two pieces of a state.
-pub(super) async fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
+pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Option<(Batch, u64)> {
+    if document.read(Machine::needs_listing) {
+        list_start(hub, document).await;
+    }
     let is_roster_only = document.is_root() && !hub.has_root;
     let hash =
         |engine: &mut Machine| if document.is_root() { 0 } else { engine.hash_in_flight().unwrap_or(0) };
@@ -33,6 +36,17 @@ pub(super) async fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u
         tokio::task::coop::consume_budget().await;
     }
     Some((batch, state))
+}
+
+/// Lists this start in the store, for a document that has got its first rights.
+async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) {
+    let (here, loaded) = (hub.clone(), document.clone());
+    let list = move |store: &mut dyn Store| {
+        loaded.input(&here, |engine, now| inherit(engine, store, (&loaded.name, loaded.is_struct), now))
+    };
+    if let Some(Err(error)) = hub.store_of(&document.name).with(list).await {
+        tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
+    }
 }
 
 /// Runs a commit for documents of one store, and tells their engines the result.
