@@ -7,6 +7,13 @@ export class Document extends Replica {
   #version;
   /** The operations of the current `change`. */
   #operations;
+  /** The declared kinds as JSON. */
+  #kinds;
+
+  constructor(Core, url, options) {
+    super(Core, url, options);
+    this.#kinds = JSON.stringify(options?.kinds);
+  }
 
   /** The whole document as plain JSON. It is `undefined` if the document is empty. Do not change the result. */
   get value() {
@@ -20,6 +27,11 @@ export class Document extends Replica {
   get(path) {
     const json = this.core.value(path);
     return json === undefined ? undefined : JSON.parse(json);
+  }
+
+  /** Returns the values at or below a path that lost against concurrent changes. */
+  conflicts(path = "") {
+    return JSON.parse(this.core.conflicts(path));
   }
 
   /** Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes. */
@@ -69,7 +81,7 @@ export class Document extends Replica {
     try {
       const result = edit(this);
       const operations = JSON.stringify(this.#operations);
-      this.edit((core) => core.run(operations));
+      this.edit((core) => core.runWithKinds(operations, this.#kinds));
       return result;
     } finally {
       this.#operations = undefined;
@@ -86,6 +98,10 @@ const plain = (value) => (value === undefined ? null : value);
 
 /** Connects a text field to a text of the document. Returns a function that ends this. */
 export function bindText(document, path, field) {
+  // The field would show nothing for a plain string.
+  if (document.status.access !== "read" && document.get(path) && !document.core.text(path).value()) {
+    document.splice(path, 0, 0);
+  }
   let shown = document.core.text(path);
   let isComposing = false;
   field.value = shown.value();

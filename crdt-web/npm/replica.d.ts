@@ -12,6 +12,8 @@ export interface Options {
   storage?: boolean;
   /** The name of the cluster. With it, a document can be created while the server is unreachable. */
   cluster?: string;
+  /** The header `crdt-session` of an HTTP answer. `open` then waits until the page shows that state, also with a local copy. */
+  after?: string;
   /** The WebAssembly module, if it is not next to the package. */
   module?: string | URL | Response | BufferSource | WebAssembly.Module;
   /** The class for connections, if the global one is missing or unsuitable. */

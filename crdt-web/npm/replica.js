@@ -57,12 +57,15 @@ export class Replica {
   /** The mark of the present link, until its first message. */
   #offered;
   #settle;
+  /** The session token that the server must reach, until this page has the state of the server. */
+  #after;
 
   constructor(Core, url, options) {
     this.#Core = Core;
     this.#urls = [url].flat().map(String);
     this.#name = storageName(url);
     this.#options = options;
+    this.#after = options.after;
     this.opened = new Promise((resolve, reject) => (this.#settle = { resolve, reject }));
     this.#start().catch((error) => this.#fail(error));
   }
@@ -126,9 +129,12 @@ export class Replica {
     if (cluster || this.#options.cluster) {
       this.#open(cluster ? new TextDecoder().decode(cluster[1]) : this.#options.cluster);
       // The page can show the local copy at once.
-      this.#settle.resolve();
+      if (!this.#after) {
+        this.#settle.resolve();
+      }
     }
     if (this.#storage?.notes.isDeleted) {
+      this.#settle.resolve();
       this.#tell("deleted");
       return;
     }
@@ -166,7 +172,8 @@ export class Replica {
     }
     this.#tell("connecting");
     const WebSocket = this.#options.WebSocket ?? globalThis.WebSocket;
-    const socket = (this.#socket = new WebSocket(this.#urls[0]));
+    const after = this.#after ? `${this.#urls[0].includes("?") ? "&" : "?"}after=${encodeURIComponent(this.#after)}` : "";
+    const socket = (this.#socket = new WebSocket(this.#urls[0] + after));
     socket.binaryType = "arraybuffer";
     socket.onclose = ({ code, reason }) => this.#closed(socket, code, reason);
     socket.onerror = () => {};
@@ -203,6 +210,7 @@ export class Replica {
     }
     this.#flush();
     if (this.#core.isCurrent()) {
+      this.#after = undefined;
       this.#settle.resolve();
     }
   }

@@ -121,6 +121,16 @@ impl<T: Wire> Client<T> {
         Ok(written.value)
     }
 
+    /// Writes [initial content](crdt_core::Delta::initial) if the document never had an entry.
+    ///
+    /// # Errors
+    /// As [`update`](Client::update).
+    pub fn initialize(&mut self, now: Now, content: crdt_core::Delta<T>) -> Result<(), UpdateError> {
+        let now = self.time(now);
+        self.written = self.engine.initialize(now, content)?.token;
+        Ok(())
+    }
+
     /// Reports that a link to the node with this name is open. An earlier link ends.
     pub fn connected(&mut self, node: &str, now: Now) {
         self.disconnected(now);

@@ -1,7 +1,7 @@
 //! The document type of the npm package: JSON whose shape is chosen at run time.
 
-use crdt_core::json::{Number, Value};
-use crdt_core::{Json, JsonEditor, Text};
+use crdt_core::json::{Kind, Kinds, Number, Value};
+use crdt_core::{Delta, Json, JsonEditor, Text};
 use crdt_sync::proto::TryUpdateError;
 use wasm_bindgen::prelude::*;
 
@@ -15,9 +15,28 @@ impl JsonReplica {
     /// Returns the value at a JSON Pointer as JSON. Returns `undefined` if there is no value.
     #[must_use]
     pub fn value(&self, pointer: &str) -> Option<String> {
-        let place = self.page.0.doc().pointer(pointer)?;
-        place.kind()?;
-        serde_json::to_string(place).ok()
+        let doc = self.page.0.doc();
+        match doc.pointer(pointer) {
+            Some(place) => serde_json::to_string(place.kind().and(Some(place))?).ok(),
+            None => serde_json::to_string(&doc.value_at(pointer)?).ok(),
+        }
+    }
+
+    /// Returns the values at or below a JSON Pointer that lost against concurrent changes, as a JSON array.
+    #[must_use]
+    pub fn conflicts(&self, pointer: &str) -> Option<String> {
+        serde_json::to_string(&self.page.0.doc().conflicts_at(pointer)).ok()
+    }
+
+    /// Writes initial content if the document never had an entry. Both arguments are JSON.
+    ///
+    /// # Errors
+    /// If the content exceeds a limit or does not fit the kinds. Nothing was written.
+    pub fn initialize(&mut self, value: &str, kinds: Option<String>) -> Result<(), JsError> {
+        let (value, kinds): (Value, _) = (serde_json::from_str(value)?, parse_kinds(kinds)?);
+        let content =
+            Delta::<Json>::initial(|doc| Ok::<_, JsError>(doc.with_kinds(&kinds).set(value.clone())?))?;
+        Ok(self.page.0.initialize(crate::now(), content)?)
     }
 
     /// Returns the concurrent values at a JSON Pointer that do not show, as a JSON array.
@@ -32,11 +51,24 @@ impl JsonReplica {
     /// # Errors
     /// If an operation is invalid or does not fit the document. Nothing was written.
     pub fn run(&mut self, operations: &str) -> Result<(), JsError> {
-        let operations: Vec<Vec<Value>> = serde_json::from_str(operations)?;
-        let edit = |doc: JsonEditor<'_>| operations.iter().try_for_each(|operation| run(doc, operation));
+        self.run_with_kinds(operations, None)
+    }
+
+    /// Works like [`run`](Self::run), with the declared kinds as JSON.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run). If the kinds are not valid.
+    #[wasm_bindgen(js_name = runWithKinds)]
+    pub fn run_with_kinds(&mut self, operations: &str, kinds: Option<String>) -> Result<(), JsError> {
+        let (operations, kinds): (Vec<Vec<Value>>, _) =
+            (serde_json::from_str(operations)?, parse_kinds(kinds)?);
+        let edit = |doc: JsonEditor<'_>| {
+            let doc = doc.with_kinds(&kinds);
+            operations.iter().try_for_each(|operation| run(doc, operation))
+        };
         match self.page.0.try_update(crate::now(), edit) {
             Ok(()) => Ok(()),
-            Err(TryUpdateError::Closure(error)) => Err(JsError::new(&error)),
+            Err(TryUpdateError::Closure(error)) => Err(JsError::new(&error.0)),
             Err(error) => Err(JsError::new(&error.to_string())),
         }
     }
@@ -48,13 +80,34 @@ impl JsonReplica {
     }
 }
 
+/// A page holds no rights (I36), so units that it added could never be sold.
+const STOCK: &str = "a page can only read stock; create and change it over HTTP";
+
+/// The reason why an operation has failed.
+struct Refusal(String);
+
+impl From<crdt_core::json::Error> for Refusal {
+    fn from(error: crdt_core::json::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+fn parse_kinds(kinds: Option<String>) -> Result<Kinds, JsError> {
+    let kinds: Kinds = kinds.map_or(Ok(Kinds::default()), |kinds| serde_json::from_str(&kinds))?;
+    if kinds.contains(Kind::Stock) { Err(JsError::new(STOCK)) } else { Ok(kinds) }
+}
+
 /// Runs one operation.
-fn run(doc: JsonEditor<'_>, operation: &[Value]) -> Result<(), String> {
+fn run(doc: JsonEditor<'_>, operation: &[Value]) -> Result<(), Refusal> {
     let [Value::String(name), Value::String(pointer), arguments @ ..] = operation else {
-        return Err("an operation begins with its name and a path".to_owned());
+        return Err(Refusal("an operation begins with its name and a path".to_owned()));
     };
-    let done = match (name.as_str(), arguments) {
-        ("set", [value]) => doc.at(pointer).and_then(|place| place.set(value.clone())),
+    doc.edit_at(pointer, |doc, pointer| run_at(doc, pointer, name, arguments).map_err(Refusal))
+}
+
+fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -> Result<(), String> {
+    let done = match (name, arguments) {
+        ("set", [value]) => doc.set_at(pointer, value.clone()),
         ("merge", [patch]) => doc.at(pointer).and_then(|place| place.merge_patch(patch)),
         ("remove", []) => doc.remove_at(pointer),
         ("push", [value]) => {
@@ -70,7 +123,10 @@ fn run(doc: JsonEditor<'_>, operation: &[Value]) -> Result<(), String> {
         }
         ("add", [amount]) => {
             let amount = integer(amount).ok_or("a counter takes whole numbers")?;
-            doc.at(pointer).and_then(|counter| counter.add(amount))
+            match doc.at(pointer) {
+                Ok(stock) if stock.kind() == Some(Kind::Stock) => return Err(STOCK.to_owned()),
+                counter => counter.and_then(|counter| counter.add(amount)),
+            }
         }
         ("text", [at, removed, inserted]) => return splice(doc, pointer, (at, removed), inserted),
         _ => return Err(format!("there is no operation {name:?} with {} arguments", arguments.len())),
