@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::change::Change;
+use super::conditions::digest;
 use super::media::{self, JSON_PATCH, invalid};
 use super::{Problem, heavy, numbers};
 
@@ -19,7 +20,11 @@ impl Change {
     /// Reads the JSON body of the request.
     pub(super) async fn body<T: DeserializeOwned>(&mut self, request: Request<Body>) -> Result<T, Problem> {
         let most = self.call.app.limits.request_bytes;
+        let method = request.method().clone();
         let bytes = decoded(request, most).await?;
+        if self.key.is_some() {
+            self.request = [digest(method.as_str().as_bytes()), digest(&bytes)].concat();
+        }
         self.is_heavy = bytes.len() > heavy::BYTES;
         let parse =
             || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::copied_bytes(&bytes));

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, Query};
-use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
 use serde::Deserialize;
 
 use super::deletion::Expires;
+use super::session::After;
 use super::{App, Caller, Commit, Problem};
 
 /// The document that a request names, the user, and the parameters.
@@ -17,6 +18,8 @@ pub(super) struct Call {
     /// The name of the document.
     pub(super) name: String,
     pub(super) parameters: Parameters,
+    /// The states that the host must have before it answers.
+    pub(super) after: Vec<After>,
 }
 
 /// The parameters of a request.
@@ -33,6 +36,10 @@ pub(super) struct Parameters {
     pub(super) expires: Option<Expires>,
     /// Whether an event stream sends changes instead of whole values.
     pub(super) changes: bool,
+    /// Whether a read returns the values that lost, instead of the value.
+    pub(super) conflicts: bool,
+    /// Whether a value is written only into a document that never had one.
+    pub(super) initial: bool,
     /// See [`Caller`].
     #[serde(rename = "token")]
     _token: Option<String>,
@@ -51,6 +58,15 @@ impl FromRequestParts<Arc<App>> for Call {
         if parameters.expires.is_some() && parts.method.is_safe() {
             return Err(invalid("only a change can have the parameter `expires`".to_owned()));
         }
-        Ok(Self { app: app.clone(), caller, name, parameters })
+        if parameters.conflicts && !(parts.method.is_safe() && parts.uri.path().starts_with("/documents/")) {
+            return Err(invalid("only a read of a document can have the parameter `conflicts`".to_owned()));
+        }
+        if parameters.initial && (parts.method != Method::PUT || !parameters.at.is_empty()) {
+            return Err(invalid(
+                "only a PUT of a whole document can have the parameter `initial`".to_owned(),
+            ));
+        }
+        let after = After::from_headers(&parts.headers, &name)?;
+        Ok(Self { app: app.clone(), caller, name, parameters, after })
     }
 }

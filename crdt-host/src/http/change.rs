@@ -4,24 +4,29 @@ pub(super) mod acknowledgement;
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
-use crdt_core::{Json, JsonEditor, Observed};
+use crdt_core::json::{Kind, Kinds, Value};
+use crdt_core::{Delta, Json, JsonEditor, Observed};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
-use crdt_sync::{NodeError, TryError};
+use crdt_sync::{Node, NodeError, TryError, Written};
 use serde_json::json;
+use tokio::time::{Instant, timeout};
 
 use self::acknowledgement::{Awaited, acknowledge};
 use super::call::Call;
+use super::conditions::{self, Conditions, Digest};
 use super::problem::json_response;
-use super::{App, Problem, deletion, heavy};
+use super::seen::{self, Dependence, Read, Seen};
+use super::{Problem, deletion, heavy, session};
 use crate::access::Right;
 use crate::documents::check_name;
 
-/// The header with the state that a client has read. A change can return it.
-pub(super) const SEEN: &str = "crdt-seen";
-/// The largest value of this header. It grows with the number of processes that ever wrote.
-pub(super) const MAX_SEEN_BYTES: usize = 4 << 10;
+const KINDS: &str = "crdt-kinds";
+const KEY: &str = "idempotency-key";
+const MAX_KEY_BYTES: usize = 255;
+/// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
+const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
 
 /// Edits a document at a JSON Pointer.
 type Edit<'a> = &'a (dyn Fn(JsonEditor<'_>, &str) -> Result<(), Problem> + Sync);
@@ -29,71 +34,244 @@ type Edit<'a> = &'a (dyn Fn(JsonEditor<'_>, &str) -> Result<(), Problem> + Sync)
 /// A change that the user may make.
 pub(super) struct Change {
     pub(super) call: Call,
+    pub(super) conditions: Conditions,
     /// The state that the client has read. The change replaces and removes nothing newer.
-    seen: Option<Observed>,
+    pub(super) seen: Option<Seen>,
+    pub(super) dependence: Dependence,
+    kinds: Kinds,
+    /// The user and the `Idempotency-Key`.
+    pub(super) key: Option<Vec<u8>>,
+    /// For a request with a key, hashes of its method and its body. They are empty for DELETE.
+    pub(super) request: Vec<u8>,
     /// Whether the body is large.
     pub(super) is_heavy: bool,
+}
+
+/// The result of an edit.
+struct Outcome {
+    is_repeated: bool,
+    /// The hash of the new value, for a request with a condition.
+    digest: Option<Digest>,
 }
 
 impl Change {
     pub(super) fn new(call: Call, headers: &HeaderMap) -> Result<Self, Problem> {
         call.caller.check(&call.name, Right::Write)?;
-        let seen = match headers.get(SEEN) {
-            None => None,
-            Some(seen) if seen.len() <= MAX_SEEN_BYTES => Some(serde_json::from_slice(seen.as_bytes())),
-            Some(_) => Some(Err(serde::de::Error::custom("too long"))),
-        };
-        let seen = seen.transpose().map_err(|_| {
-            let text = format!("the header {SEEN} must be the one of an earlier answer");
-            Problem::new(StatusCode::BAD_REQUEST, text)
-        })?;
-        Ok(Self { call, seen, is_heavy: false })
+        check_name(&call.name)?;
+        let invalid = |text: String| Problem::new(StatusCode::BAD_REQUEST, text);
+        if let Some(name) =
+            [KINDS, KEY, seen::SEEN].into_iter().find(|name| headers.get_all(*name).iter().count() > 1)
+        {
+            return Err(invalid(format!("a request can have the header {name} only once")));
+        }
+        let kinds =
+            headers.get(KINDS).map(|kinds| serde_json::from_slice::<Kinds>(kinds.as_bytes())).transpose();
+        let kinds = kinds
+            .map_err(|error| invalid(format!("the header {KINDS} is not valid: {error}")))?
+            .unwrap_or_default();
+        if (kinds.contains(Kind::Value) || kinds.contains(Kind::Stock))
+            && call.app.documents.host().check_deletion().is_err()
+        {
+            let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
+            return Err(Problem::new(StatusCode::CONFLICT, text));
+        }
+        let key = headers.get(KEY).map(HeaderValue::as_bytes);
+        if key.is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
+            return Err(invalid(format!("the header {KEY} needs 1 to {MAX_KEY_BYTES} bytes")));
+        }
+        Ok(Self {
+            conditions: Conditions::from_headers(headers)?,
+            seen: Seen::from_headers(headers, &call.name)?,
+            dependence: Dependence::Everything,
+            kinds,
+            key: key.map(|key| [call.caller.0.name.as_bytes(), b"\n", key].concat()),
+            request: Vec::new(),
+            is_heavy: false,
+            call,
+        })
+    }
+
+    /// Waits until the host has the state that the client knows.
+    pub(super) async fn wait(&self) -> Result<(), Problem> {
+        session::wait_for_request(&self.call).await?;
+        match &self.seen {
+            Some(Seen::Read(read)) => read.session.wait(&self.call.app, &self.call.name).await,
+            _ => Ok(()),
+        }
     }
 
     /// Runs `edit` with the document and the JSON Pointer of the request.
     pub(super) async fn write(self, edit: Edit<'_>) -> Result<Response, Problem> {
-        let Call { app, name, parameters, .. } = &self.call;
-        check_name(name)?;
-        deletion::check_expiry(&self.call)?;
-        let node = if self.is_heavy {
-            // A trial would take as long as the change.
-            app.documents.open_draft(name).await?
-        } else if app.documents.host().contains(name) || changes_empty_document(app, edit, &parameters.at)? {
-            app.documents.open(name).await?
-        } else {
-            return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
-        };
-        let edit_at = |json: JsonEditor<'_>| edit(json, &parameters.at);
-        // A small request can remove or compare much.
-        let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
-        let written = heavy::run(is_heavy, || match &self.seen {
-            Some(seen) => node.try_update_observed(seen, edit_at),
-            None => node.try_update(edit_at),
-        });
-        if matches!(written, Err(TryError::Node(NodeError::Deleted))) {
-            // The change goes to the next document of the name.
-            return Box::pin(self.write(edit)).await;
-        }
-        let token = written?.token;
-        let has_expiry = deletion::set_expiry(&self.call).await?;
-        Ok(acknowledge(&self.call, Awaited { update: Some((&node, &token)), has_tombstone: has_expiry })
-            .await)
+        self.wait().await?;
+        Ok(session::attach(&self.call, self.apply(edit).await).await)
     }
-}
 
-/// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
-/// or has no effect must not open it.
-fn changes_empty_document(app: &App, edit: Edit<'_>, at: &str) -> Result<bool, Problem> {
-    let failed = |error: String| {
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
-    };
-    // The time only gives timestamps their usual size.
-    let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
-    let engine = Engine::<Json>::new(app.options.config.clone(), [0; 32], now);
-    match engine.map_err(|error| failed(error.to_string()))?.try_update(now, |json| edit(json, at)) {
-        Ok(written) => Ok(written.update.is_some()),
-        Err(TryUpdateError::Closure(problem)) => Err(problem),
-        Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
-        Err(error) => Err(failed(format!("{error:?}"))),
+    /// Writes a value if the document never had one.
+    pub(super) async fn initialize(self, value: &Value) -> Result<Response, Problem> {
+        let Call { app, name, .. } = &self.call;
+        if !self.conditions.is_empty() || self.seen.is_some() {
+            let text =
+                "initial content has its own condition; leave out If-Match, If-None-Match and crdt-seen";
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+        }
+        deletion::check_expiry(&self.call)?;
+        let write = |json: JsonEditor<'_>| Ok::<_, Problem>(json.with_kinds(&self.kinds).set(value.clone())?);
+        let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write))?;
+        self.wait().await?;
+        let (node, written) = loop {
+            let node = app.documents.open_draft(name).await?;
+            match heavy::run(self.is_heavy, || node.initialize(content.clone())) {
+                Err(NodeError::Deleted) => {}
+                written => break (node, written?),
+            }
+        };
+        let is_created = written.update.is_some();
+        let has_tombstone = is_created && deletion::set_expiry(&self.call).await?;
+        let awaited = Awaited { update: Some((&node, &written.token)), has_tombstone };
+        let answer = acknowledge(&self.call, awaited, json!({ "created": is_created })).await;
+        Ok(session::attach(&self.call, Ok(answer)).await)
+    }
+
+    /// Makes the change, when the host has the state that the client knows.
+    pub(super) async fn apply(&self, edit: Edit<'_>) -> Result<Response, Problem> {
+        let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
+        deletion::check_expiry(&self.call)?;
+        let (node, Written { value: outcome, token, .. }) = loop {
+            let node = if self.is_heavy {
+                // A trial would take as long as the change.
+                app.documents.open_draft(name).await?
+            } else if app.documents.host().contains(name) || self.changes_empty_document(edit)? {
+                app.documents.open(name).await?
+            } else {
+                return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
+            };
+            // A small request can remove or compare much.
+            let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
+            match heavy::run(is_heavy, || self.update(&node, edit)) {
+                // The change goes to the next document of the name.
+                Err(TryError::Node(NodeError::Deleted)) => {}
+                // The node asks its peers for rights.
+                Err(TryError::Closure(problem))
+                    if problem.status == StatusCode::SERVICE_UNAVAILABLE && Instant::now() < end =>
+                {
+                    let _ = timeout(RIGHTS.1, node.subscribe().changed()).await;
+                }
+                written => break (node, written?),
+            }
+        };
+        // A repeat must not move a deadline that a later request has set.
+        let keeps_deadline = outcome.is_repeated && app.documents.host().expires_at(name).is_some();
+        let has_tombstone = !keeps_deadline && deletion::set_expiry(&self.call).await?;
+        let notes = if outcome.is_repeated { json!({ "repeated": true }) } else { json!({}) };
+        let mut answer =
+            acknowledge(&self.call, Awaited { update: Some((&node, &token)), has_tombstone }, notes).await;
+        if let Some(Ok(etag)) = outcome.digest.map(|digest| conditions::etag(&digest).try_into()) {
+            answer.headers_mut().insert(header::ETAG, etag);
+        }
+        Ok(answer)
+    }
+
+    fn update(&self, node: &Node<Json>, edit: Edit<'_>) -> Result<Written<Outcome>, TryError<Problem>> {
+        let (at, plain) = (&self.call.parameters.at, |json: JsonEditor<'_>| self.edit(json, edit));
+        let read = match &self.seen {
+            None => return node.try_update(|json| self.guard(json, &plain)),
+            Some(Seen::Dots(observed)) => {
+                return node.try_update_observed(observed, |json| self.guard(json, &plain));
+            }
+            Some(Seen::Read(read)) => read,
+        };
+        let observed = node.read(|doc| read.observed(doc)).map_err(TryError::Node)?;
+        let first = node.try_update(|json| {
+            self.guard(json, &|json| self.edit_present(json, read, observed.as_ref(), edit))
+        });
+        let is_stale = matches!(&first, Err(TryError::Closure(problem)) if *problem == seen::refusal());
+        let Some(observed) = observed.filter(|_| is_stale) else { return first };
+        let as_read = |json: JsonEditor<'_>| {
+            let before = json.value();
+            if !read.is_intact(&before, at) {
+                return Err(seen::refusal());
+            }
+            self.edit(json, edit)?;
+            let is_safe =
+                seen::keeps_additions(Some(&before), Some(&seen::present(json)), Some(&json.value()));
+            if is_safe { Ok(()) } else { Err(seen::refusal()) }
+        };
+        // The editor does not see the whole new value, so the answer has no `ETag`.
+        node.try_update_observed(&observed, |json| {
+            Ok(Outcome { digest: None, ..self.guard(json, &as_read)? })
+        })
+    }
+
+    /// Edits the present document for a client that has read an earlier state. Refuses if the difference matters.
+    fn edit_present(
+        &self,
+        json: JsonEditor<'_>,
+        read: &Read,
+        observed: Option<&Observed>,
+        edit: Edit<'_>,
+    ) -> Result<(), Problem> {
+        if self.dependence == Dependence::Nothing || read.is_current(json.before(), &self.call.parameters.at)
+        {
+            return self.edit(json, edit);
+        }
+        self.edit(json, edit).map_err(|problem| match problem.status {
+            StatusCode::NOT_FOUND | StatusCode::CONFLICT if self.dependence == Dependence::Everything => {
+                seen::refusal()
+            }
+            _ => problem,
+        })?;
+        let (present, new) = (seen::present(json), json.value());
+        let observed = observed
+            .filter(|_| self.dependence == Dependence::Fields)
+            .map(|observed| json.observed_value(observed));
+        let is_safe = present == new
+            || observed.is_some() && seen::changes_only_read(observed.as_ref(), Some(&present), Some(&new));
+        if is_safe { Ok(()) } else { Err(seen::refusal()) }
+    }
+
+    /// Runs an edit, unless the request has run before or one of its conditions fails.
+    fn guard(
+        &self,
+        json: JsonEditor<'_>,
+        edit: &dyn Fn(JsonEditor<'_>) -> Result<(), Problem>,
+    ) -> Result<Outcome, Problem> {
+        let at = &self.call.parameters.at;
+        if let Some(key) = &self.key
+            && !json.once(key, &[&self.request, at.as_bytes()].concat())?
+        {
+            return Ok(Outcome { is_repeated: true, digest: None });
+        }
+        self.conditions.check(json.before(), at)?;
+        edit(json)?;
+        let value = (!self.conditions.is_empty() && json.kind().is_some()).then(|| json.value());
+        let digest =
+            value.and_then(|value| Some(conditions::digest(&conditions::json_of(value.pointer(at)?))));
+        Ok(Outcome { is_repeated: false, digest })
+    }
+
+    fn edit(&self, json: JsonEditor<'_>, edit: Edit<'_>) -> Result<(), Problem> {
+        json.with_kinds(&self.kinds).edit_at(&self.call.parameters.at, edit)
+    }
+
+    /// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
+    /// or has no effect must not open it.
+    fn changes_empty_document(&self, edit: Edit<'_>) -> Result<bool, Problem> {
+        self.conditions.check(None, "")?;
+        if matches!(self.seen, Some(Seen::Read(_))) {
+            return Err(seen::refusal());
+        }
+        let failed = |error: String| {
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
+        };
+        // The time only gives timestamps their usual size.
+        let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
+        let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
+        match engine.map_err(|error| failed(error.to_string()))?.try_update(now, |json| self.edit(json, edit))
+        {
+            Ok(written) => Ok(written.update.is_some()),
+            Err(TryUpdateError::Closure(problem)) => Err(problem),
+            Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
+            Err(error) => Err(failed(format!("{error:?}"))),
+        }
     }
 }

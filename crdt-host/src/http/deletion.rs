@@ -4,14 +4,17 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use crdt_core::Json;
 use crdt_sync::{DeleteError, OpenError};
 use serde::Deserialize;
+use serde_json::json;
 
-use super::Problem;
 use super::call::Call;
+use super::change::Change;
 use super::change::acknowledgement::{Awaited, acknowledge};
-use super::change::{Change, SEEN};
-use crate::documents::{Refused, check_name};
+use super::seen::{Dependence, Seen};
+use super::{Problem, session};
+use crate::documents::Refused;
 
 /// The value of the parameter `expires`. `None` is never.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -32,30 +35,48 @@ impl TryFrom<String> for Expires {
 
 /// Deletes a document, or removes a part of it.
 pub(super) async fn remove(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
-    let change = Change::new(call, &headers)?;
-    // With this header, values that the client has not read must stay.
-    let is_whole = change.call.parameters.at.is_empty() && !headers.contains_key(SEEN);
-    if is_whole && let Some(answer) = delete(&change.call).await? {
-        return Ok(answer);
-    }
-    change.write(&|json, at| Ok(json.remove_at(at)?)).await
+    let mut change = Change::new(call, &headers)?;
+    change.dependence = Dependence::Fields;
+    change.wait().await?;
+    let answer = match delete(&change).await.transpose() {
+        Some(answer) => answer,
+        None => change.apply(&|json, at| Ok(json.remove_at(at)?)).await,
+    };
+    Ok(session::attach(&change.call, answer).await)
 }
 
-/// Deletes a document on all hosts. Returns `None` if a member cannot do that yet, or if the name is unknown.
-async fn delete(call: &Call) -> Result<Option<Response>, Problem> {
-    check_name(&call.name)?;
+/// Deletes a document on all hosts. Returns `None` if the request only removes a value: it names a part, a member cannot
+/// delete yet, the name is unknown, or the document has values that the client has not read.
+async fn delete(change: &Change) -> Result<Option<Response>, Problem> {
+    let Change { call, conditions, seen, .. } = change;
+    if !call.parameters.at.is_empty() {
+        return Ok(None);
+    }
     if call.parameters.expires.is_some() {
         let text = "a deleted document cannot expire; leave out the parameter `expires`";
         return Err(Problem::new(StatusCode::BAD_REQUEST, text));
     }
     let host = call.app.documents.host();
-    match host.delete(&call.name).await {
+    let deleted = if conditions.is_empty() && seen.is_none() {
+        host.delete(&call.name).await
+    } else {
+        let Some(node) = call.app.documents.find(&call.name).await? else { return Ok(None) };
+        let is_read = |doc: &Json| {
+            seen.as_ref()
+                .is_none_or(|seen| matches!(seen, Seen::Read(read) if read.is_current(Some(doc), "")))
+        };
+        match node.delete_if(|doc| is_read(doc) && conditions.check(Some(doc), "").is_ok()).await {
+            Ok(false) => return Ok(None),
+            deleted => deleted,
+        }
+    };
+    match deleted {
         Err(DeleteError::OldMembers { .. }) => return Ok(None),
         // A repeated request waits for the first deletion.
         Ok(false) if !host.deletion_mark(&call.name).has_deletion() => return Ok(None),
         deleted => deleted?,
     };
-    Ok(Some(acknowledge(call, Awaited { update: None, has_tombstone: true }).await))
+    Ok(Some(acknowledge(call, Awaited { update: None, has_tombstone: true }, json!({})).await))
 }
 
 /// Refuses the parameter `expires` until all members can delete. Call it before the change.

@@ -1,46 +1,78 @@
 //! Documents: read, replace and operate.
 
 use axum::extract::Request;
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::Response;
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use crdt_core::json::Value;
 
 use super::call::Call;
-use super::change::{Change, MAX_SEEN_BYTES, SEEN};
+use super::change::Change;
+use super::conditions::{self, Conditions};
+use super::json_patch::check_pointer;
 use super::operation::{self, Operation};
-use super::problem::json_response;
-use super::{Problem, heavy};
+use super::problem::json_bytes;
+use super::session::{self, After};
+use super::{Problem, heavy, seen};
 use crate::access::Right;
 
-/// Returns a document or a part of it.
-pub(super) async fn read(call: Call) -> Result<Response, Problem> {
-    call.caller.check(&call.name, Right::Read)?;
-    let node = call.app.documents.find(&call.name).await?.ok_or_else(Problem::absent)?;
-    let (found, seen) = node.read(|doc| {
-        let found = doc.pointer(&call.parameters.at).filter(|json| json.kind().is_some());
-        let answer = || found.map(|json| json_response(StatusCode::OK, json));
-        let is_small = found.is_none_or(|json| json.size() == 0) || doc.live_len() < heavy::ENTRIES;
-        (heavy::run(!is_small, answer), doc.observe())
+/// Returns a document or a part of it, or the conflicts in it.
+pub(super) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
+    let Call { app, name, parameters, .. } = &call;
+    call.caller.check(name, Right::Read)?;
+    let (at, conditions) = (&parameters.at, Conditions::from_headers(&headers)?);
+    check_pointer(at)?;
+    session::wait_for_request(&call).await?;
+    let Some(node) = app.documents.find(name).await? else {
+        return Ok(session::attach(&call, Err(Problem::absent())).await);
+    };
+    let found = node.read(|doc| {
+        let is_small =
+            doc.live_len() < heavy::ENTRIES || doc.pointer(at).is_some_and(|json| json.size() == 0);
+        heavy::run(!is_small, || {
+            let body = match parameters.conflicts {
+                true => conditions::json_of(&doc.conflicts_at(at)),
+                false => conditions::json_at(doc, at)?,
+            };
+            Some((conditions::digest(&body), body, doc.observe_live()))
+        })
     })?;
-    let mut response = found.ok_or_else(Problem::absent)?;
-    let seen = serde_json::to_string(&seen).ok().filter(|seen| seen.len() <= MAX_SEEN_BYTES);
-    if let Some(Ok(seen)) = seen.map(HeaderValue::try_from) {
-        response.headers_mut().insert(SEEN, seen);
-    }
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(response)
+    let Some((digest, body, observed)) = found else {
+        return Ok(session::attach(&call, Err(Problem::absent())).await);
+    };
+    let token = After::now(app, name).await.encode(name);
+    let seen = match app.documents.host().check_deletion() {
+        _ if parameters.conflicts => None,
+        Ok(()) => Some(seen::encode(&token, at, &digest, &observed)),
+        // The next request can reach a host of version 0.1.1.
+        Err(_) => seen::encode_old(&observed),
+    };
+    let answer = conditions.is_known(Some(&digest)).map(|is_known| {
+        let answer = if is_known {
+            StatusCode::NOT_MODIFIED.into_response()
+        } else {
+            json_bytes(StatusCode::OK, body)
+        };
+        let headers =
+            [(header::ETAG, conditions::etag(&digest)), (header::CACHE_CONTROL, "no-store".to_owned())];
+        (headers, seen.map(|seen| [(HeaderName::from_static(seen::SEEN), seen)]), answer)
+    });
+    Ok(session::with_token(answer.into_response(), &token))
 }
 
 /// Makes a document or a part of it equal to a JSON value.
 pub(super) async fn replace(call: Call, request: Request) -> Result<Response, Problem> {
     let mut change = Change::new(call, request.headers())?;
     let value: Value = change.body(request).await?;
-    change.write(&|json, at| Ok(json.at(at)?.set(value.clone())?)).await
+    if change.call.parameters.initial {
+        return change.initialize(&value).await;
+    }
+    change.write(&|json, at| Ok(json.set_at(at, value.clone())?)).await
 }
 
 /// Performs operations, all or none.
 pub(super) async fn operate(call: Call, request: Request) -> Result<Response, Problem> {
     let mut change = Change::new(call, request.headers())?;
     let operations: Vec<Operation> = change.body(request).await?;
-    change.write(&|json, at| operation::perform(json.at(at)?, &operations)).await
+    change.dependence = operation::dependence(&operations, &change.call.parameters.at);
+    change.write(&|json, at| operation::perform(json.at(at)?, at, &operations)).await
 }

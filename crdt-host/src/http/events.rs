@@ -17,7 +17,7 @@ use super::call::Call;
 use super::feed::{Cursor, News};
 use super::followers::{Kind, Permit};
 use super::json_patch::check_pointer;
-use super::{App, Problem};
+use super::{App, Problem, session};
 use crate::access::Right;
 use crate::documents::check_name;
 
@@ -33,9 +33,10 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 /// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
 /// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has.
 pub(super) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
-    let Call { app, caller, name, parameters } = call;
-    caller.check(&name, Right::Read)?;
-    check_name(&name)?;
+    call.caller.check(&call.name, Right::Read)?;
+    check_name(&call.name)?;
+    session::wait_for_request(&call).await?;
+    let Call { app, caller, name, parameters, .. } = call;
     check_pointer(&parameters.at)?;
     let permit = app.followers.admit(&caller.0.name, Kind::Stream);
     let permit = permit.map_err(|text| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?;

@@ -256,7 +256,10 @@ impl Place {
     fn value(&mut self, doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {
         let is_heavy = doc.is_some_and(|doc| doc.live_len() > heavy::ENTRIES);
         let value = || {
-            let json = one_line(&doc.and_then(|doc| doc.pointer(at)));
+            let json = match doc.and_then(|doc| doc.pointer(at)) {
+                Some(json) => one_line(json),
+                None => one_line(&doc.and_then(|doc| doc.value_at(at))),
+            };
             let hash =
                 *digest(&SHA256, json.as_bytes()).as_ref().first_chunk().expect("SHA-256 has 32 bytes");
             (json.into(), u128::from_be_bytes(hash))

@@ -8,6 +8,7 @@ mod body;
 mod call;
 mod change;
 mod compression;
+mod conditions;
 mod connections;
 mod deletion;
 mod description;
@@ -29,6 +30,8 @@ mod patch;
 mod problem;
 mod rate;
 mod replica;
+mod seen;
+mod session;
 mod site;
 mod traffic;
 
@@ -290,7 +293,6 @@ pub fn router(app: Arc<App>) -> Router {
         .post(document::operate)
         .delete(deletion::remove);
     Router::new()
-        .route("/replicas/{*name}", get(replica::attach))
         .route("/ready", get(monitoring::ready))
         .route("/live", get(monitoring::live))
         .route("/status", get(monitoring::status))
@@ -306,6 +308,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/admin/heal", post(admin::heal))
         // Each layer applies to the routes above it.
         .route_layer(from_fn(description::without_parameters))
+        .route("/replicas/{*name}", get(replica::attach))
         .route("/documents", get(listing::list))
         .route("/documents/", any(description::no_name))
         .route("/documents/{*name}", document)

@@ -6,6 +6,7 @@ use crdt_core::json::Value;
 use serde::Deserialize;
 
 use super::Problem;
+use super::seen::Dependence;
 
 /// A change in one place. `at` is a JSON Pointer. Missing maps on the way are created.
 #[derive(Clone, Debug, Deserialize)]
@@ -30,27 +31,70 @@ pub(super) enum Operation {
         #[serde(default)]
         insert: String,
     },
+    /// Makes removed values stay removed in a document of version 0.1.1.
+    Upgrade { at: String },
 }
 
-/// Performs the operations in their order. An error names the operation.
-pub(super) fn perform(json: JsonEditor<'_>, operations: &[Operation]) -> Result<(), Problem> {
+/// Performs the operations in their order. An error names the operation. `base` is the pointer of `json`.
+pub(super) fn perform(json: JsonEditor<'_>, base: &str, operations: &[Operation]) -> Result<(), Problem> {
     for (number, operation) in (1..).zip(operations) {
-        operation.perform(json).map_err(|problem| {
+        let done = match operation {
+            Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
+                StatusCode::BAD_REQUEST,
+                "`upgrade` applies to a whole document, so `at` must be empty",
+            )),
+            _ => json.edit_at(operation.at(), |json, at| operation.perform(json, at)),
+        };
+        done.map_err(|problem| {
             Problem::new(problem.status, format!("nothing was written; operation {number}: {}", problem.text))
         })?;
     }
     Ok(())
 }
 
+/// Returns how much these operations below a pointer depend on an earlier read.
+pub(super) fn dependence(operations: &[Operation], base: &str) -> Dependence {
+    let has_index = |at: &str| at.split('/').any(|step| step.parse::<usize>().is_ok());
+    let of = |operation: &Operation| match operation {
+        Operation::Set { value: Value::Map(_) | Value::List(_), .. }
+        | Operation::Move { .. }
+        | Operation::Text { index: Some(_), .. } => Dependence::Everything,
+        // The check of fields refuses a change in a list. So a number in a pointer can be a key.
+        Operation::Set { .. } | Operation::Remove { .. } => Dependence::Fields,
+        Operation::Insert { at, .. } if !at.ends_with("/-") => Dependence::Everything,
+        _ if has_index(base) || has_index(operation.at()) => Dependence::Fields,
+        _ => Dependence::Nothing,
+    };
+    operations.iter().map(of).max().unwrap_or(Dependence::Nothing)
+}
+
 impl Operation {
-    fn perform(&self, json: JsonEditor<'_>) -> Result<(), Problem> {
+    /// Returns the pointer of the changed value. An insertion changes its list.
+    fn at(&self) -> &str {
+        if let Self::Insert { at, .. } = self {
+            return at.rsplit_once('/').map_or(at, |(list, _)| list);
+        }
+        let (Self::Set { at, .. }
+        | Self::Remove { at }
+        | Self::Add { at, .. }
+        | Self::Insert { at, .. }
+        | Self::Move { at, .. }
+        | Self::Text { at, .. }
+        | Self::Upgrade { at }) = self;
+        at
+    }
+
+    /// Performs the operation at a pointer that leads to its place.
+    fn perform(&self, json: JsonEditor<'_>, at: &str) -> Result<(), Problem> {
         match self {
-            Self::Set { at, value } => json.at(at)?.set(value.clone())?,
-            Self::Remove { at } => json.remove_at(at)?,
-            Self::Add { at, amount } => json.at(at)?.add(*amount)?,
-            Self::Insert { at, value } => insert(json, at)?.set(value.clone())?,
-            Self::Move { at, from, to } => json.at(at)?.move_item(*from, *to)?,
-            Self::Text { at, index, remove, insert } => {
+            Self::Set { value, .. } => json.set_at(at, value.clone())?,
+            Self::Remove { .. } => json.remove_at(at)?,
+            Self::Add { amount, .. } => json.at(at)?.add(*amount)?,
+            Self::Insert { at: item, value } => insert(json.at(at)?, item)?.set(value.clone())?,
+            Self::Move { from, to, .. } => json.at(at)?.move_item(*from, *to)?,
+            Self::Upgrade { .. } if json.kind().is_some() => json.hide_fragments(),
+            Self::Upgrade { .. } => return Err(Problem::absent()),
+            Self::Text { index, remove, insert, .. } => {
                 let text = json.at(at)?.text()?;
                 let len = text.len();
                 let start = index.unwrap_or(len);
@@ -67,10 +111,13 @@ impl Operation {
 }
 
 /// Inserts a list item and returns its editor.
-fn insert<'a>(json: JsonEditor<'a>, at: &str) -> Result<JsonEditor<'a>, Problem> {
-    let (list, index) = at.rsplit_once('/').unwrap_or((at, ""));
-    let list = json.at(list)?;
-    let index = if index == "-" { Ok(list.size()) } else { index.parse() };
+fn insert<'a>(list: JsonEditor<'a>, at: &str) -> Result<JsonEditor<'a>, Problem> {
+    let index = at.rsplit_once('/').map_or("", |(_, index)| index);
+    let index = match index {
+        "-" => Ok(list.size()),
+        _ if index.contains('=') => Ok(list.index(&index.replace("~1", "/").replace("~0", "~"))?),
+        _ => index.parse(),
+    };
     let text = "an insertion takes the index of a list item, such as `/cards/0`, or `/cards/-` for the end";
     let index = index.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, text))?;
     Ok(list.insert(index)?)

@@ -11,6 +11,7 @@ use super::call::Call;
 use super::change::Change;
 use super::json_patch::JsonPatch;
 use super::media::{self, JSON_PATCH, MERGE_PATCH};
+use super::seen::Dependence;
 
 /// Applies a JSON Patch or a JSON Merge Patch. The media type decides.
 pub(super) async fn patch(call: Call, request: Request) -> Result<Response, Problem> {
@@ -24,6 +25,7 @@ pub(super) async fn patch(call: Call, request: Request) -> Result<Response, Prob
         return change.write(&|json, at| patch.apply(json, at, most)).await;
     }
     refuse_operations(&patch)?;
+    change.dependence = Dependence::Fields;
     change
         .write(&|json, at| {
             let place = json.at(at)?;

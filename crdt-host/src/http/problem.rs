@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use crdt_core::codec::InitialError;
 use crdt_core::json;
 use crdt_sync::{NodeError, OpenError, TryError};
 use serde_json::json;
@@ -45,14 +46,16 @@ impl IntoResponse for Problem {
 /// Returns a JSON answer. A browser never interprets it as a page.
 pub(super) fn json_response(status: StatusCode, value: &impl serde::Serialize) -> Response {
     match serde_json::to_vec(value) {
-        Ok(mut body) => {
-            body.push(b'\n');
-            let headers =
-                [(header::CONTENT_TYPE, "application/json"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
-            (status, headers, body).into_response()
-        }
+        Ok(body) => json_bytes(status, body),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
+}
+
+/// Does the same for a value that is JSON already.
+pub(super) fn json_bytes(status: StatusCode, mut body: Vec<u8>) -> Response {
+    body.push(b'\n');
+    let headers = [(header::CONTENT_TYPE, "application/json"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    (status, headers, body).into_response()
 }
 
 impl From<Refused> for Problem {
@@ -70,11 +73,24 @@ impl From<json::Error> for Problem {
     fn from(error: json::Error) -> Self {
         let status = match error {
             json::Error::Absent { .. } => StatusCode::NOT_FOUND,
-            json::Error::Kind { .. } | json::Error::Index { .. } => StatusCode::CONFLICT,
+            json::Error::Kind { .. }
+            | json::Error::Index { .. }
+            | json::Error::Stock { .. }
+            | json::Error::SoldOut { .. } => StatusCode::CONFLICT,
+            json::Error::Declared { .. } | json::Error::OtherItem { .. } | json::Error::KeyReused => {
+                StatusCode::UNPROCESSABLE_ENTITY
+            }
+            json::Error::Rights { .. } => StatusCode::SERVICE_UNAVAILABLE,
             json::Error::Pointer => StatusCode::BAD_REQUEST,
             _ => StatusCode::PAYLOAD_TOO_LARGE,
         };
         Self::new(status, error.to_string())
+    }
+}
+
+impl From<InitialError> for Problem {
+    fn from(error: InitialError) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
     }
 }
 

@@ -125,9 +125,10 @@ fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
         (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE"),
         (
             header::ACCESS_CONTROL_ALLOW_HEADERS,
-            "authorization, content-encoding, content-type, crdt-seen, last-event-id",
+            "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, crdt-session, \
+             idempotency-key, if-match, if-none-match, last-event-id",
         ),
-        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "crdt-seen, link"),
+        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "crdt-seen, crdt-session, etag, link"),
         (header::ACCESS_CONTROL_MAX_AGE, "600"),
     ];
     for (name, text) in texts {

@@ -4,6 +4,7 @@
 mod access;
 mod backups;
 mod commands;
+mod conditions;
 mod documents;
 mod encodings;
 mod events;
@@ -12,6 +13,7 @@ mod http2;
 mod limits;
 mod monitoring;
 mod patches;
+mod regions;
 mod replicas;
 mod routes;
 mod sizes;
@@ -162,6 +164,14 @@ impl Host {
 
     fn ask(&self, line: &str, body: &str) -> (u16, Value) {
         self.ask_with(line, "", body)
+    }
+
+    /// Returns a header of the answer, as a line for the next request.
+    fn header(&self, line: &str, headers: &str, body: &str, (name, as_name): (&str, &str)) -> String {
+        let (head, body) = self.exchange(line, headers, body);
+        let value = head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+        assert!(value.is_some(), "{line}: no {name} in {head} {body}");
+        format!("{as_name}: {}\r\n", value.unwrap())
     }
 
     /// Changes a document, which must succeed.

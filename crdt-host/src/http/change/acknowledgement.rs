@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use crdt_core::Json;
 use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
-use serde_json::json;
+use serde_json::Value;
 
 use crate::http::Commit;
 use crate::http::call::Call;
@@ -50,9 +50,10 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
 
 /// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
 /// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
-pub(in crate::http) async fn acknowledge(call: &Call, change: Awaited<'_>) -> Response {
+/// `answer` is an object with further fields for the body.
+pub(in crate::http) async fn acknowledge(call: &Call, change: Awaited<'_>, mut answer: Value) -> Response {
     let (host, copies) = (call.app.documents.host(), call.parameters.copies);
-    let mut answer = json!({ "stored": false, "copies": copies });
+    (answer["stored"], answer["copies"]) = (false.into(), copies.into());
     let mut waiting = None;
     match call.parameters.commit.unwrap_or(call.app.options.commit) {
         Commit::Now => match change.durable(host).await {

@@ -1,0 +1,174 @@
+//! The header `crdt-seen`: a change affects nothing that its client has not read, or it is refused.
+
+use std::collections::BTreeMap;
+
+use axum::http::{HeaderMap, StatusCode};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use crdt_core::clock::CausalContext;
+use crdt_core::json::Value;
+use crdt_core::{Doc, Json, JsonEditor, Observed};
+
+use super::Problem;
+use super::conditions::{Digest, digest, json_at, json_of};
+use super::session::{After, number};
+
+pub(super) const SEEN: &str = "crdt-seen";
+/// The largest header in the form of version 0.1.1. It grows with the number of processes that ever wrote.
+const MAX_OLD_BYTES: usize = 4 << 10;
+/// The header lists the writers with live entries up to this number. So it has less than 512 characters.
+const MAX_WRITERS: usize = 20;
+
+/// The state that a client has read.
+pub(super) enum Seen {
+    /// The form of version 0.1.1: all dots, and nothing about the value.
+    Dots(Observed),
+    Read(Read),
+}
+
+pub(super) struct Read {
+    pub(super) session: After,
+    /// The length of the pointer that was read, and the beginning of its hash.
+    at: (usize, [u8; 4]),
+    value: Digest,
+    /// The beginning of each writer's id, and its last dot. Empty if there were too many.
+    writers: Vec<([u8; 5], u64)>,
+}
+
+/// How much a request depends on the value that its client has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Dependence {
+    /// It only adds to counters and appends.
+    Nothing,
+    /// It names each field that it changes, and uses no index.
+    Fields,
+    /// It can contain values that the client has only read, or indices.
+    Everything,
+}
+
+/// Returns the header for a read of the value at `at`.
+pub(super) fn encode(session: &str, at: &str, value: &Digest, observed: &Observed) -> String {
+    let mut bytes = [&(at.len() as u32).to_be_bytes()[..], &digest(at.as_bytes())[..4], value].concat();
+    let dots = observed.dots();
+    for (id, _) in dots.iter().filter(|_| dots.replicas() <= MAX_WRITERS) {
+        bytes.extend(id.as_bytes()[..5].iter().chain(&dots.max(id).to_be_bytes()[3..]));
+    }
+    format!("{session}.{}", BASE64.encode(bytes))
+}
+
+/// Returns the header that version 0.1.1 reads, unless it is too long.
+pub(super) fn encode_old(observed: &Observed) -> Option<String> {
+    serde_json::to_string(observed).ok().filter(|seen| seen.len() <= MAX_OLD_BYTES)
+}
+
+impl Seen {
+    pub(super) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
+        let Some(header) = headers.get(SEEN) else { return Ok(None) };
+        let header = header.to_str().ok().filter(|header| header.len() <= MAX_OLD_BYTES).unwrap_or_default();
+        let seen = Read::parse(header, name)
+            .map(Self::Read)
+            .or_else(|| serde_json::from_str(header).ok().map(Self::Dots));
+        let text = || format!("the header {SEEN} must be the one of an earlier answer about this document");
+        seen.map(Some).ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, text()))
+    }
+}
+
+impl Read {
+    fn parse(header: &str, name: &str) -> Option<Self> {
+        let (session, rest) = header.split_once('.')?;
+        let bytes = BASE64.decode(rest).ok()?;
+        let (len, rest) = bytes.split_first_chunk()?;
+        let (at, rest) = rest.split_first_chunk()?;
+        let (value, rest) = rest.split_first_chunk()?;
+        let (writers, []) = rest.as_chunks::<10>() else { return None };
+        let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, number(&bytes[5..])?));
+        Some(Self {
+            session: After::parse(session.as_bytes(), name).ok()?,
+            at: (u32::from_be_bytes(*len) as usize, *at),
+            value: *value,
+            writers: writers.iter().map(writer).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Returns the pointer that was read, if the place of the change is at or below it.
+    fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
+        let (scope, rest) = at.split_at_checked(self.at.0)?;
+        (digest(scope.as_bytes())[..4] == self.at.1 && (rest.is_empty() || rest.starts_with('/')))
+            .then_some(scope)
+    }
+
+    /// Returns the dots that the client has read, unless the header does not list them.
+    pub(super) fn observed(&self, doc: &Doc<Json>) -> Option<Observed> {
+        let (last, mut dots): (BTreeMap<_, _>, _) =
+            (self.writers.iter().copied().collect(), CausalContext::default());
+        for (id, _) in doc.observe_live().dots().iter() {
+            if let Some(last) = id.as_bytes().first_chunk().and_then(|start: &[u8; 5]| last.get(start)) {
+                dots.insert_range(id, 1, *last);
+            }
+        }
+        (!last.is_empty()).then(|| dots.into())
+    }
+
+    /// Returns whether the value that was read is still the present one.
+    pub(super) fn is_current(&self, doc: Option<&Json>, at: &str) -> bool {
+        let json = self.scope(at).and_then(|scope| json_at(doc?, scope));
+        json.is_some_and(|json| digest(&json) == self.value)
+    }
+
+    /// Returns whether the observed part of the document is all that was read. Others have then only added.
+    pub(super) fn is_intact(&self, observed: &Value, at: &str) -> bool {
+        let value = self.scope(at).and_then(|scope| observed.pointer(scope));
+        value.is_some_and(|value| digest(&json_of(value)) == self.value)
+    }
+}
+
+pub(super) fn present(json: JsonEditor<'_>) -> Value {
+    json.before().map(Json::value).unwrap_or_default()
+}
+
+pub(super) fn refusal() -> Problem {
+    let text = format!(
+        "nothing was written: the document has changed since the read of {SEEN}, and this request could undo that; \
+         read it again, or send only your changes with PATCH"
+    );
+    Problem::new(StatusCode::CONFLICT, text)
+}
+
+/// Returns whether a change from `read` to `new` leaves the additions of others that led from `read` to `present`.
+pub(super) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new: Option<&Value>) -> bool {
+    if read == present || read == new || present == new {
+        return true;
+    }
+    match (read, present, new) {
+        (None | Some(Value::Map(_)), Some(Value::Map(present)), Some(new @ Value::Map(_))) => {
+            present.iter().all(|(key, value)| {
+                keeps_additions(read.and_then(|read| read.get(key)), Some(value), new.get(key))
+            })
+        }
+        // Lists, texts and counters keep the changes of both.
+        (None | Some(Value::List(_)), Some(Value::List(_)), Some(Value::List(_)))
+        | (Some(Value::String(_)), Some(Value::String(_)), Some(Value::String(_))) => true,
+        (Some(Value::Number(_)), Some(Value::Number(_)), Some(Value::Number(new))) => {
+            new.as_integer().is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether a change from `present` to `new` replaces and removes only values that were read. `observed` is the part of
+/// `present` that was read.
+pub(super) fn changes_only_read(
+    observed: Option<&Value>,
+    present: Option<&Value>,
+    new: Option<&Value>,
+) -> bool {
+    match (present, new) {
+        _ if present == new => true,
+        (Some(Value::Map(present)), Some(Value::Map(new))) => present.keys().chain(new.keys()).all(|key| {
+            changes_only_read(observed.and_then(|observed| observed.get(key)), present.get(key), new.get(key))
+        }),
+        // Somebody may have removed this object since, or items of this list.
+        (None, Some(Value::Map(_))) | (Some(Value::List(_)), Some(_)) => false,
+        _ => observed == present,
+    }
+}

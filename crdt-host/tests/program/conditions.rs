@@ -1,0 +1,143 @@
+//! Requests that depend on an earlier one: conditions, `crdt-seen` and `Idempotency-Key`.
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, token};
+
+const READ: &str = "GET /documents/d";
+const PUT: &str = "PUT /documents/d";
+const PATCH: &str = "PATCH /documents/d";
+const POST: &str = "POST /documents/d";
+const DELETE: &str = "DELETE /documents/d";
+const ADD: &str = r#"[{"op": "add", "at": "/n", "amount": 5}]"#;
+
+#[test]
+fn a_condition_is_checked_with_the_write() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    assert_eq!(host.ask_with(PUT, "If-Match: *\r\n", "{}").0, 412);
+    assert_eq!(host.get("/documents"), json!([]));
+    let first = host.header(PUT, "If-None-Match: *\r\n", r#"{"n": 1, "m": 1}"#, ("etag", "If-Match"));
+    assert_eq!(first, host.header(READ, "", "", ("etag", "If-Match")));
+    assert_eq!(host.ask_with(PUT, "If-None-Match: *\r\n", "{}").0, 412);
+    assert_eq!(host.ask_with(READ, &first.replace("If-", "If-None-"), "").0, 304);
+    let part = host.header("GET /documents/d?at=/m", "", "", ("etag", "If-Match"));
+
+    let statuses: Vec<u16> = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..8).map(|_| scope.spawn(|| host.ask_with(POST, &first, ADD).0)).collect();
+        writers.into_iter().map(|writer| writer.join().unwrap()).collect()
+    });
+    assert_eq!(statuses.iter().filter(|status| **status == 200).count(), 1, "{statuses:?}");
+    assert_eq!([READ, DELETE].map(|line| host.ask_with(line, &first, "").0), [412, 412]);
+    assert_eq!(host.ask_with("PUT /documents/d?at=/m", &part.replace(": ", ": \"x\", W/"), "2").0, 200);
+    assert_eq!(host.get("/documents/d"), json!({ "n": 6, "m": 2 }));
+    assert_eq!(host.ask_with(PUT, "If-Match: no-quotes\r\n", "1").0, 400);
+    assert_eq!(host.ask_with(DELETE, &host.header(READ, "", "", ("etag", "If-Match")), "").0, 200);
+    assert_eq!(host.ask(READ, "").0, 404);
+}
+
+/// A client reads, another one changes the document, and the first one writes with `crdt-seen`.
+fn after_another(host: &Host, (line, body): (&str, &str), own: (&str, &str)) -> (u16, Value) {
+    host.change(DELETE, "");
+    host.change(PUT, r#"{"title": "old", "card": {"no": 1}, "list": ["a", "b"]}"#);
+    host.change(POST, ADD);
+    let seen = host.header(READ, "", "", ("crdt-seen", "crdt-seen"));
+    host.change(line, body);
+    (host.ask_with(own.0, &seen, own.1).0, host.get("/documents/d"))
+}
+
+#[test]
+fn a_request_with_crdt_seen_undoes_nothing_newer() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let read = json!({ "title": "old", "card": { "no": 1 }, "list": ["a", "b"], "n": 5 });
+    let with = |changes: Value| {
+        let mut all = read.as_object().unwrap().clone();
+        all.extend(changes.as_object().unwrap().clone());
+        all.retain(|_, value| !value.is_null());
+        Value::Object(all)
+    };
+    let saved = with(json!({ "title": "new" })).to_string();
+    let (save, rename) = ((PUT, saved.as_str()), (PATCH, r#"{"title": "new"}"#));
+    let drop_card = (PATCH, r#"{"card": null}"#);
+    let drop_item = (POST, r#"[{"op": "remove", "at": "/list/0"}]"#);
+    let push_front = (POST, r#"[{"op": "insert", "at": "/list/0", "value": "z"}]"#);
+    let cases = [
+        ((PATCH, "{}"), save, 200, json!({ "title": "new" })),
+        ((PATCH, r#"{"more": 1}"#), save, 200, json!({ "title": "new", "more": 1 })),
+        (push_front, drop_item, 200, json!({ "list": ["z", "b"] })),
+        (rename, save, 200, json!({ "title": "new" })),
+        ((POST, ADD), save, 409, json!({ "n": 10 })),
+        (drop_card, save, 409, json!({ "card": null })),
+        (drop_item, save, 409, json!({ "list": ["b"] })),
+        (drop_item, drop_item, 409, json!({ "list": ["b"] })),
+        ((PATCH, r#"{"title": "theirs"}"#), save, 409, json!({ "title": "theirs" })),
+        ((PATCH, r#"{"title": "theirs"}"#), rename, 409, json!({ "title": "theirs" })),
+        ((PATCH, r#"{"card": {"pin": 2}}"#), drop_card, 409, json!({ "card": { "no": 1, "pin": 2 } })),
+        ((PATCH, r#"{"more": 1}"#), (PATCH, r#"{"more": 2}"#), 409, json!({ "more": 1 })),
+        ((PATCH, r#"{"more": 1}"#), (DELETE, ""), 409, json!({ "more": 1 })),
+        (drop_card, (PATCH, r#"{"card": {"pin": 2}}"#), 409, json!({ "card": null })),
+        (drop_card, rename, 200, json!({ "card": null, "title": "new" })),
+        ((POST, ADD), (POST, ADD), 200, json!({ "n": 15 })),
+    ];
+    for (theirs, own, status, changes) in cases {
+        assert_eq!(after_another(&host, theirs, own), (status, with(changes)), "{theirs:?}, then {own:?}");
+    }
+    assert_eq!(after_another(&host, (DELETE, ""), save), (409, Value::Null));
+    assert_eq!(host.ask_with(PUT, "crdt-seen: a.b\r\n", "1").0, 400);
+}
+
+#[test]
+fn the_headers_stay_short_and_work_after_many_starts() {
+    let dir = Dir::new();
+    let mut first = None;
+    for start in 0..24 {
+        let host = Host::start(&dir.0, &[]);
+        let session = host.header(PATCH, "", &format!(r#"{{"{start}": 1}}"#), ("crdt-session", "crdt-after"));
+        let seen = host.header(READ, first.get_or_insert(session.clone()), "", ("crdt-seen", "crdt-seen"));
+        assert!(session.len() < 200 && seen.len() < 512, "{session} {seen}");
+        assert_eq!(host.ask_with(PATCH, &(seen + &session), r#"{"0": 2}"#).0, 200);
+    }
+}
+
+#[test]
+fn a_key_makes_a_request_of_one_user_run_once_also_after_a_restart() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let key = |user| {
+        format!(
+            "Authorization: Bearer {}\r\nIdempotency-Key: order-1\r\n",
+            token(&tokens, user, &["*=write"])
+        )
+    };
+    let (ann, bob) = (key("ann"), key("bob"));
+    let start = || Host::start(&dir.0.join("data"), &["--tokens", &tokens]);
+    assert_eq!(start().ask_with(POST, &ann, ADD), (200, json!({ "stored": true, "copies": 0 })));
+    let host = start();
+    assert_eq!(
+        host.ask_with(POST, &ann, ADD),
+        (200, json!({ "stored": true, "copies": 0, "repeated": true }))
+    );
+    assert_eq!(host.ask_with(POST, &ann, &ADD.replace('5', "6")).0, 422);
+    assert_eq!(host.ask_with(POST, &bob, r#"[{"op": "remove", "at": "/none"}]"#).0, 404);
+    assert_eq!(host.ask_with(POST, &bob, ADD).1["repeated"], Value::Null);
+    assert_eq!(host.ask_with(READ, &ann, "").1, json!({ "n": 10 }));
+}
+
+#[test]
+fn parameters_and_headers_that_do_not_fit_are_refused() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let other = host.header("PUT /documents/other", "", "1", ("crdt-session", "crdt-after"));
+    for (line, headers, status) in [
+        ("PATCH /documents/d?initial=true", "", 400),
+        ("PUT /documents/d?conflicts=true", "", 400),
+        (PUT, other.as_str(), 400),
+        (PUT, "crdt-kinds: {\"/a\": \"txet\"}\r\n", 400),
+        (PUT, "crdt-kinds: {\"/a\": \"text\"}\r\n", 422),
+        ("PUT /documents/d?initial=true", "crdt-kinds: {\"/a\": \"stock\"}\r\n", 422),
+    ] {
+        assert_eq!(host.ask_with(line, headers, r#"{"a": 1}"#).0, status, "{line} {headers}");
+    }
+    assert_eq!(host.get("/documents"), json!(["other"]));
+}

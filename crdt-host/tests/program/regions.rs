@@ -1,0 +1,122 @@
+//! Clients that use several hosts.
+
+use serde_json::json;
+
+use crate::{Dir, Host, run, until};
+
+const READ: &str = "GET /documents/d";
+const POST: &str = "POST /documents/d";
+const ALL: &str = "crdt-after: all\r\n";
+const SESSION: (&str, &str) = ("crdt-session", "crdt-after");
+const SELL: &str = r#"[{"op": "add", "at": "/tea", "amount": -1}]"#;
+
+fn start(dir: &Dir, name: &str, peer: Option<&Host>) -> Host {
+    let peer = peer.map(|peer| vec!["--peer", &peer.links]).unwrap_or_default();
+    Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], &peer[..]].concat())
+}
+
+/// Returns three hosts that know each other.
+fn cluster(dir: &Dir) -> [Host; 3] {
+    assert!(run(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"]).status.success());
+    let tokyo = start(dir, "tokyo", None);
+    let hosts = [start(dir, "oslo", Some(&tokyo)), start(dir, "lima", Some(&tokyo)), tokyo];
+    for host in &hosts {
+        until("all are linked", || host.ask("PUT /documents/linked?copies=2", "1").0 == 200);
+        until("all have answered", || host.ask_with(READ, ALL, "").0 == 404);
+    }
+    hosts
+}
+
+#[test]
+fn a_session_reads_its_own_writes_on_any_host() {
+    let dir = Dir::new();
+    let (hosts, mut session) = (cluster(&dir), String::new());
+    for round in 0..12 {
+        let (writer, reader) = (&hosts[round % 3], &hosts[(round + 1) % 3]);
+        let (line, value) = if round % 4 == 3 {
+            ("DELETE /documents/d", json!(null))
+        } else {
+            ("PUT /documents/d", json!([round]))
+        };
+        writer.change("POST /admin/cut", "");
+        session = writer.header(line, &session, &value.to_string(), SESSION);
+        // The reader has the request before it can have the write.
+        let (status, found) = std::thread::scope(|scope| {
+            let read = scope.spawn(|| reader.ask_with(READ, &session, ""));
+            writer.change("POST /admin/heal", "");
+            read.join().unwrap()
+        });
+        until("the reader has the write", || status != 503 || reader.ask_with(READ, &session, "").0 != 503);
+        assert!(
+            status == 503 || if value.is_null() { status == 404 } else { found == value },
+            "{round}: {status} {found}"
+        );
+    }
+}
+
+#[test]
+fn writes_during_a_partition_merge_as_they_were_meant() {
+    let dir = Dir::new();
+    let hosts = cluster(&dir);
+    hosts[0].change("PUT /documents/d?copies=2", r#"{"tasks": [{"id": 1, "done": false}], "views": 0}"#);
+    hosts[0].change("POST /admin/cut", "");
+    let pay =
+        r#"[{"op": "add", "at": "/views", "amount": 7}, {"op": "insert", "at": "/log/-", "value": "paid"}]"#;
+    let mut sessions = String::new();
+    for (host, task) in hosts.iter().zip([
+        r#"{"op": "remove", "at": "/tasks/id=1"}"#,
+        r#"{"op": "set", "at": "/tasks/id=1/done", "value": true}"#,
+    ]) {
+        assert_eq!(host.ask_with(POST, "Idempotency-Key: k\r\n", pay).0, 200);
+        sessions += &host.header(POST, "", &format!("[{task}]"), SESSION);
+        let first = host.ask_with(
+            "PUT /documents/new?initial=true",
+            "crdt-kinds: {\"/note\": \"text\"}\r\n",
+            r#"{"note": "Hi."}"#,
+        );
+        assert_eq!(first.1["created"], true);
+        host.change("POST /documents/new", r#"[{"op": "text", "at": "/note", "insert": "!"}]"#);
+    }
+    hosts[0].change("POST /admin/heal", "");
+    until("the hosts have met", || hosts[2].ask_with(READ, &sessions, "").0 == 200);
+    assert_eq!(hosts[2].get("/documents/d"), json!({ "tasks": [], "views": 7, "log": ["paid"] }));
+    let conflict = json!({ "at": "/tasks/-", "value": { "done": true }, "reason": "removed" });
+    assert_eq!(hosts[2].get("/documents/d?conflicts=true"), json!([conflict]));
+    until("all have answered", || hosts[2].ask_with("GET /documents/new", ALL, "").0 == 200);
+    assert_eq!(hosts[2].get("/documents/new"), json!({ "note": "Hi.!!" }));
+    assert_eq!(hosts[2].ask("PUT /documents/new?initial=true", "1").1["created"], false);
+}
+
+#[test]
+fn five_units_are_sold_once_in_three_regions() {
+    let dir = Dir::new();
+    let hosts = cluster(&dir);
+    let stocked = hosts[0].ask_with(
+        "PUT /documents/d?copies=2",
+        "crdt-kinds: {\"/tea\": \"stock\"}\r\n",
+        r#"{"tea": 5}"#,
+    );
+    assert_eq!(stocked.0, 200);
+    let mut statuses: Vec<u16> = std::thread::scope(|scope| {
+        let buyers: Vec<_> =
+            hosts.iter().cycle().take(12).map(|host| scope.spawn(|| host.ask(POST, SELL).0)).collect();
+        buyers.into_iter().map(|buyer| buyer.join().unwrap()).collect()
+    });
+    statuses.sort_unstable();
+    assert_eq!(statuses, [vec![200; 5], vec![409; 7]].concat());
+    assert_eq!(hosts[1].ask_with(READ, ALL, "").1, json!({ "tea": 0 }));
+}
+
+#[test]
+fn a_host_keeps_the_rights_of_a_stock_across_a_crash() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/d", "{}");
+    assert_eq!(
+        host.ask_with("PATCH /documents/d", "crdt-kinds: {\"/tea\": \"stock\"}\r\n", r#"{"tea": 2}"#).0,
+        200
+    );
+    drop(host);
+    let statuses = [0; 3].map(|_| Host::start(&dir.0, &[]).ask(POST, SELL).0);
+    assert_eq!(statuses, [200, 200, 409]);
+}
