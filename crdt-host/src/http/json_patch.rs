@@ -5,11 +5,15 @@
 
 use axum::http::StatusCode;
 use crdt_core::JsonEditor;
-use crdt_core::json::{self, Kind, Number, Value};
+use crdt_core::json::{self, Kind, Kinds, Number, Value};
 
 use super::body::check_paths;
 use super::media::invalid;
 use super::{Problem, heavy};
+
+/// An operation in a value of the kind `whole` reads or writes all of it. A patch may do that with this many bytes for each
+/// byte of the limit of a request.
+const WHOLE: usize = 16;
 
 /// A list of valid operations.
 pub(super) struct JsonPatch(Vec<Operation>);
@@ -42,7 +46,15 @@ struct Target<'a> {
     /// The limit of a request.
     most: usize,
     copied_bytes: usize,
+    whole_bytes: usize,
     path_bytes: usize,
+}
+
+/// A value that exists.
+enum Found<'a> {
+    Place(JsonEditor<'a>),
+    /// A part of an array or object that is replaced as a whole.
+    Part(Value),
 }
 
 impl JsonPatch {
@@ -64,8 +76,14 @@ impl JsonPatch {
         if self.0.is_empty() {
             return Ok(());
         }
-        let mut target =
-            Target { root: json.at(at)?, at_bytes: at.len(), most, copied_bytes: 0, path_bytes: 0 };
+        let mut target = Target {
+            root: json.at(at)?,
+            at_bytes: at.len(),
+            most,
+            copied_bytes: 0,
+            whole_bytes: 0,
+            path_bytes: 0,
+        };
         for (number, operation) in (1..).zip(&self.0) {
             target.perform(operation).map_err(|Problem { status, text }| {
                 Problem::new(status, format!("nothing was written; operation {number}: {text}"))
@@ -112,6 +130,12 @@ impl Pointer {
         Ok(Self { text, steps })
     }
 
+    /// Returns the pointer of the parent, and the last step.
+    fn split(&self) -> Option<(Self, &str)> {
+        let (last, steps) = self.steps.split_last()?;
+        Some((Self { text: self.text.rsplit_once('/')?.0.to_owned(), steps: steps.to_vec() }, last))
+    }
+
     fn leads_nowhere(&self) -> Problem {
         Problem::new(StatusCode::CONFLICT, format!("the path \"{:.200}\" does not exist", self.text))
     }
@@ -120,16 +144,13 @@ impl Pointer {
 impl<'a> Target<'a> {
     fn perform(&mut self, Operation { path, action }: &Operation) -> Result<(), Problem> {
         match action {
-            Action::Add(value) => self.add(path, value).map(drop),
+            Action::Add(value) => self.add(path, value, &Shape::default()),
             Action::Remove => self.remove(path),
-            Action::Replace(value) => {
-                self.count(path, value)?;
-                Ok(self.find(path, &path.steps)?.set(value.clone())?)
-            }
+            Action::Replace(value) => self.replace(path, value),
             Action::Move(from) if self.move_in_place(from, path)? => Ok(()),
             Action::Move(from) => self.copy(from, path, true),
             Action::Copy(from) => self.copy(from, path, false),
-            Action::Test(value) if is_equal(&self.find(path, &path.steps)?.value(), value) => Ok(()),
+            Action::Test(value) if is_equal(&self.find(path)?.value(), value) => Ok(()),
             Action::Test(_) => {
                 let text = format!("the test failed: \"{:.200}\" has another value", path.text);
                 Err(Problem::new(StatusCode::CONFLICT, text))
@@ -137,66 +158,81 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Returns the editor of the new value.
-    fn add(&mut self, path: &Pointer, value: &Value) -> Result<JsonEditor<'a>, Problem> {
+    fn add(&mut self, path: &Pointer, value: &Value, shape: &Shape) -> Result<(), Problem> {
         self.count(path, value)?;
-        let place = match path.steps.split_last() {
-            None => self.root,
-            Some((last, steps)) => match self.find(path, steps)? {
-                parent if parent.kind() != Some(Kind::List) => parent.entry(last)?,
-                list if last == "-" => list.push()?,
-                list => list.insert(index(last).ok_or_else(|| path.leads_nowhere())?)?,
-            },
+        let write = |place: JsonEditor<'_>| {
+            place.set(value.clone())?;
+            Ok(shape.restore(place)?)
         };
-        place.set(value.clone())?;
-        Ok(place)
+        let Some((parent, last)) = path.split() else { return write(self.root) };
+        self.edit(&parent, |parent| {
+            write(match parent.kind() {
+                Some(Kind::List) if last == "-" => parent.push()?,
+                Some(Kind::List) => parent.insert(index(last).ok_or_else(|| path.leads_nowhere())?)?,
+                Some(_) => parent.entry(last)?,
+                None => return Err(path.leads_nowhere()),
+            })
+        })
     }
 
-    fn remove(&self, path: &Pointer) -> Result<(), Problem> {
-        let place = self.find(path, &path.steps)?;
-        let Some((last, steps)) = path.steps.split_last() else {
-            place.clear();
-            return Ok(());
-        };
-        let parent = self.find(path, steps)?;
-        match index(last) {
-            Some(index) if parent.kind() == Some(Kind::List) => parent.remove_item(index)?,
-            _ => _ = parent.remove(last),
+    fn remove(&mut self, path: &Pointer) -> Result<(), Problem> {
+        self.find(path)?;
+        Ok(self.root.remove_at(&path.text)?)
+    }
+
+    /// An object or array in a list becomes a new item, unless it keeps its `id`. So a concurrent edit of the old item does not
+    /// land on another one.
+    fn replace(&mut self, path: &Pointer, value: &Value) -> Result<(), Problem> {
+        if let Found::Place(old) = self.find(path)?
+            && matches!(old.kind(), Some(Kind::Map | Kind::List))
+            && let Some((parent, _)) = path.split()
+            && matches!(self.find(&parent)?, Found::Place(list) if list.kind() == Some(Kind::List))
+            && old.get("id").is_none_or(|id| Some(&id.value()) != value.get("id"))
+            && old.value() != *value
+        {
+            self.remove(path)?;
+            return self.add(path, value, &Shape::default());
         }
-        Ok(())
+        self.count(path, value)?;
+        Ok(self.root.set_at(&path.text, value.clone())?)
     }
 
     /// Moves an item within its list, where it keeps concurrent changes. Returns whether the move is done.
-    fn move_in_place(&self, from: &Pointer, to: &Pointer) -> Result<bool, Problem> {
-        self.find(from, &from.steps)?;
-        let (Some((old, steps)), Some((new, others))) = (from.steps.split_last(), to.steps.split_last())
-        else {
-            return Ok(from.steps == to.steps);
-        };
-        let list = self.find(from, steps)?;
-        if steps != others || list.kind() != Some(Kind::List) {
-            return Ok(from.steps == to.steps);
+    fn move_in_place(&mut self, from: &Pointer, to: &Pointer) -> Result<bool, Problem> {
+        self.find(from)?;
+        if from.steps == to.steps {
+            return Ok(true);
         }
-        let new = if new == "-" { list.size().checked_sub(1) } else { index(new) };
-        let (old, new) = index(old).zip(new).ok_or_else(|| to.leads_nowhere())?;
-        list.move_item(old, new)?;
-        Ok(true)
+        let (Some((parent, old)), Some((other, new))) = (from.split(), to.split()) else { return Ok(false) };
+        if parent.steps != other.steps {
+            return Ok(false);
+        }
+        self.edit(&parent, |list| {
+            if list.kind() != Some(Kind::List) {
+                return Ok(false);
+            }
+            let new = if new == "-" { list.size().checked_sub(1) } else { index(new) };
+            let (old, new) = index(old).zip(new).ok_or_else(|| to.leads_nowhere())?;
+            list.move_item(old, new)?;
+            Ok(true)
+        })
     }
 
     fn copy(&mut self, from: &Pointer, to: &Pointer, is_move: bool) -> Result<(), Problem> {
-        let source = self.find(from, &from.steps)?;
+        let source = self.find(from)?;
         let value = source.value();
         self.copied_bytes += to_json(&value).len();
         if self.copied_bytes > self.most {
-            let text =
-                format!("a patch copies and moves up to {} bytes; `--max-request` raises that", self.most);
-            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+            return Err(too_much("copies and moves", self.most));
         }
-        let texts = Texts::of(source, &value);
+        let shape = match source {
+            Found::Place(place) => Shape::of(place, &value)?,
+            Found::Part(_) => Shape::default(),
+        };
         if is_move {
             self.remove(from)?;
         }
-        texts.restore(self.add(to, &value)?)
+        self.add(to, &value, &shape)
     }
 
     /// Counts the paths of a new value.
@@ -207,52 +243,104 @@ impl<'a> Target<'a> {
         check_paths(self.path_bytes, self.most)
     }
 
-    /// Returns the value at the first steps of a path.
-    fn find(&self, path: &Pointer, steps: &[String]) -> Result<JsonEditor<'a>, Problem> {
+    /// Changes a value that exists.
+    fn edit<R>(
+        &mut self,
+        path: &Pointer,
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, Problem>,
+    ) -> Result<R, Problem> {
+        self.find(path)?;
+        self.root.edit_at(&path.text, |json, at| edit(json.at(at)?))
+    }
+
+    /// Follows a path strictly. The pointers of the editor also create maps, and select items by a field.
+    fn find(&mut self, path: &Pointer) -> Result<Found<'a>, Problem> {
         if self.root.kind().is_none() {
             return Err(Problem::absent());
         }
-        steps.iter().try_fold(self.root, |place, step| child(place, step)).ok_or_else(|| path.leads_nowhere())
-    }
-}
-
-/// The places in a value that are texts. A copy would make plain strings of them.
-enum Texts<'v> {
-    Here(&'v str),
-    Below(Vec<(String, Texts<'v>)>),
-}
-
-impl<'v> Texts<'v> {
-    fn of(place: JsonEditor<'_>, value: &'v Value) -> Self {
-        let below = |(step, value): (String, &'v Value)| match Self::of(child(place, &step)?, value) {
-            Self::Below(texts) if texts.is_empty() => None,
-            texts => Some((step, texts)),
-        };
-        Self::Below(match value {
-            Value::String(text) if place.kind() == Some(Kind::Text) => return Self::Here(text),
-            Value::Map(map) => {
-                map.iter().map(|(key, value)| (key.clone(), value)).filter_map(below).collect()
-            }
-            Value::List(items) => (0_usize..).map(|at| at.to_string()).zip(items).filter_map(below).collect(),
-            _ => Vec::new(),
-        })
-    }
-
-    fn restore(&self, copy: JsonEditor<'_>) -> Result<(), Problem> {
-        match self {
-            Self::Here(_) if copy.kind() == Some(Kind::Text) => {}
-            Self::Here(text) => {
-                copy.clear();
-                copy.text()?.push_str(text);
-            }
-            Self::Below(texts) => {
-                for (step, texts) in texts {
-                    child(copy, step).map_or(Ok(()), |copy| texts.restore(copy))?;
-                }
+        let mut place = self.root;
+        let mut steps = path.steps.iter();
+        while place.kind() != Some(Kind::Value) {
+            let Some(step) = steps.next() else { return Ok(Found::Place(place)) };
+            place = child(place, step).ok_or_else(|| path.leads_nowhere())?;
+        }
+        let whole = place.value();
+        if matches!(whole, Value::Map(_) | Value::List(_)) {
+            self.whole_bytes += to_json(&whole).len();
+            if self.whole_bytes / WHOLE > self.most {
+                return Err(too_much(
+                    "rewrites values of the kind `whole` with",
+                    self.most.saturating_mul(WHOLE),
+                ));
             }
         }
-        Ok(())
+        if steps.len() == 0 {
+            return Ok(Found::Place(place));
+        }
+        let part = steps.try_fold(&whole, |value, step| match value {
+            Value::List(items) => items.get(index(step)?),
+            _ => value.get(step),
+        });
+        part.cloned().map(Found::Part).ok_or_else(|| path.leads_nowhere())
     }
+}
+
+impl Found<'_> {
+    fn value(&self) -> Value {
+        match self {
+            Self::Place(place) => place.value(),
+            Self::Part(value) => value.clone(),
+        }
+    }
+}
+
+/// The kinds in a value that its JSON does not show: texts, counters and whole values. A copy gets the same.
+#[derive(Default)]
+struct Shape {
+    kind: Option<Kind>,
+    below: Vec<(String, Shape)>,
+}
+
+impl Shape {
+    fn of(place: JsonEditor<'_>, value: &Value) -> Result<Self, Problem> {
+        let parts: Vec<(String, &Value)> = match (place.kind(), value) {
+            (Some(Kind::Stock), _) => {
+                let text = "a stock cannot be copied, or moved out of its list; use the operation `add` on two stocks";
+                return Err(Problem::new(StatusCode::CONFLICT, text));
+            }
+            (kind @ Some(Kind::Text | Kind::Counter), _)
+            | (kind @ Some(Kind::Value), Value::Map(_) | Value::List(_)) => {
+                return Ok(Self { kind, below: Vec::new() });
+            }
+            (_, Value::Map(map)) => map.iter().map(|(key, value)| (key.clone(), value)).collect(),
+            (_, Value::List(items)) => (0_usize..).map(|at| at.to_string()).zip(items).collect(),
+            _ => Vec::new(),
+        };
+        let mut below = Vec::new();
+        for (step, value) in parts {
+            let shape = child(place, &step).map_or(Ok(Self::default()), |place| Self::of(place, value))?;
+            if shape.kind.is_some() || !shape.below.is_empty() {
+                below.push((step, shape));
+            }
+        }
+        Ok(Self { kind: None, below })
+    }
+
+    fn restore(&self, copy: JsonEditor<'_>) -> Result<(), json::Error> {
+        if let Some(kind) = self.kind.filter(|kind| copy.kind() != Some(*kind)) {
+            copy.with_kinds(&Kinds::default().with("", kind)?).set(copy.value())?;
+            // The declaration must not bind later operations.
+            let _ = copy.with_kinds(&Kinds::default());
+        }
+        self.below
+            .iter()
+            .try_for_each(|(step, shape)| child(copy, step).map_or(Ok(()), |copy| shape.restore(copy)))
+    }
+}
+
+fn too_much(work: &str, most: usize) -> Problem {
+    let text = format!("a patch {work} up to {most} bytes; `--max-request` raises that");
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
 pub(super) fn check_pointer(text: &str) -> Result<(), json::Error> {

@@ -12,6 +12,16 @@ fn patch(host: &Host, path: &str, operations: &Value) -> (u16, Value) {
 
 #[test]
 fn each_operation_of_a_json_patch_has_the_effect_of_the_standard() {
+    check_operations("{}");
+}
+
+#[test]
+fn a_json_patch_reaches_into_values_that_are_replaced_as_a_whole() {
+    check_operations(r#"{"/l": "whole", "/a~1~0b": "whole"}"#);
+    check_operations(r#"{"": "whole"}"#);
+}
+
+fn check_operations(kinds: &str) {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--commit", "gathered"]);
     let before = json!({ "l": [1, 2, { "x": null }], "a/~b": { "": 1.0, "0": 5 } });
@@ -27,6 +37,7 @@ fn each_operation_of_a_json_patch_has_the_effect_of_the_standard() {
         (json!({ "op": "remove", "path": "/l/2/x" }), "/l", json!([1, 2, {}])),
         (json!({ "op": "remove", "path": "/a~1~0b/0" }), "/a~1~0b", json!({ "": 1.0 })),
         (json!({ "op": "replace", "path": "/l/0", "value": "a" }), "/l", json!(["a", 2, { "x": null }])),
+        (json!({ "op": "replace", "path": "/l/2", "value": [3] }), "/l", json!([1, 2, [3]])),
         (json!({ "op": "move", "from": "/l/0", "path": "/l/-" }), "/l", json!([2, { "x": null }, 1])),
         (json!({ "op": "move", "from": "/l/2", "path": "/l/1" }), "/l", json!([1, { "x": null }, 2])),
         (json!({ "op": "move", "from": "/l/0", "path": "/l/1/y" }), "/l", json!([2, { "x": null, "y": 1 }])),
@@ -35,7 +46,9 @@ fn each_operation_of_a_json_patch_has_the_effect_of_the_standard() {
         (json!({ "op": "copy", "from": "/l/2", "path": "/l/2/x" }), "/l/2", json!({ "x": { "x": null } })),
         (json!({ "op": "test", "path": "/a~1~0b", "value": { "0": 5.0, "": 1 } }), "", before.clone()),
     ] {
-        host.change("PUT /documents/a", &before.to_string());
+        let written =
+            host.ask_with("PUT /documents/a", &format!("crdt-kinds: {kinds}\r\n"), &before.to_string());
+        assert_eq!(written.0, 200, "{written:?}");
         let (status, answer) = patch(&host, "a", &json!([operation]));
         assert_eq!(status, 200, "{operation}: {answer}");
         assert_eq!(host.get("/documents/a").pointer(at), Some(&expected), "{operation}");
@@ -81,23 +94,22 @@ fn a_json_patch_with_one_failing_operation_writes_nothing() {
 }
 
 #[test]
-fn a_moved_or_copied_text_stays_a_text() {
+fn a_stock_is_not_copied_and_work_in_whole_values_is_limited() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, &[]);
-    host.change("POST /documents/a", r#"[{"op": "text", "at": "/card/note", "insert": "a"}]"#);
-    let operations = json!([
-        { "op": "add", "path": "/done", "value": [] },
-        { "op": "copy", "from": "/card/note", "path": "/done/-" },
-        { "op": "move", "from": "/card", "path": "/done/-" },
-    ]);
-    assert_eq!(patch(&host, "a", &operations).0, 200);
-    let typing = ["/done/0", "/done/1/note"].map(|at| json!({ "op": "text", "at": at, "insert": "b" }));
-    host.change("POST /documents/a", &json!(typing).to_string());
-    assert_eq!(host.get("/documents/a"), json!({ "done": ["ab", { "note": "ab" }] }));
+    let host = Host::start(&dir.0, &["--max-request", "5000"]);
+    let before = json!({ "tea": { "units": 5 }, "pos": [1, "x".repeat(4000)] });
+    let kinds = "crdt-kinds: {\"/tea/units\": \"stock\", \"/pos\": \"whole\"}\r\n";
+    assert_eq!(host.ask_with("PUT /documents/a", kinds, &before.to_string()).0, 200);
+    for op in ["copy", "move"] {
+        assert_eq!(patch(&host, "a", &json!([{ "op": op, "from": "/tea", "path": "/mate" }])).0, 409);
+    }
+    let many = vec![json!({ "op": "replace", "path": "/pos/0", "value": 2 }); 30];
+    assert_eq!(patch(&host, "a", &many.into()).0, 413);
+    assert_eq!(host.get("/documents/a"), before);
 }
 
-#[test]
-fn an_item_that_moves_in_its_list_keeps_a_concurrent_edit() {
+/// Gives two hosts a value and a common patch. Then each takes one patch during a partition, and they must reach a value.
+fn check_merge(kinds: &str, before: &Value, [common, one, other]: [Value; 3], expected: &Value) {
     let dir = Dir::new();
     let certs = dir.join("certs");
     assert!(run(&["certs", "--dir", &certs, "tokyo", "oslo"]).status.success());
@@ -105,15 +117,49 @@ fn an_item_that_moves_in_its_list_keeps_a_concurrent_edit() {
         Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name], more].concat())
     };
     let tokyo = start("tokyo", &[]);
+    assert_eq!(
+        tokyo.ask_with("PUT /documents/a", &format!("crdt-kinds: {kinds}\r\n"), &before.to_string()).0,
+        200
+    );
+    assert_eq!(patch(&tokyo, "a", &common).0, 200);
     let oslo = start("oslo", &["--peer", &tokyo.links]);
-    let before = json!([{ "task": "dig" }, { "task": "sow" }]);
-    tokyo.change("PUT /documents/a", &before.to_string());
-    oslo.wait_for("/documents/a", &before);
+    oslo.wait_for("/documents/a", &tokyo.get("/documents/a"));
     oslo.change("POST /admin/cut", "");
-    assert_eq!(patch(&tokyo, "a", &json!([{ "op": "move", "from": "/0", "path": "/1" }])).0, 200);
-    assert_eq!(patch(&oslo, "a", &json!([{ "op": "add", "path": "/0/done", "value": true }])).0, 200);
+    assert_eq!([patch(&tokyo, "a", &one).0, patch(&oslo, "a", &other).0], [200; 2]);
     oslo.change("POST /admin/heal", "");
-    tokyo.wait_for("/documents/a", &json!([{ "task": "sow" }, { "task": "dig", "done": true }]));
+    tokyo.wait_for("/documents/a", expected);
+    oslo.wait_for("/documents/a", expected);
+}
+
+#[test]
+fn a_moved_value_keeps_its_kinds() {
+    let kinds = r#"{"/card/note": "text", "/card/pos": "whole"}"#;
+    let before = json!({ "card": { "note": "a b c", "pos": [1] }, "done": [] });
+    let edit = |note| json!([{ "op": "replace", "path": "/done/0/note", "value": note }, { "op": "add", "path": "/done/0/pos/-", "value": 2 }]);
+    let patches =
+        [json!([{ "op": "move", "from": "/card", "path": "/done/-" }]), edit("x b c"), edit("a b z")];
+    check_merge(kinds, &before, patches, &json!({ "done": [{ "note": "x b z", "pos": [1, 2] }] }));
+}
+
+#[test]
+fn an_item_that_moves_in_its_list_keeps_a_concurrent_edit() {
+    let moving = json!([{ "op": "move", "from": "/0", "path": "/1" }]);
+    let patches = [json!([]), moving, json!([{ "op": "add", "path": "/0/done", "value": true }])];
+    let expected = json!([{ "task": "sow" }, { "task": "dig", "done": true }]);
+    check_merge("{}", &json!([{ "task": "dig" }, { "task": "sow" }]), patches, &expected);
+}
+
+#[test]
+fn an_edit_does_not_land_on_the_item_that_has_replaced_its_own() {
+    let replacing = json!([{ "op": "replace", "path": "/l/0", "value": { "id": "tv", "count": 1 } }]);
+    let editing = json!([{ "op": "replace", "path": "/l/0/count", "value": 12 }, { "op": "add", "path": "/n", "value": 1 }]);
+    let expected = json!({ "l": [{ "id": "tv", "count": 1 }], "n": 1 });
+    check_merge(
+        "{}",
+        &json!({ "l": [{ "id": "apple", "count": 1 }] }),
+        [json!([]), replacing, editing],
+        &expected,
+    );
 }
 
 #[test]
