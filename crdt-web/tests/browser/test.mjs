@@ -1,6 +1,11 @@
 // Real pages in Chromium, and a client in Node.js, against the nodes of `gossip-demo --web`.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { chromium } from "playwright-core";
 import WebSocket from "ws";
@@ -120,10 +125,10 @@ test("cards move by keyboard and pointer, and their text stays text", async () =
 });
 
 /** Opens a tab with the package, and a document in it. The tab keeps it as `board`. */
-async function openTab(context, { isOffline = false } = {}) {
+async function openTab(context, { isOffline = false, url = region("london") } = {}) {
   const tab = await context.newPage();
   if (isOffline) {
-    await tab.routeWebSocket(/regions/, (socket) => socket.close());
+    await tab.routeWebSocket(/./, (socket) => socket.close());
   }
   await tab.goto(new URL("/style.css", page).href);
   await tab.evaluate(
@@ -131,7 +136,7 @@ async function openTab(context, { isOffline = false } = {}) {
       const { open } = await import("/crdt-web/index.js");
       window.board = await open(url, { token });
     },
-    [region("london"), token],
+    [url, token],
   );
   return tab;
 }
@@ -170,6 +175,50 @@ test("offline edits of several tabs survive closed tabs and arrive later", async
   await online.waitForFunction(() => board.get("/offline") === undefined, null, { timeout: LIMIT });
   await other.close();
   await context.close();
+});
+
+test("no tab brings a deleted document back, or mixes it into the next one", async (t) => {
+  const data = mkdtempSync(join(tmpdir(), "crdt-deleted-"));
+  const options = ["--data", data, "--http", "127.0.0.1:0", "--origin", page.origin, "--stop-notice", "0"];
+  const host = spawn(process.env.CRDT_HOST, options, { stdio: ["ignore", "pipe", "ignore"] });
+  t.after(async () => {
+    host.kill();
+    await once(host, "exit");
+    rmSync(data, { recursive: true });
+  });
+  const [, address] = /http:\/\/(\S+)/.exec(String(await once(host.stdout, "data")));
+  const [url, headers] = [`ws://${address}/replicas/cart`, { "content-type": "application/json" }];
+  const ask = async (method, body) => (await fetch(`http://${address}/documents/cart`, { method, headers, body })).json();
+  const isDeleted = (tab) => tab.waitForFunction(() => board.status.state === "deleted", null, { timeout: LIMIT });
+  const [here, away] = await Promise.all([0, 1].map(() => browser.newContext({ bypassCSP: true })));
+
+  await ask("PUT", '{"old": 1}');
+  const online = await openTab(here, { url });
+  let tab = await openTab(away, { url });
+  await stored(tab);
+  await tab.close();
+  tab = await openTab(away, { url, isOffline: true });
+  await tab.evaluate(() => board.set("/late", 1));
+  await stored(tab);
+  await tab.close();
+
+  await ask("DELETE");
+  await ask("PUT", '{"new": 1}');
+  await isDeleted(online);
+  await assert.rejects(online.evaluate(() => board.set("/more", 1)), /the document was deleted/);
+  // The copy of the open tab stays out of a new one.
+  assert.deepEqual(await (await openTab(here, { url })).evaluate(() => board.value), { new: 1 });
+
+  tab = await openTab(away, { url });
+  await isDeleted(tab);
+  await tab.evaluate(() => board.close());
+  tab = await openTab(away, { url, isOffline: true });
+  await isDeleted(tab);
+  assert.deepEqual(await tab.evaluate(() => board.value), { late: 1, old: 1 });
+  await tab.evaluate(async (url) => board.close().then(async () => (await import("/crdt-web/index.js")).forget(url)), url);
+  assert.deepEqual(await (await openTab(away, { url })).evaluate(() => board.value), { new: 1 });
+  assert.deepEqual(await ask("GET"), { new: 1 });
+  await Promise.all([here.close(), away.close()]);
 });
 
 test("a refused token is an error with a reason", async () => {
