@@ -2,17 +2,18 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Config, Engine, Now, PeerId, Stored};
-use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError};
+use crdt_sync::store::{DiskFault, DocumentInfo, FaultyStore, NamedBatch, Store, StoreError};
 use crdt_sync::{
     Access, DeleteError, DeletionMark, Host, HostBuilder, NodeError, Pipe, PipeError, WaitError,
 };
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, refused, until};
 
 /// A host that keeps all documents. They rest soon, and their tombstones go after this many seconds.
 fn server(ca: &Ca, name: &str, peers: &[&Host], keep: u64) -> HostBuilder {
@@ -145,7 +146,7 @@ async fn a_copy_of_a_store_that_is_older_than_a_purged_tombstone_is_refused() {
 }
 
 /// A store of a program that was written before tombstones existed.
-struct OldStore(MemoryStore);
+struct OldStore(FaultyStore);
 
 impl Store for OldStore {
     fn place(&self) -> String {
@@ -159,6 +160,36 @@ impl Store for OldStore {
     fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
         self.0.commit(batch)
     }
+
+    fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
+        self.0.documents()
+    }
+
+    fn load_document(&mut self, name: &str) -> Result<Stored, StoreError> {
+        self.0.load_document(name)
+    }
+
+    fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
+        self.0.commit_documents(documents)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_returns_without_tombstones_cannot_bring_its_deleted_copy() {
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let a = server(&ca, "a", &[], 3_600).start().await.unwrap();
+    let b = server(&ca, "b", &[&a], 3_600).store(disk.clone()).start().await.unwrap();
+    share(&a, "cart", "old").await;
+    b.shutdown().await;
+    assert!(a.delete("cart").await.unwrap());
+    add(&a.open::<Set>("cart").await.unwrap(), "new");
+    let b = server(&ca, "b", &[], 3_600).store(OldStore(disk)).start().await.unwrap();
+    let cart = b.open::<Set>("cart").await.unwrap();
+    let mut told = cart.subscribe();
+    b.add_peer(a.local_addr()).unwrap();
+    assert!(refused(&mut told).await.2.to_string().contains("the document was deleted"));
+    assert_eq!(elements(&a, "cart").await, ["new"]);
+    assert_eq!(elements(&b, "cart").await, ["old"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +197,7 @@ async fn no_host_deletes_until_all_members_have_announced_tombstones_and_a_resta
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let a = server(&ca, "a", &[], 3_600).store(disk.clone()).start().await.unwrap();
     add(&a.open::<Set>("cart").await.unwrap(), "old");
-    let b = builder(&ca, "b", &[&a]).store(OldStore(MemoryStore::default())).start().await.unwrap();
+    let b = builder(&ca, "b", &[&a]).store(OldStore(FaultyStore::default())).start().await.unwrap();
     until("it is a member", || a.check_deletion().is_err()).await;
     let refusal = Err(DeleteError::OldMembers { names: vec!["b".to_owned()] });
     assert_eq!((&a.delete("cart").await, &a.expire("cart", None).await), (&refusal, &refusal));

@@ -40,6 +40,9 @@ impl Side {
 
     fn handle(&mut self, frame: &[u8], next_peer: &mut u32, has: impl Fn(&str) -> bool) {
         match self.mux.handle(frame).expect("both sides keep the rules") {
+            MuxEvent::Deletes(_) | MuxEvent::Members(_) | MuxEvent::Tombstone(_) | MuxEvent::Sync(_) => {
+                unreachable!("no side has announced tombstones")
+            }
             MuxEvent::Nothing
             | MuxEvent::Greeted
             | MuxEvent::Ranges(_)
@@ -86,6 +89,22 @@ fn deliver(sides: &mut [Side; 2], to: usize, next_peer: &mut u32, has: impl Fn(&
 /// Delivers all frames. The second side has the documents for which `has` is true.
 fn settle(sides: &mut [Side; 2], next_peer: &mut u32, has: impl Fn(&str) -> bool) {
     while deliver(sides, 1, next_peer, &has) || deliver(sides, 0, next_peer, |_| true) {}
+}
+
+#[test]
+fn frames_about_deletions_need_the_announcement_of_both_sides() {
+    let pass = |from: &mut Mux<u32>, to: &mut Mux<u32>| {
+        let Some(Next::Frame(frame)) = from.next() else { return None };
+        Some(to.handle(&frame).map(|event| event == MuxEvent::Sync(1)))
+    };
+    let (mut one, mut other) = (Mux::new(true, true, 1 << 20), Mux::new(false, true, 1 << 20));
+    one.announce_deletions(Horizon::default());
+    while pass(&mut one, &mut other).or_else(|| pass(&mut other, &mut one)).is_some() {}
+    assert_eq!((one.sync(), other.sync()), (None, None));
+    assert_eq!(other.handle(&Frame::Sync(1).encode()), Err(PeerError::Unexpected { frame: "sync" }));
+    other.announce_deletions(Horizon::default());
+    pass(&mut other, &mut one);
+    assert_eq!((one.sync(), pass(&mut one, &mut other)), (Some(1), Some(Ok(true))));
 }
 
 #[test]
