@@ -96,7 +96,7 @@ async fn start(settings: &Settings, identity: Identity) -> Result<Host, String> 
 /// Loads each document, and waits until the store has it in the old format.
 async fn convert(host: &Host) -> Result<(), String> {
     const LIMIT: Duration = Duration::from_secs(600);
-    for name in host.documents().into_iter().filter(|name| !name.starts_with("volatile/")) {
+    for name in host.all_documents().into_iter().filter(|name| !name.starts_with("volatile/")) {
         let converted = async {
             let node = host.open::<Json>(&name).await.map_err(text)?;
             node.durable(&node.token().map_err(text)?, LIMIT).await.map_err(text)

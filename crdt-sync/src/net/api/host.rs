@@ -187,6 +187,12 @@ impl Host {
         self.hub().documents.listed(&self.hub().expired())
     }
 
+    /// Like [`documents`](Host::documents), with those that have expired or have [no value](crate::HostBuilder::list_only).
+    #[must_use]
+    pub fn all_documents(&self) -> Vec<String> {
+        self.hub().documents.names()
+    }
+
     /// Returns how many documents are not in memory, because nobody uses them.
     #[must_use]
     pub fn resting(&self) -> usize {
