@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Deref, RangeInclusive};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub(in crate::net) struct Documents {
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
     /// About how much memory the documents take, in bytes.
     bytes: AtomicUsize,
+    /// Whether a document was forgotten since the start. After an error, the store can still have it.
+    pub(in crate::net) has_forgotten: AtomicBool,
     /// Set if the host lists only documents with a value.
     pub(in crate::net) value_check: OnceLock<ValueCheck>,
 }

@@ -16,8 +16,8 @@ use crate::net::env::Boxed;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::proto::residence::{Room, admit, named_config};
-use crate::proto::{CloseReason, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
-use crate::store::{Store, StoreError, StoreFault, inherit};
+use crate::proto::{CloseReason, Key, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
+use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 
 /// Opens a document, or returns the open one. If `as_draft` is set, a new document is a draft.
 #[inline(never)]
@@ -140,9 +140,13 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
     let config = hub.read(|engine| named_config(engine.config()));
     let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
     let parked = hub.documents.take_parked(&key);
-    let here = hub.clone();
-    let load = hub.store_of(name).with(move |store| recover(&here, &entry, store, parked).map(|()| entry));
-    let entry = load.await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?;
+    let entry = if needs_store(hub, &key, &entry) {
+        let here = hub.clone();
+        let load = move |store: &mut dyn Store| recover(&here, &entry, store, parked).map(|()| entry);
+        hub.store_of(name).with(load).await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?
+    } else {
+        recover(hub, &entry, &mut MemoryStore::default(), parked).map(|()| entry)?
+    };
     *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
     entry.loaded.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
@@ -159,6 +163,15 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
     Ok(document)
 }
 
+/// Returns whether the store can have data of a document, or must list its start. Otherwise the document does not wait for
+/// the running commit.
+fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
+    hub.documents.contains(key)
+        || hub.documents.has_forgotten.load(Ordering::SeqCst)
+        || hub.tombstones.ledger().contains(key)
+        || entry.loaded.read(Machine::lists_starts)
+}
+
 /// Removes a document without handles. Returns whether the host had it.
 #[inline(never)]
 pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<bool, OpenError>> {
@@ -167,6 +180,7 @@ pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, 
         give_up_rights(hub, name).await?;
         let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
         let was_held = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
+        hub.documents.has_forgotten.store(true, Ordering::SeqCst);
         hub.forgotten(name);
         let called = name.to_owned();
         match hub.store_of(name).with(move |store| store.forget_document(&called)).await {

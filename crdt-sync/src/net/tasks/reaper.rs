@@ -64,8 +64,8 @@ async fn reap(hub: &Arc<Hub>) {
     }
 }
 
-/// Removes the old tombstones of names without a document. Returns `false` if a member may lack them.
-async fn purge(hub: &Hub) -> bool {
+/// Removes the old tombstones of names without a document. Returns `false` if a member or the store may lack them.
+async fn purge(hub: &Arc<Hub>) -> bool {
     if hub.tombstones.ledger().len() == 0 {
         return true;
     }
@@ -76,10 +76,14 @@ async fn purge(hub: &Hub) -> bool {
     let mut position = Some(Bound::Unbounded);
     while let Some(from) = position {
         let loading = hub.documents.loading.lock().await;
+        // A name without a tombstone has no deleted document in the store.
+        if persist::deletions::write(hub).await.is_err() {
+            return false;
+        }
         let (old, next) = hub.tombstones.ledger().old(from, now_ms);
         for key in old.into_iter().filter(|key| !hub.documents.contains(key)) {
             hub.tombstones.ledger().purge(key);
-            // The head goes first, because it has the horizon.
+            // The head has the latest purged stamp.
             hub.tombstones.save(HEAD, None);
             hub.tombstones.save(key, None);
             hub.dirty.wake();

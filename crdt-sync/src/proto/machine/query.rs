@@ -54,6 +54,11 @@ impl Machine {
         !holds_rights && !is_busy && self.peers.is_empty() && is_stored
     }
 
+    /// Returns whether the store lists the starts of this document, for the sake of its rights.
+    pub(crate) fn lists_starts(&self) -> bool {
+        self.moves_rights()
+    }
+
     /// Returns about how much memory the machine takes, in bytes.
     pub(crate) fn memory(&self) -> usize {
         ENGINE + self.state.log().bytes() + self.state.doc().heap_bytes()
