@@ -110,7 +110,7 @@ fn a_to_do_list_grows_with_its_items_and_not_with_their_paths() {
     assert_eq!(shown(&loaded(&doc)), model);
     assert_eq!(shown(&Doc::from(sent(&doc.to_delta()))), model);
     let last = doc.update(&mut me, |list| list.move_to(0, open)).encode().unwrap();
-    assert!(last.len() - stem_of(&last).unwrap().len() < 50, "the stem is all that grows");
+    assert!(last.len() - stem_of(&last).unwrap()[0].len() < 50, "the stem is all that grows");
 }
 
 /// Returns the largest of the last updates. The writer starts again after each `session` of them.

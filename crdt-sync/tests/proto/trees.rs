@@ -148,6 +148,23 @@ fn a_link_leaves_out_the_path_of_the_last_update_and_survives_its_loss() {
 }
 
 #[test]
+fn a_link_leaves_out_the_keys_above_a_deep_path() {
+    let mut lab = Lab::<Json>::new(&["a", "b"], &config());
+    lab.link("a", "b");
+    let split = |doc: JsonEditor<'_>| {
+        let note = doc.at(NOTE).unwrap().text().unwrap();
+        note.insert(note.len() / 2, "ab");
+    };
+    let mut sizes = (0..200).map(|_| {
+        lab.edit("a", split);
+        lab.traffic("a", "b")
+    });
+    let last = sizes.by_ref().last().unwrap();
+    assert!(last < NOTE.len(), "{last} bytes");
+    assert_eq!(lab.at("b", NOTE), lab.at("a", NOTE));
+}
+
+#[test]
 fn a_new_member_and_a_store_get_about_one_state() {
     let (mut lab, mut tasks, mut stored) =
         (Lab::<Json>::new(&["b"], &config()), Tasks::default(), Stored::default());

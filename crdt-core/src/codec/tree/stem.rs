@@ -4,23 +4,38 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{TREE, malformed};
+use super::{FIELD, KEY, TREE, malformed};
+use crate::clock::Intervals;
+use crate::codec::head::decode_runs;
 use crate::codec::path::{decode_step, encode_step};
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::sequence::{OWN, Step};
 
-/// Returns where the stem and the replica ids are in the bytes of a delta, or `None` if it has no stem.
+/// Returns two ranges in the bytes of a delta: its stem with the replica ids, and the fields and keys above its first entry.
+/// Returns `None` if it has no stem.
 ///
 /// Updates at one deep place of a text or a list have nearly the same bytes there. A transport can leave them out.
 #[must_use]
-pub fn stem_of(delta: &[u8]) -> Option<Range<usize>> {
+pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
     let mut input = Reader::new(delta.strip_prefix(&[TREE])?, &Limits::TRUSTED);
+    let at = |input: &Reader<'_>| delta.len() - input.len();
     let len = input.count().ok().filter(|len| *len > 0)?;
-    let start = delta.len() - input.len();
+    let start = at(&input);
     input.raw(len).ok()?;
     let ids = input.count().ok()?;
     input.raw(ids.checked_mul(16)?).ok()?;
-    Some(start..delta.len() - input.len())
+    let stem = start..at(&input);
+    (0..ids).try_for_each(|_| decode_runs(&mut input, &mut Intervals::default())).ok()?;
+    let mut route = at(&input)..at(&input);
+    loop {
+        let head = input.wide().ok()?;
+        match (head >> 1 & 7) as u8 {
+            FIELD => {}
+            KEY => _ = input.raw(usize::try_from(head >> 4).ok()?).ok()?,
+            _ => return Some([stem, route]),
+        }
+        route.end = at(&input);
+    }
 }
 
 /// Writes the length and the steps. Their owners are tags.

@@ -6,6 +6,7 @@
 //! - the serial number of the new stem, from 1, times four, plus the slot that it takes
 //! - how many stems ago the sender sent the one that this stem resembles, or 0
 //! - the position of the stem in the frame
+//! - the length of the route, which counts as the end of the stem, and the number of bytes between the two in the frame
 //! - the numbers of bytes that it takes from the beginning and from the end of that stem, and the number between them
 //! - the frame of updates without the taken bytes
 //!
@@ -31,11 +32,13 @@ pub(crate) struct Stems {
 }
 
 impl Stems {
-    /// Returns the frame to send for a frame of updates with a stem in this range.
-    pub(crate) fn shorten(&mut self, frame: Vec<u8>, range: Range<usize>) -> Vec<u8> {
+    /// Returns the frame to send for a frame of updates with a stem and a route in these ranges.
+    pub(crate) fn shorten(&mut self, mut frame: Vec<u8>, [stem, route]: [Range<usize>; 2]) -> Vec<u8> {
+        let (range, gap) = (stem.start..stem.end + route.len(), route.start - stem.end);
         if range.len() > MAX_BYTES {
             return frame;
         }
+        frame[stem.end..route.end].rotate_left(gap);
         self.slots.resize_with(SLOTS, Default::default);
         self.sent += 1;
         let stem = &frame[range.clone()];
@@ -60,7 +63,7 @@ impl Stems {
         let mut to = start(Kind::Stem);
         to.number(self.sent * SLOTS as u64 + slot as u64);
         to.number(if is_new { 0 } else { self.sent - self.slots[base].0 });
-        [range.start, head, tail, between].into_iter().for_each(|number| to.count(number));
+        [range.start, route.len(), gap, head, tail, between].into_iter().for_each(|number| to.count(number));
         for part in [&frame[..range.start], &stem[head..head + between], &frame[range.end..]] {
             to.raw(part);
         }
@@ -77,7 +80,8 @@ impl Stems {
     pub(crate) fn restore(&mut self, mut from: Reader<'_>) -> Result<Option<Vec<u8>>, FrameError> {
         let (id, ago) = (from.number()?, from.number()?);
         let (serial, slot) = (id / SLOTS as u64, (id % SLOTS as u64) as usize);
-        let [at, head, tail, between] = [from.number()?, from.number()?, from.number()?, from.number()?];
+        let [at, route, gap] = [from.number()?, from.number()?, from.number()?];
+        let [head, tail, between] = [from.number()?, from.number()?, from.number()?];
         let (before, between) = (from.take(at)?, from.take(between)?);
         self.slots.resize_with(SLOTS, Default::default);
         let base = serial.checked_sub(ago).filter(|base| *base > 0).ok_or(FrameError::Number)?;
@@ -93,7 +97,8 @@ impl Stems {
             return Err(FrameError::Value);
         }
         let stem = [&old[..head as usize], between, &old[old.len() - tail as usize..]].concat();
-        let frame = [before, &stem, from.rest()].concat();
+        let (start, route) = (stem.len() as u64).checked_sub(route).map(|end| stem.split_at(end as usize)).ok_or(FrameError::Value)?;
+        let frame = [before, start, from.take(gap)?, route, from.rest()].concat();
         if serial > self.slots[slot].0 {
             self.slots[slot] = (serial, stem);
         }

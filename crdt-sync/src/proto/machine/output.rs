@@ -249,15 +249,15 @@ impl Machine {
             }
             peer.pass((place, &update));
             Run::extend(&mut run, update.number).into_iter().for_each(|run| peer.sent(run));
-            stem = range.map(|range| (bytes.len() - range.start, range.len()));
+            stem = range.map(|ranges| (bytes.len(), ranges));
         }
         run.into_iter().for_each(|run| peer.sent(run));
         peer.transfers.caught_up(peer.cursor);
         self.counters.sent += frame.count();
         let frame = (frame.count() > 0).then(|| frame.finish())?;
-        let Some((from_end, len)) = stem else { return Some(frame) };
-        let start = frame.len() - from_end;
-        Some(peer.sent_stems.shorten(frame, start..start + len))
+        let Some((len, ranges)) = stem else { return Some(frame) };
+        let start = frame.len() - len;
+        Some(peer.sent_stems.shorten(frame, ranges.map(|range| start + range.start..start + range.end)))
     }
 
     pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
