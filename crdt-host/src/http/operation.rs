@@ -6,7 +6,11 @@ use crdt_core::json::Value;
 use serde::Deserialize;
 
 use super::Problem;
+use super::conditions::json_of;
 use super::seen::Dependence;
+
+/// The operations of one request rewrite at most this many bytes of whole values.
+const MAX_COPIED_BYTES: usize = 1 << 20;
 
 /// A change in one place. `at` is a JSON Pointer. Missing maps on the way are created.
 #[derive(Clone, Debug, Deserialize)]
@@ -37,13 +41,25 @@ pub(super) enum Operation {
 
 /// Performs the operations in their order. An error names the operation. `base` is the pointer of `json`.
 pub(super) fn perform(json: JsonEditor<'_>, base: &str, operations: &[Operation]) -> Result<(), Problem> {
+    let mut copied = 0;
     for (number, operation) in (1..).zip(operations) {
         let done = match operation {
             Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
                 StatusCode::BAD_REQUEST,
                 "`upgrade` applies to a whole document, so `at` must be empty",
             )),
-            _ => json.edit_at(operation.at(), |json, at| operation.perform(json, at)),
+            _ => json.edit_at(operation.at(), |json, at| {
+                // A shorter pointer leads into the copy of a whole value.
+                if at.len() < operation.at().len() {
+                    if copied > MAX_COPIED_BYTES {
+                        let text =
+                            "each operation inside a `whole` value rewrites it; write the value once instead";
+                        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+                    }
+                    copied += json_of(&json.value()).len();
+                }
+                operation.perform(json, at)
+            }),
         };
         done.map_err(|problem| {
             Problem::new(problem.status, format!("nothing was written; operation {number}: {}", problem.text))
