@@ -1,7 +1,5 @@
 //! The counter that never goes below zero.
 
-#[cfg(feature = "derive")]
-mod discard;
 mod takeover;
 
 use alloc::boxed::Box;

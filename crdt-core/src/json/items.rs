@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::atom::Atom;
 use super::diff::{self, Change};
-use super::{Error, JsonEditor, Kind, Value, likeness, notes};
+use super::{Error, JsonEditor, Value, likeness, notes};
 use crate::dot::Dot;
 
 /// Names have this many bits. Only items that replicas add to one list at the same time can collide.
@@ -39,12 +39,19 @@ struct Item<'a> {
     /// The hash of its id, or of its value if it has none.
     key: u64,
     has_id: bool,
+    /// Whether it is replaced as a whole, even if it is an array or an object.
+    is_whole: bool,
 }
 
 impl<'a> Item<'a> {
-    fn new(value: &'a Value, field: &str) -> Self {
+    fn new(value: &'a Value, field: &str, is_whole: bool) -> Self {
         let id = value.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
-        Self { value, key: id.map_or_else(|| likeness::hash(value), key_of_id), has_id: id.is_some() }
+        Self {
+            value,
+            key: id.map_or_else(|| likeness::hash(value), key_of_id),
+            has_id: id.is_some(),
+            is_whole,
+        }
     }
 
     fn is_container(&self) -> bool {
@@ -94,15 +101,36 @@ impl JsonEditor<'_> {
         self.child(item, None)
     }
 
+    /// Sets an item in place if the value is recognisably the same item. Otherwise the item is replaced, so that concurrent
+    /// edits do not land on the new one.
+    pub(super) fn set_item(&self, at: usize, value: Value) -> Result<(), Error> {
+        let (item, kinds) = (self.item(at)?, self.kinds());
+        let before = item.value();
+        let (old, new) =
+            (Item::new(&before, kinds.id(), item.is_whole()), Item::new(&value, kinds.id(), false));
+        let is_same =
+            if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
+        if is_same || old.is_whole || !old.is_container() {
+            return item.set(value);
+        }
+        item.check(&value)?;
+        self.remove_item(at)?;
+        let below = if new.has_id { Naming::Content } else { Naming::Index };
+        self.new_item(at, Some((new.key, &mut 0)), below).assign(&value)
+    }
+
     pub(super) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
         let (list, kinds) = (self.list.open(), self.kinds());
         list.drop_leftovers();
         let values: Vec<Value> = (0..list.len()).map(|at| list.entry(at).value()).collect();
         let ids: Vec<_> = (0..values.len()).filter_map(|at| list.id(at)).collect();
-        let old: Vec<Item<'_>> = values.iter().map(|value| Item::new(value, kinds.id())).collect();
-        let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id())).collect();
-        let are_whole = kinds.below(None).kind() == Some(Kind::Value);
-        let sources = sources(&old, &new, are_whole);
+        let old = values
+            .iter()
+            .enumerate()
+            .map(|(at, value)| Item::new(value, kinds.id(), list.entry(at).is_whole()));
+        let old: Vec<Item<'_>> = old.collect();
+        let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
+        let sources = sources(&old, &new);
         let mut is_used = vec![false; old.len()];
         sources.iter().flatten().for_each(|source| is_used[source.at] = true);
         for at in (0..old.len()).rev().filter(|at| !is_used[*at]) {
@@ -137,7 +165,7 @@ impl JsonEditor<'_> {
 }
 
 /// Returns the source of each new item. Each old item is the source of at most one.
-fn sources(old: &[Item<'_>], new: &[Item<'_>], are_whole: bool) -> Vec<Option<Source>> {
+fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
     let mut sources = vec![None; new.len()];
     if old.is_empty() {
         return sources;
@@ -165,7 +193,7 @@ fn sources(old: &[Item<'_>], new: &[Item<'_>], are_whole: bool) -> Vec<Option<So
     for gap in gaps {
         let free: Vec<usize> = gap.old.filter(|at| !is_moved[*at] && !old[*at].has_id).collect();
         let open: Vec<usize> = gap.new.filter(|to| sources[*to].is_none() && !new[*to].has_id).collect();
-        let alike = |at: &usize, to: &usize, level| is_alike(&old[*at], &new[*to], level, are_whole);
+        let alike = |at: &usize, to: &usize, level| is_alike(&old[*at], &new[*to], level);
         pair_up((&free, &open), 0, &alike, &mut |at, to| sources[to] = Some(Source { at, is_moved: false }));
     }
     sources
@@ -175,8 +203,8 @@ fn sources(old: &[Item<'_>], new: &[Item<'_>], are_whole: bool) -> Vec<Option<So
 const LEVELS: u8 = 3;
 
 /// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
-fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8, are_whole: bool) -> bool {
-    if are_whole || !old.is_container() && !new.is_container() {
+fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
+    if old.is_whole || !old.is_container() && !new.is_container() {
         return level == LEVELS - 1;
     }
     if core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {

@@ -86,6 +86,8 @@ impl JsonEditor<'_> {
 
     /// [Sets](JsonEditor::set) the value at a [pointer](JsonEditor::at), also inside a value that is replaced as a whole.
     ///
+    /// A list item at an index is replaced if the value is another item, by the rules of `set` for a list.
+    ///
     /// If the last step is `FIELD=VALUE` and the list has no such item, the item is appended. Replicas that do this at the same
     /// time get one item. A missing list is created if it is [declared](super::Kinds) or the step begins with `id=`.
     ///
@@ -97,6 +99,9 @@ impl JsonEditor<'_> {
             let steps = path::steps(pointer)?;
             let Some((last, way)) = steps.split_last() else { return root.set(value) };
             let parent = root.walk(way)?;
+            if let (Some(Kind::List), Some(index)) = (parent.kind(), path::index(last)) {
+                return parent.set_item(index, value);
+            }
             let selector = last.split_once('=');
             let id = selector
                 .and_then(|(field, text)| value.get(field).filter(|id| path::is_written_as(id, text)));

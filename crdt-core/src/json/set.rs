@@ -39,8 +39,7 @@ impl JsonEditor<'_> {
     /// a [stock](Kind::Stock): other parts may be written then, so return the error from [`try_update`](crate::Doc::try_update).
     pub fn set(&self, value: impl Into<Value>) -> Result<(), Error> {
         let value = value.into();
-        check(&value, self.depth())?;
-        self.kinds().check(&value)?;
+        self.check(&value)?;
         self.assign(&value)
     }
 
@@ -50,9 +49,14 @@ impl JsonEditor<'_> {
     /// # Errors
     /// As [`set`](JsonEditor::set).
     pub fn merge_patch(&self, patch: &Value) -> Result<(), Error> {
-        check(patch, self.depth())?;
-        self.kinds().check(patch)?;
+        self.check(patch)?;
         self.patch(patch)
+    }
+
+    /// Checks the limits and the declared kinds for a value here.
+    pub(super) fn check(&self, value: &Value) -> Result<(), Error> {
+        check(value, self.depth())?;
+        self.kinds().check(value)
     }
 
     fn patch(&self, patch: &Value) -> Result<(), Error> {

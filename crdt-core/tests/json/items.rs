@@ -55,6 +55,18 @@ fn an_edit_does_not_land_on_another_item() {
     assert_eq!(meet(&mut people), json!([{ "sku": "tv", "count": 1 }]));
     assert_eq!(people[0].conflicts(), json!([{ "at": "/-", "value": { "count": 12 }, "reason": "removed" }]));
 
+    for field in ["sku", "id"] {
+        let mut people = Person::pair(json!([{ field: "apple", "count": 1 }, { field: "pen", "count": 1 }]));
+        people[0].set("/0", json!({ field: "tv", "count": 1 }));
+        people[0].set("/1", json!({ field: "pen", "count": 2 }));
+        people[1].set("/0/count", json!(12));
+        people[1].set("/1/gift", json!(true));
+        assert_eq!(
+            meet(&mut people),
+            json!([{ field: "tv", "count": 1 }, { field: "pen", "count": 2, "gift": true }])
+        );
+    }
+
     let (milk, eggs) = (json!({ "n": "milk", "shop": "corner" }), json!({ "n": "eggs", "shop": "corner" }));
     let mut people = Person::pair(json!([milk, eggs]));
     people[0].set("", json!([{ "n": "eggs", "shop": "corner", "q": 12 }]));

@@ -1,4 +1,4 @@
-//! Replica ids whose rights another one has taken over.
+//! Replica ids whose rights another one has taken over, and counters that end.
 //!
 //! Only a replica changes its own totals. So the writer of a takeover pays with a negative balance, and the old ids keep
 //! theirs. The writer then *marks* the old ids with transfers of zero, which change no balance in any version. Marked
@@ -44,6 +44,15 @@ impl Lines {
 }
 
 impl BoundedCounterEditor<'_> {
+    /// Removes the entries that the edit sees. The rest no longer adds up, so nothing may read this counter again.
+    #[cfg(feature = "derive")]
+    pub(crate) fn discard(&self) {
+        for record in self.seen().records {
+            self.tx.supersede(record.dot);
+            self.scratch.ledger.borrow_mut().remove(record.dot);
+        }
+    }
+
     /// See [`Rights::mark_inherited`](crate::view::Rights::mark_inherited).
     pub(super) fn mark_one(&self, of: &[ReplicaId]) -> bool {
         let (seen, own) = (self.seen(), self.tx.replica());

@@ -97,7 +97,10 @@ impl Stems {
             return Err(FrameError::Value);
         }
         let stem = [&old[..head as usize], between, &old[old.len() - tail as usize..]].concat();
-        let (start, route) = (stem.len() as u64).checked_sub(route).map(|end| stem.split_at(end as usize)).ok_or(FrameError::Value)?;
+        let (start, route) = (stem.len() as u64)
+            .checked_sub(route)
+            .map(|end| stem.split_at(end as usize))
+            .ok_or(FrameError::Value)?;
         let frame = [before, start, from.take(gap)?, route, from.rest()].concat();
         if serial > self.slots[slot].0 {
             self.slots[slot] = (serial, stem);
