@@ -41,7 +41,9 @@ impl RunsEditor<'_> {
         // A removed counter with a sum of zero comes back too.
         let is_zero = up == down && seen.is_empty() && !removed.is_empty();
         let steps = if is_zero { (1, 1) } else { (down.saturating_sub(up), up.saturating_sub(down)) };
-        let Some(new) = self.step_by(steps.0, steps.1) else { return };
+        // If the change replaced increments by an equal sum, its own run stands for them from now on.
+        let own = || added.runs.last().map(|record| change.name(record.run));
+        let Some(new) = self.step_by(steps.0, steps.1).or_else(own) else { return };
         for record in removed.newest().filter(|old| added.newest().all(|new| new.run != old.run)) {
             change.rename_run(record.run, new);
         }
