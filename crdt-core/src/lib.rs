@@ -101,6 +101,7 @@
 //! | `std` | yes | random ids and the system clock |
 //! | `codec` | yes | [canonical bytes](codec) and serde for documents and deltas; needs `std` |
 //! | `derive` | yes | `#[derive(Crdt)]` and [`Json`] |
+//! | `serde_json` | no | `From` between `serde_json::Value` and [`json::Value`], as in `set(json!(..))` |
 //! | `laws` | no | the property kit that checks the laws of a type over generated histories |
 //!
 //! Without its default features, the crate is `no_std` and needs an allocator. It contains no unsafe code and
@@ -167,7 +168,8 @@ pub mod view;
 /// The macro implements `Crdt`, `Default` and, with the feature `codec`, `Wire`. So do not derive `Default`
 /// yourself. You can derive `Debug` and other traits. The macro also defines these types:
 ///
-/// - `ShopEditor` is the argument of an update's closure. It has an editor for each field.
+/// - `ShopEditor` is the argument of an update's closure. It has an editor for each field, and takes a
+///   whole plain struct through [`SetFrom`].
 /// - `ShopEntry` is the entry that is stored and sent under a dot, and that conflicts consist of. It has a
 ///   variant for each field, such as `Sold` for `sold`. It is `#[non_exhaustive]`, so a new field does not
 ///   break other crates.
@@ -223,8 +225,36 @@ pub mod view;
 /// A new field *inside* a value is different. An old build can read the value without the field, and it sends its
 /// state without the field. So first add the field with `#[serde(default)]` on every node, and write it later.
 ///
+/// # Required fields
+/// If one replica removes a struct from a map or a list while another one edits it, the edit stays. The struct then shows with
+/// only that data. `#[crdt(required)]` prevents this. Put it on a field that is written once, when the struct is created.
+///
+/// A struct reads empty while a required field is empty. [`OrMap`] then hides its key, and [`List`] hides a removed item. Their
+/// method `leftovers` returns the hidden edits, and their editors can `drop_leftovers`. The attribute does not change the
+/// bytes, so builds without it show the fragment.
+///
+/// ```
+/// # use crdt_core::{Crdt, Doc, EwFlag, LwwRegister, OrMap, Replica};
+/// #[derive(Clone, Crdt)]
+/// struct Task {
+///     #[crdt(required)]
+///     author: LwwRegister<&'static str>,
+///     done: EwFlag,
+/// }
+///
+/// let (mut ann, mut bob) = (Replica::random(), Replica::random());
+/// let mut here = Doc::<OrMap<u32, Task>>::default();
+/// let _ = here.update(&mut ann, |tasks| tasks.entry(&1).author.set("Ann"));
+/// let mut there = here.clone();
+/// let _ = here.update(&mut ann, |tasks| tasks.remove(&1));
+/// here.merge(there.update(&mut bob, |tasks| tasks.entry(&1).done.enable()));
+/// assert!(here.is_empty());
+/// assert_eq!(here.leftovers().count(), 1);
+/// ```
+///
 /// # Attributes
-/// `#[crdt(tag = N)]` sets the tag of a field. `#[crdt(crate = path)]` on the struct sets the path of
+/// `#[crdt(tag = N)]` sets the tag of a field, and `#[crdt(required)]` makes it required.
+/// `#[crdt(crate = path)]` on the struct sets the path of
 /// `crdt_core`, if it has another name.
 ///
 #[cfg(feature = "derive")]
@@ -241,7 +271,7 @@ pub use dot::{Dot, ParseDotError, ReplicaId};
 pub use flag::{DisabledFirst, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor};
 pub use id::{IdGen, ParseIdError, UniqueId};
 #[cfg(feature = "derive")]
-pub use json::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot};
+pub use json::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot, SetFrom};
 pub use list::{List, ListChange, ListEditor, ListEntry, ListScratch, ListSlot};
 pub use map::{LwwMap, LwwMapEditor, OrMap, OrMapEditor};
 pub use register::{

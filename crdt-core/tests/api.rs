@@ -8,6 +8,8 @@ mod json;
 mod kit;
 mod layering;
 mod named;
+mod required;
+mod set_from;
 mod size;
 mod text;
 mod timing;

@@ -4,12 +4,20 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 
 use crate::parse::{Member, Struct, shown};
-use crate::{runs, undo, wire};
+use crate::{runs, set_from, undo, wire};
 
 /// Returns the companion types and the implementations.
 pub(crate) fn expand(of: &Struct) -> TokenStream {
-    let parts =
-        [companions(of), default(of), debug(of), debug_editor(of), crdt(of), reset(of), wire::wire(of)];
+    let parts = [
+        companions(of),
+        default(of),
+        debug(of),
+        debug_editor(of),
+        crdt(of),
+        reset(of),
+        set_from::set_from(of),
+        wire::wire(of),
+    ];
     quote!(#(#parts)*)
 }
 
@@ -170,13 +178,8 @@ fn debug(of: &Struct) -> TokenStream {
 /// Implements `Debug` for the editor if the editors of all fields have it. It prints the value that the
 /// editor reads.
 fn debug_editor(of: &Struct) -> TokenStream {
-    let Struct { fields, krate, .. } = of;
-    let mut generics = generics(of);
-    for Member { ty, .. } in fields {
-        let bound = syn::parse_quote!(<#ty as #krate::view::Crdt>::Editor<'crdt>: ::core::fmt::Debug);
-        generics.make_where_clause().predicates.push(bound);
-    }
-    generics.params.insert(0, syn::parse_quote!('crdt));
+    let fields = &of.fields;
+    let generics = bounded_editors(of, &quote!(::core::fmt::Debug));
     let (impls, types, bounds) = generics.split_for_impl();
     let [.., editor] = names(of);
     let (text, names) = (editor.to_string(), fields.iter().map(|field| &field.name));
@@ -237,6 +240,13 @@ pub(crate) fn parts(of: &Struct) -> (Vec<&syn::Member>, Vec<&syn::Ident>, Vec<To
     let (idents, calls): (Vec<_>, Vec<_>) = parts.unzip();
     let (names, variants) = idents.into_iter().unzip();
     (names, variants, calls)
+}
+
+/// Returns the names and the `Crdt` implementations of the required fields, or else of all others.
+pub(crate) fn select(of: &Struct, is_required: bool) -> (Vec<&syn::Member>, Vec<TokenStream>) {
+    let krate = &of.krate;
+    let fields = of.fields.iter().filter(|field| field.is_required == is_required);
+    fields.map(|Member { name, ty, .. }| (name, quote!(<#ty as #krate::view::Crdt>))).unzip()
 }
 
 /// Generates the methods that add and remove entries.
@@ -359,13 +369,19 @@ fn finding(of: &Struct) -> TokenStream {
 fn asking(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
+    let (required, required_calls) = select(of, true);
     quote! {
         fn is_bottom(&self) -> bool {
             true #(&& #calls::is_bottom(&self.#names))*
         }
 
         fn is_empty(&self) -> bool {
-            true #(&& #calls::is_empty(&self.#names))*
+            #(#required_calls::is_empty(&self.#required) ||)* true #(&& #calls::is_empty(&self.#names))*
+        }
+
+        fn is_leftover(&self) -> bool {
+            <Self as #krate::view::Crdt>::is_empty(self)
+                && (false #(|| !#calls::is_empty(&self.#names) || #calls::is_leftover(&self.#names))*)
         }
 
         fn heap_bytes(&self) -> usize {
@@ -385,6 +401,7 @@ fn asking(of: &Struct) -> TokenStream {
 fn editing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let ([entry, _, _, editor], (names, variants, calls)) = (names(of), parts(of));
+    let (required, required_calls) = select(of, true);
     quote! {
         fn edit<'crdt>(
             base: ::core::option::Option<&'crdt Self>,
@@ -395,7 +412,7 @@ fn editing(of: &Struct) -> TokenStream {
         }
 
         fn reads_empty(editor: &Self::Editor<'_>) -> bool {
-            true #(&& #calls::reads_empty(&editor.#names))*
+            #(#required_calls::reads_empty(&editor.#required) ||)* true #(&& #calls::reads_empty(&editor.#names))*
         }
 
         fn tombstones(&self, each: &mut dyn ::core::ops::FnMut(&[#krate::view::LocalDot])) {
@@ -468,5 +485,16 @@ pub(crate) fn bounded(of: &Struct, capability: &TokenStream) -> syn::Generics {
     for Member { ty, .. } in &of.fields {
         generics.make_where_clause().predicates.push(syn::parse_quote!(for<'crdt> #ty: #capability));
     }
+    generics
+}
+
+/// Returns the editor's parameters, and requires a capability of the editors of all fields.
+pub(crate) fn bounded_editors(of: &Struct, capability: &TokenStream) -> syn::Generics {
+    let (krate, mut generics) = (&of.krate, generics(of));
+    for Member { ty, .. } in &of.fields {
+        let bound = syn::parse_quote!(<#ty as #krate::view::Crdt>::Editor<'crdt>: #capability);
+        generics.make_where_clause().predicates.push(bound);
+    }
+    generics.params.insert(0, syn::parse_quote!('crdt));
     generics
 }

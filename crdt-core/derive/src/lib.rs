@@ -3,6 +3,7 @@
 mod expand;
 mod parse;
 mod runs;
+mod set_from;
 mod undo;
 mod wire;
 

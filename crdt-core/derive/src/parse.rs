@@ -28,6 +28,8 @@ pub(crate) struct Member {
     pub(crate) vis: Visibility,
     pub(crate) ty: Type,
     pub(crate) tag: Tag,
+    /// Whether the struct reads empty without this field.
+    pub(crate) is_required: bool,
     /// The field's variant in the entry and the slot. It is the field's name in camel case.
     pub(crate) variant: Ident,
 }
@@ -120,16 +122,19 @@ fn member(field: Field, place: u32) -> Result<Member, Error> {
         Some(name) => syn::Member::Named(name),
         None => syn::Member::Unnamed(syn::Index { index: place - 1, span }),
     };
-    let mut tag = None;
+    let (mut tag, mut required) = (None, None);
     each_option(&field.attrs, |option| {
+        if option.path.is_ident("required") {
+            return once(&mut required, (), &option);
+        }
         if !option.path.is_ident("tag") {
-            return Err(option.error("a field takes `tag = number`"));
+            return Err(option.error("a field takes `tag = number` or `required`"));
         }
         once(&mut tag, explicit_tag(&option.value()?.parse()?)?, &option)
     })?;
     let tag = tag.unwrap_or(Tag { number: place, span, is_place: true });
     let variant = format_ident!("Field{}", place);
-    Ok(Member { name, vis: field.vis, ty: field.ty, tag, variant })
+    Ok(Member { name, vis: field.vis, ty: field.ty, tag, is_required: required.is_some(), variant })
 }
 
 /// Names the variants after the fields. If two names become equal, such as `line_1` and `line1`, the second

@@ -3,16 +3,30 @@
 use proc_macro2::TokenStream;
 use quote::quote;
 
-use crate::expand::{names, parts};
+use crate::expand::{names, parts, select};
 use crate::parse::Struct;
 
 /// Generates the methods that take back a change.
+///
+/// The required fields of a struct that the change created stay if others have written to it. Without them, the struct would
+/// not show.
 pub(crate) fn undo(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
+    let ((required, required_calls), (others, other_calls)) = (select(of, true), select(of, false));
+    let take_back_required = (!required.is_empty()).then(|| {
+        quote! {
+            let change = change.__keeping_firsts(false #(|| !#other_calls::reads_empty(&editor.#others))*);
+            #(#required_calls::take_back(&editor.#required, &change.part(|of| ::core::option::Option::Some(&of.#required)));)*
+        }
+    });
+    let is_new =
+        quote!(.__or_first(view.is_none_or(|view| true #(&& #other_calls::is_empty(&view.#others))*)));
+    let firsts = of.fields.iter().map(|field| field.is_required.then_some(&is_new));
     quote! {
         fn take_back(editor: &Self::Editor<'_>, change: &#krate::view::Change<'_, Self>) {
-            #(#calls::take_back(&editor.#names, &change.part(|of| ::core::option::Option::Some(&of.#names)));)*
+            #(#other_calls::take_back(&editor.#others, &change.part(|of| ::core::option::Option::Some(&of.#others)));)*
+            #take_back_required
         }
 
         fn standing(
@@ -21,7 +35,7 @@ pub(crate) fn undo(of: &Struct) -> TokenStream {
             dot: #krate::Dot,
         ) -> #krate::view::Standing {
             match entry {
-                #(#entry::#variants(entry) => #calls::standing(view.map(|view| &view.#names), entry, dot),)*
+                #(#entry::#variants(entry) => #calls::standing(view.map(|view| &view.#names), entry, dot)#firsts,)*
                 #entry::Unknown(_) => ::core::default::Default::default(),
             }
         }

@@ -36,6 +36,13 @@ pub enum Error {
     LongKey,
     /// A plain string exceeds [`MAX_STRING_BYTES`].
     LongString,
+    /// A Rust value has no form in JSON, or a JSON value does not fit a Rust type.
+    Mismatch {
+        /// The place in the value, as a JSON Pointer.
+        at: String,
+        /// The description of the mismatch.
+        cause: String,
+    },
     /// A value does not fit the [kind](super::Kinds) that was declared for its place.
     Declared {
         /// The declared kind.
@@ -91,6 +98,8 @@ impl fmt::Display for Error {
             Self::LongString => {
                 write!(f, "the string is longer than {MAX_STRING_BYTES} bytes; use a text instead")
             }
+            Self::Mismatch { at, cause } if at.is_empty() => write!(f, "cannot convert the value: {cause}"),
+            Self::Mismatch { at, cause } => write!(f, "cannot convert the value at {at}: {cause}"),
             Self::Declared { kind: Kind::Stock } => f.write_str("a stock needs an integer from 0"),
             Self::Declared { kind } => write!(f, "the place is declared as a {kind}, and the value is none"),
             Self::OtherItem { step } => write!(f, "an item at {step:?} must have this field with this value"),

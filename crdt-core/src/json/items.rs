@@ -8,6 +8,8 @@ use super::atom::Atom;
 use super::diff::{self, Change};
 use super::{Error, JsonEditor, Value, likeness, notes};
 use crate::dot::Dot;
+use crate::list::ListEditor;
+use crate::view::Reset;
 
 /// Names have this many bits. Only items that replicas add to one list at the same time can collide.
 const NAME_BITS: u32 = 48;
@@ -123,7 +125,6 @@ impl JsonEditor<'_> {
         let (list, kinds) = (self.list.open(), self.kinds());
         list.drop_leftovers();
         let values: Vec<Value> = (0..list.len()).map(|at| list.entry(at).value()).collect();
-        let ids: Vec<_> = (0..values.len()).filter_map(|at| list.id(at)).collect();
         let old = values
             .iter()
             .enumerate()
@@ -131,23 +132,7 @@ impl JsonEditor<'_> {
         let old: Vec<Item<'_>> = old.collect();
         let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
         let sources = sources(&old, &new);
-        let mut is_used = vec![false; old.len()];
-        sources.iter().flatten().for_each(|source| is_used[source.at] = true);
-        for at in (0..old.len()).rev().filter(|at| !is_used[*at]) {
-            list.remove(at);
-        }
-        let mut next = 0;
-        for source in sources.iter().flatten() {
-            let Some(from) = list.index_of(ids[source.at]) else { continue };
-            if source.is_moved {
-                // Its own removal moves the items behind it.
-                next -= usize::from(from < next);
-                list.move_to(from, next);
-                next += 1;
-            } else {
-                next = from + 1;
-            }
-        }
+        reorder(&list, &sources);
         let mut repeats = BTreeMap::new();
         for (at, (source, item)) in sources.iter().zip(&new).enumerate() {
             let editor = match (source, self.place.naming.get()) {
@@ -161,6 +146,38 @@ impl JsonEditor<'_> {
             editor.assign(item.value)?;
         }
         Ok(())
+    }
+}
+
+/// Removes and moves the items of a list with the values `old`. Returns for each new value whether an old item stays for it.
+pub(super) fn arrange<V: Reset>(list: &ListEditor<'_, V>, old: &[Value], new: &[Value]) -> Vec<bool> {
+    list.drop_leftovers();
+    let [old, new] =
+        [old, new].map(|values| values.iter().map(|value| Item::new(value, "id", false)).collect::<Vec<_>>());
+    let sources = sources(&old, &new);
+    reorder(list, &sources);
+    sources.iter().map(Option::is_some).collect()
+}
+
+/// Leaves only the items that are sources, in their new order.
+fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
+    let ids: Vec<_> = (0..list.len()).filter_map(|at| list.id(at)).collect();
+    let mut is_used = vec![false; ids.len()];
+    sources.iter().flatten().for_each(|source| is_used[source.at] = true);
+    for at in (0..ids.len()).rev().filter(|at| !is_used[*at]) {
+        list.remove(at);
+    }
+    let mut next = 0;
+    for source in sources.iter().flatten() {
+        let Some(from) = list.index_of(ids[source.at]) else { continue };
+        if source.is_moved {
+            // Its own removal moves the items behind it.
+            next -= usize::from(from < next);
+            list.move_to(from, next);
+            next += 1;
+        } else {
+            next = from + 1;
+        }
     }
 }
 

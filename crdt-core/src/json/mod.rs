@@ -2,10 +2,13 @@
 //!
 //! [`Json`] is the type, [`Value`] is a plain JSON value, and [`JsonEditor`] makes the changes.
 
+mod access;
 mod atom;
 mod child;
 mod conflicts;
+mod convert;
 mod counter;
+mod de;
 mod diff;
 mod editor;
 mod error;
@@ -22,8 +25,10 @@ mod path;
 mod pointer;
 mod repeats;
 mod routes;
+mod ser;
 mod set;
 mod stock;
+mod typed;
 mod undo;
 mod value;
 #[cfg(feature = "codec")]
@@ -40,6 +45,7 @@ pub use error::Error;
 pub use kinds::Kinds;
 pub use parts::{JsonEntry, JsonSlot};
 pub use patch::Patch;
+pub use typed::SetFrom;
 pub use value::{Number, Value};
 
 use crate::list::List;
@@ -224,11 +230,11 @@ impl Json {
         }
     }
 
-    /// Returns the text if this is a [text](Kind::Text) with characters, for example to keep the place of a
-    /// caret.
+    /// Returns the text if this is a [text](Kind::Text), for example to keep the place of a caret.
     #[must_use]
     pub fn as_text(&self) -> Option<&Text> {
-        if self.kind() == Some(Kind::Text) { self.parts().and_then(|parts| parts.text.get()) } else { None }
+        let text = self.parts().and_then(|parts| parts.text.get());
+        (self.kind() == Some(Kind::Text)).then(|| text.unwrap_or(Text::empty()))
     }
 
     fn as_map(&self) -> Option<&OrMap<String, Child>> {

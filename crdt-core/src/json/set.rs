@@ -12,6 +12,8 @@ use crate::text::TextEditor;
 impl JsonEditor<'_> {
     /// Makes the value here equal to this one, and writes only the differences.
     ///
+    /// [`set_from`](JsonEditor::set_from) takes any value of serde.
+    ///
     /// - Maps are compared by key.
     /// - Lists are compared like the lines of a file. Objects with equal `id` are the same item. They keep
     ///   concurrent changes if they are changed or moved.
@@ -167,7 +169,7 @@ fn patched(value: Value, patch: &Value) -> Value {
 }
 
 /// Replaces the words of a text that differ. The equal ends of a replaced part stay.
-fn replace_words(text: &TextEditor<'_>, new: &str) {
+pub(super) fn replace_words(text: &TextEditor<'_>, new: &str) {
     let old = text.slice(..);
     let (old, new) = (words(&old), words(new));
     let mut end = text.len();

@@ -11,8 +11,8 @@ use serde::ser::{Serialize, Serializer};
 
 /// A JSON value.
 ///
-/// It reads and writes any format of serde. So it converts to and from `serde_json::Value`, and this crate does
-/// not depend on `serde_json`.
+/// It reads and writes any format of serde. [`from_serde`](Value::from_serde) and [`to_serde`](Value::to_serde) convert your
+/// own types and `serde_json::Value`. With the feature `serde_json`, `From` converts that type too.
 ///
 /// ```
 /// use crdt_core::json::Value;

@@ -98,10 +98,10 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     ///
     /// # Panics
     /// If the index exceeds the length.
+    #[track_caller]
     pub fn insert(&self, at: usize) -> V::Editor<'a> {
+        self.check(at, 1);
         let item = self.with(|places| {
-            let len = places.draft.len();
-            assert!(at <= len, "index {at} is out of range for a list of {len} items");
             let (seq, _) = places.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
             let item = Dot::new(self.tx.replica(), seq);
             places.add(item, None);
@@ -138,7 +138,9 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// # Panics
     /// If the index is not below the length.
     #[must_use]
+    #[track_caller]
     pub fn entry(&self, at: usize) -> V::Editor<'a> {
+        self.check(at, 0);
         self.item(self.with(|places| self.item_at(places, at)))
     }
 
@@ -164,10 +166,11 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     ///
     /// # Panics
     /// If an index is not below the length.
+    #[track_caller]
     pub fn move_to(&self, from: usize, to: usize) {
+        self.check(to, 0);
+        self.check(from, 0);
         self.with(|places| {
-            let len = places.draft.len();
-            assert!(to < len, "index {to} is out of range for a list of {len} items");
             let item = self.item_at(places, from);
             if from == to {
                 return;
@@ -182,10 +185,12 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     ///
     /// # Panics
     /// If the index is not below the length.
+    #[track_caller]
     pub fn remove(&self, at: usize)
     where
         V: Reset,
     {
+        self.check(at, 0);
         let item = self.withdraw(at);
         let value = self.item(item);
         if !V::reads_empty(&value) || self.stored(item).is_some_and(|(_, item)| item.value.is_leftover()) {
@@ -386,10 +391,14 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         }
     }
 
+    /// Panics unless an index is below the length plus `extra`. The check is outside of closures, which hide their caller.
     #[track_caller]
+    fn check(&self, at: usize, extra: usize) {
+        let len = self.len();
+        assert!(at < len + extra, "index {at} is out of range for a list of {len} items");
+    }
+
     fn item_at(&self, places: &Places, at: usize) -> Dot {
-        let len = places.draft.len();
-        assert!(at < len, "index {at} is out of range for a list of {len} items");
         match (places.draft.parts(at, at + 1).next(), self.base) {
             (Some(Part::New { number, .. }), _) => places.new[number].item,
             (Some(Part::Base { from, .. }), Some(base)) => base.id(from).expect("the document has this item"),

@@ -348,6 +348,10 @@ impl<V: Crdt> Crdt for List<V> {
         self.len() == 0
     }
 
+    fn is_leftover(&self) -> bool {
+        self.is_empty() && self.leftovers().next().is_some()
+    }
+
     fn heap_bytes(&self) -> usize {
         let Items { all, unknown, moves, sequence } = &self.items;
         let of = |item: &Item<V>| item.value.heap_bytes() + item.moves.heap_bytes();

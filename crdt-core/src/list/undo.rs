@@ -45,7 +45,11 @@ impl<V: Crdt> ListEditor<'_, V> {
                 } else if V::reads_empty(&self.item(item)) {
                     self.withdraw(at);
                 }
-            } else if was_removed && self.stored(item).is_none_or(|(_, stored)| stored.value.is_empty()) {
+            } else if was_removed
+                && self
+                    .stored(item)
+                    .is_none_or(|(_, stored)| stored.value.is_empty() && !stored.value.is_leftover())
+            {
                 lost.push((item, part));
             } else if was_removed || change.has_emptied() {
                 // The item has no insertion. It shows again through its content, under the same id.

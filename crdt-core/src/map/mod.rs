@@ -42,6 +42,7 @@ macro_rules! index {
             ///
             /// # Panics
             /// If the key is missing. [`get`](Self::get) returns nothing then.
+            #[track_caller]
             fn index(&self, key: &Q) -> &V {
                 self.get(key).expect("an indexed key is in the map")
             }

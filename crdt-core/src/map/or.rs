@@ -26,8 +26,7 @@ use crate::view::{
 ///
 /// A key is in the map while its value does not read empty. A key cannot exist without content. So if one
 /// replica removes a task while another adds a tag to it, the task stays, with a tag and no title. To avoid
-/// this, do not remove tasks. Give the value an [`EwFlag`](crate::EwFlag) that marks it as deleted, and skip
-/// the marked tasks.
+/// this, give the value a [required field](derive@crate::Crdt#required-fields).
 ///
 /// A removal leaves no tombstone, except in counters. A counter keeps one to remove exactly the increments
 /// that were seen, until it [is collected](crate::Doc::collect_tombstones). (Almeida, Shoker, Baquero 2018,
@@ -319,6 +318,10 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
 
     fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    fn is_leftover(&self) -> bool {
+        self.len == 0 && self.leftovers().next().is_some()
     }
 
     fn heap_bytes(&self) -> usize {

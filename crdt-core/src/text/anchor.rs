@@ -80,6 +80,7 @@ impl Text {
     /// # Panics
     /// If the index exceeds the length.
     #[must_use]
+    #[track_caller]
     pub fn anchor(&self, at: usize, side: Side) -> Anchor {
         check(at, self.len());
         let sequence = self.sequence();

@@ -103,6 +103,7 @@ impl<'a> TextEditor<'a> {
     ///
     /// # Panics
     /// If the index exceeds the length.
+    #[track_caller]
     pub fn insert(&self, at: usize, text: &str) {
         check(at, self.len());
         self.insert_in(at, text);
@@ -123,10 +124,21 @@ impl<'a> TextEditor<'a> {
         self.insert(self.len(), text);
     }
 
+    /// Appends a character at the end.
+    pub fn push(&self, character: char) {
+        self.push_str(character.encode_utf8(&mut [0; 4]));
+    }
+
+    /// Removes all characters. Text that another replica inserts at the same time stays.
+    pub fn clear(&self) {
+        self.remove(..);
+    }
+
     /// Removes a range of characters. Text that another replica inserts there at the same time stays.
     ///
     /// # Panics
     /// If the range exceeds the text.
+    #[track_caller]
     pub fn remove(&self, range: impl RangeBounds<usize>) {
         self.remove_in(bounds(range, self.len()));
     }
@@ -143,6 +155,7 @@ impl<'a> TextEditor<'a> {
     ///
     /// # Panics
     /// If the range exceeds the text.
+    #[track_caller]
     pub fn replace(&self, range: impl RangeBounds<usize>, text: &str) {
         let (from, to) = bounds(range, self.len());
         self.remove_in((from, to));
@@ -167,6 +180,7 @@ impl<'a> TextEditor<'a> {
     /// # Panics
     /// If the range exceeds the text.
     #[must_use]
+    #[track_caller]
     pub fn slice(&self, range: impl RangeBounds<usize>) -> String {
         let (from, to) = bounds(range, self.len());
         let mut text = String::new();
@@ -186,11 +200,17 @@ impl<'a> TextEditor<'a> {
         text
     }
 
+    /// Returns the characters in their order, as [`chars_at`](Self::chars_at) does.
+    pub fn chars(&self) -> impl Iterator<Item = char> + '_ {
+        self.chars_at(0)
+    }
+
     /// Returns the characters from an index on. It reads a few at a time, so later characters include changes
     /// made in the meantime.
     ///
     /// # Panics
     /// If the index exceeds the length.
+    #[track_caller]
     pub fn chars_at(&self, at: usize) -> impl Iterator<Item = char> + '_ {
         const STEP: usize = 256;
         check(at, self.len());
@@ -214,6 +234,7 @@ impl<'a> TextEditor<'a> {
     /// # Panics
     /// If the index exceeds the length.
     #[must_use]
+    #[track_caller]
     pub fn char_to_utf16(&self, at: usize) -> usize {
         check(at, self.len());
         if !self.has_wide() {
@@ -277,6 +298,7 @@ impl<'a> TextEditor<'a> {
     /// # Panics
     /// If the index exceeds the length.
     #[must_use]
+    #[track_caller]
     pub fn anchor(&self, at: usize, side: Side) -> Anchor {
         let len = self.len();
         check(at, len);

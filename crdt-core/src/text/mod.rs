@@ -70,6 +70,12 @@ pub struct Text {
 }
 
 impl Text {
+    #[cfg(feature = "derive")]
+    pub(crate) fn empty() -> &'static Self {
+        static NONE: Text = Text { sequence: None };
+        &NONE
+    }
+
     fn sequence(&self) -> &Sequence {
         self.sequence.as_deref().unwrap_or(&EMPTY)
     }
@@ -107,6 +113,7 @@ impl Text {
     /// # Panics
     /// If the range exceeds the text.
     #[must_use]
+    #[track_caller]
     pub fn slice(&self, range: impl RangeBounds<usize>) -> String {
         let (from, to) = bounds(range, self.len());
         let mut text = String::new();
@@ -114,10 +121,16 @@ impl Text {
         text
     }
 
+    /// Returns the characters in their order.
+    pub fn chars(&self) -> impl Iterator<Item = char> + '_ {
+        self.chars_at(0)
+    }
+
     /// Returns the characters from an index on.
     ///
     /// # Panics
     /// If the index exceeds the length.
+    #[track_caller]
     pub fn chars_at(&self, at: usize) -> impl Iterator<Item = char> + '_ {
         check(at, self.len());
         self.sequence().order.text_from(at).flat_map(str::chars)
@@ -134,6 +147,7 @@ impl Text {
     /// # Panics
     /// If the index exceeds the length.
     #[must_use]
+    #[track_caller]
     pub fn char_to_utf16(&self, at: usize) -> usize {
         check(at, self.len());
         self.sequence().order.utf16_before(at)
@@ -193,6 +207,33 @@ impl fmt::Display for Text {
 impl fmt::Debug for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Text").field(&self.slice(..)).finish()
+    }
+}
+
+/// Texts are equal if they have the same characters, even from different writers.
+impl PartialEq for Text {
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.chars().eq(other.chars())
+    }
+}
+
+impl Eq for Text {}
+
+impl PartialEq<str> for Text {
+    fn eq(&self, other: &str) -> bool {
+        self.chars().eq(other.chars())
+    }
+}
+
+impl PartialEq<&str> for Text {
+    fn eq(&self, other: &&str) -> bool {
+        *self == **other
+    }
+}
+
+impl PartialEq<String> for Text {
+    fn eq(&self, other: &String) -> bool {
+        *self == **other
     }
 }
 

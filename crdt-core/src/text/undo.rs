@@ -9,6 +9,9 @@ impl TextEditor<'_> {
     /// Removes the characters that the change inserted. Inserts the removed ones again at their old places.
     pub(super) fn take_back(&self, change: &Change<'_, Text>) {
         if let Some(added) = change.added().filter(|added| !added.is_empty()) {
+            if change.keeps(added.sequence().global_dot(added.sequence().order.at(0))) {
+                return;
+            }
             let ranges = self.with(|changes| changes.draft.ranges_of(self.base, added.sequence()));
             // From the end, so that the other indices stay.
             ranges.into_iter().rev().for_each(|range| self.remove(range));

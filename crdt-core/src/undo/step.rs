@@ -38,12 +38,16 @@ impl<T: Crdt> UndoStep<T> {
     /// Call [`observe`](UndoStep::observe) after the change is merged.
     #[must_use]
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
-        let firsts =
-            change.entries.iter().filter(|(dot, entry)| T::standing(Some(before), entry, *dot).is_first);
+        let mut firsts = CausalContext::default();
+        for entry in
+            change.entries.iter().filter(|(dot, entry)| T::standing(Some(before), entry, *dot).is_first)
+        {
+            firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+        }
         Self {
             added: Delta::new(change.entries.to_vec(), CausalContext::default()),
             removed: before.entries_of(change.dead()),
-            firsts: firsts.map(|(dot, _)| *dot).collect(),
+            firsts,
             spared: CausalContext::default(),
             standings: Vec::new(),
         }

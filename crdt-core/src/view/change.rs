@@ -21,6 +21,8 @@ pub struct Change<'a, T> {
     waiting: Option<&'a T>,
     /// The removed entries that do not come back, because another writer has removed their container.
     withheld: Option<&'a T>,
+    /// Whether the entries that began a struct stay, because others have written to the struct.
+    keeps_firsts: bool,
     names: &'a Names<'a>,
 }
 
@@ -126,12 +128,24 @@ impl<T> fmt::Debug for Change<'_, T> {
 impl<'a, T> Change<'a, T> {
     pub(crate) fn new(views: [&'a T; 4], names: &'a Names<'a>) -> Self {
         let [added, removed, waiting, withheld] = views.map(Some);
-        Self { added, removed, waiting, withheld, names }
+        Self { added, removed, waiting, withheld, keeps_firsts: false, names }
     }
 
     /// Returns the change of a part of the value, such as a field or the value of a key.
     pub fn part<V>(&self, part: impl Fn(&'a T) -> Option<&'a V>) -> Change<'a, V> {
         self.of(self.views().map(|of| of.and_then(&part)))
+    }
+
+    /// Returns the change for the required fields of a struct. `keeps` tells if its other fields still have content.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __keeping_firsts(&self, keeps: bool) -> Self {
+        Self { keeps_firsts: self.keeps_firsts || keeps, ..*self }
+    }
+
+    /// Returns whether an added entry must stay.
+    pub(crate) fn keeps(&self, dot: Dot) -> bool {
+        self.keeps_firsts && self.names.firsts.contains(dot)
     }
 
     /// Returns whether the change does not concern the value.
@@ -155,7 +169,7 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns a change of an item that consists of these [views](Self::views).
     pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
-        Change { added, removed, waiting, withheld, names: self.names }
+        Change { added, removed, waiting, withheld, keeps_firsts: self.keeps_firsts, names: self.names }
     }
 
     /// Returns the added, removed, waiting and withheld entries.
@@ -212,6 +226,9 @@ impl<'a, T> Change<'a, T> {
         there: impl Iterator<Item = LocalDot>,
     ) -> Room {
         let added: Vec<Dot> = added.map(|dot| self.added_dot(dot)).collect();
+        if added.iter().any(|dot| self.keeps(*dot)) {
+            return Room::Taken;
+        }
         let (mut is_ours, mut others) = (false, Vec::new());
         for dot in there.filter(|dot| !tx.is_superseded(*dot)) {
             if added.contains(&tx.ids().dot(dot)) {

@@ -12,7 +12,7 @@ pub struct Standing {
     pub(crate) firm: u8,
     /// Whether a container does not show.
     pub(crate) is_cut: bool,
-    /// Whether the entry would begin a counter, a list item or a JSON container that has no content yet.
+    /// Whether the entry would begin a counter, a list item, a JSON container or a struct with a required field.
     pub(crate) is_first: bool,
 }
 
@@ -29,6 +29,13 @@ impl Standing {
     /// Returns the standing of an entry without a container.
     pub(crate) fn first(is_first: bool) -> Self {
         Self { is_first, ..Self::default() }
+    }
+
+    /// Marks the entry of a required field, if its struct has no other content yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __or_first(self, is_first: bool) -> Self {
+        Self { is_first: self.is_first || is_first, ..self }
     }
 
     /// Adds a container on the outside.

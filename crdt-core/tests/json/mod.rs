@@ -8,6 +8,7 @@ mod merging;
 mod numbers;
 mod patches;
 mod removals;
+mod rust_values;
 mod whole;
 
 use crdt_core::json::Value;

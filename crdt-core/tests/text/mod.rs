@@ -1,6 +1,7 @@
 //! Texts and lists: the laws, concurrent edits, and the cost of hostile bytes.
 
 mod bytes;
+mod callers;
 mod compact;
 mod interleaving;
 mod laws;

@@ -125,6 +125,30 @@ fn the_undo_of_the_edit_that_kept_an_item_lets_it_go() {
 }
 
 #[test]
+fn named_items_go_back_through_their_creation_move_and_removal_under_their_ids() {
+    let (mut ann, _) = users::<Json>();
+    ann.edit(|root| root.hide_fragments());
+    let mut states = Vec::new();
+    for items in [
+        json!([{"id": 1}, "a"]),
+        json!([{"id": 1}, {"id": 2}, "a"]),
+        json!([{"id": 2}, "a", {"id": 1}]),
+        json!(["a"]),
+    ] {
+        ann.set("", items.clone());
+        states.push((items, ann.doc.ids().collect::<Vec<_>>()));
+    }
+    for state in states.iter().rev().skip(1) {
+        assert!(ann.undo());
+        assert_eq!(&(ann.shown(), ann.doc.ids().collect()), state);
+    }
+    for state in &states[1..] {
+        assert!(ann.redo());
+        assert_eq!(&(ann.shown(), ann.doc.ids().collect()), state);
+    }
+}
+
+#[test]
 fn a_container_that_replaced_a_value_stays_for_the_content_of_others() {
     let (mut ann, mut bob) = users::<Json>();
     bob.set("", json!({"text": "plain", "map": [1]}));
@@ -278,6 +302,15 @@ fn a_new_counter_goes_with_its_last_step() {
         assert!(ann.undo());
         assert_eq!(ann.shown(), before);
     }
+}
+
+#[test]
+fn a_counter_that_was_replaced_by_an_equal_one_still_goes_with_its_first_step() {
+    let (mut ann, _) = users::<OrMap<u8, PnCounter>>();
+    ann.edit(|counts| counts.entry(&1).add(3));
+    ann.edit(|counts| (counts.remove(&1), counts.entry(&1).add(3), counts.entry(&2).add(1)));
+    assert!(ann.undo() && ann.undo());
+    assert_eq!(ann.shown(), json!({}));
 }
 
 #[test]

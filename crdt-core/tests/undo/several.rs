@@ -5,15 +5,18 @@ use std::collections::BTreeSet;
 
 use crdt_core::codec::Limits;
 use crdt_core::json::{Error, Kind, Value};
+use crdt_core::view::Reset;
 use crdt_core::{
-    Anchor, Crdt, Delta, Doc, Json, JsonEditor, List, ListEditor, LwwRegister, OrMap, PnCounter, Replica,
-    Side, Text, TextEditor, UndoLog,
+    Anchor, Crdt, Delta, Doc, Json, JsonEditor, List, ListEditor, LwwRegister, OrMap, OrMapEditor, PnCounter,
+    Replica, Side, Text, TextEditor, UndoLog,
 };
 use serde::Serialize;
 
 use super::{Dice, replica_at};
 
 const WRITERS: usize = 3;
+/// A history edits one part of the board. The last two are JSON, with and without the rule that hides fragments.
+const PARTS: u64 = 6;
 
 #[derive(Crdt, Serialize)]
 struct Board {
@@ -21,6 +24,14 @@ struct Board {
     notes: List<Note>,
     by_name: OrMap<char, Note>,
     json: Json,
+    tasks: OrMap<char, Task>,
+}
+
+#[derive(Crdt, Serialize)]
+struct Task {
+    #[crdt(required)]
+    author: LwwRegister<bool>,
+    note: Note,
 }
 
 #[derive(Crdt, Serialize)]
@@ -45,10 +56,16 @@ impl Pen {
     }
 
     fn edit(&mut self, board: &BoardEditor<'_>, part: u64) {
-        match part % 4 {
+        match part % PARTS {
             0 => self.text(&board.text),
             1 => self.list(&board.notes, |pen, note| pen.note(&note)),
-            2 => self.map(board),
+            2 => self.map(&board.by_name, |pen, note, _| pen.note(&note)),
+            3 => self.map(&board.tasks, |pen, task, is_new| {
+                if is_new {
+                    task.author.set(true);
+                }
+                pen.note(&task.note);
+            }),
             _ => self.json(board.json, 0).unwrap(),
         }
     }
@@ -60,11 +77,7 @@ impl Pen {
         text.replace(at..to, &word);
     }
 
-    fn list<'a, V: crdt_core::view::Reset>(
-        &mut self,
-        list: &ListEditor<'a, V>,
-        edit: fn(&mut Self, V::Editor<'a>),
-    ) {
+    fn list<'a, V: Reset>(&mut self, list: &ListEditor<'a, V>, edit: fn(&mut Self, V::Editor<'a>)) {
         let len = list.len();
         match self.dice.below(if len == 0 { 1 } else { 6 }) {
             0 => {
@@ -90,14 +103,18 @@ impl Pen {
         }
     }
 
-    fn map(&mut self, board: &BoardEditor<'_>) {
-        let mut keys = board.by_name.keys();
+    fn map<'a, V: Reset>(
+        &mut self,
+        map: &OrMapEditor<'a, char, V>,
+        edit: fn(&mut Self, V::Editor<'a>, bool),
+    ) {
+        let mut keys = map.keys();
         keys.sort_unstable();
         let key = keys.get(self.dice.below(keys.len().max(2))).copied().unwrap_or_else(|| self.mark());
         if self.dice.below(5) == 0 {
-            board.by_name.remove(&key);
+            map.remove(&key);
         } else {
-            self.note(&board.by_name.entry(&key));
+            edit(self, map.entry(&key), !keys.contains(&key));
         }
     }
 
@@ -120,15 +137,26 @@ impl Pen {
                     self.json(node.entry(&key)?, depth + 1)?
                 }
             }
+            Kind::List if self.dice.below(3) == 0 => self.items(node)?,
             Kind::List if turn == 0 || size == 0 => self.json(node.insert(at)?, depth + 1)?,
             Kind::List if turn == 1 => node.remove_item(at)?,
             Kind::List if turn == 2 => node.move_item(at, self.dice.below(size))?,
             Kind::List => self.json(node.item(at)?, depth + 1)?,
             Kind::Text => self.text(&node.text()?),
-            Kind::Counter => node.add(1 + turn as i64)?,
+            Kind::Counter if turn == 0 => node.set(self.dice.below(9))?,
+            Kind::Counter => node.add(turn as i64)?,
             _ => node.set(self.mark().to_string())?,
         }
         Ok(())
+    }
+
+    /// Adds an item by a write of the whole list. Such an item has a name, and no insertion.
+    fn items(&mut self, list: JsonEditor<'_>) -> Result<(), Error> {
+        let mut items = list.value().as_list().unwrap_or_default().to_vec();
+        let mark = self.mark().to_string();
+        let item = if self.dice.below(2) == 0 { mark.into() } else { [("a", mark)].into() };
+        items.insert(self.dice.below(items.len() + 1), item);
+        list.set(items)
     }
 }
 
@@ -140,6 +168,8 @@ struct User {
     known: BTreeSet<String>,
     /// The containers that an own change or undo has made disappear.
     removed: BTreeSet<String>,
+    /// The characters that an own edit or redo has made appear. They can be hidden edits of others.
+    revealed: BTreeSet<char>,
 }
 
 /// The visible data of a document.
@@ -196,6 +226,11 @@ impl History {
         let pen = Pen { dice: Dice(seed), writer: 0, written: 0 };
         let replicas = [1, 2, 3].map(|id| replica_at(id, 1000));
         let mut history = Self { seed, pen, users: Default::default(), replicas, story: Vec::new() };
+        if seed % PARTS == PARTS - 1 {
+            let marker =
+                Doc::<Board>::default().update(&mut replica_at(4, 0), |board| board.json.hide_fragments());
+            history.users.iter_mut().for_each(|user| _ = user.doc.merge(marker.clone()));
+        }
         for turn in 0..120 {
             let writer = history.pen.dice.below(WRITERS);
             history.pen.writer = writer;
@@ -231,13 +266,16 @@ impl History {
         name: &str,
         write: impl FnOnce(&mut UndoLog<Board>, &mut Doc<Board>, &mut Replica, &mut Pen) -> Option<Delta<Board>>,
     ) -> bool {
-        let before = self.screen().containers;
+        let Screen { containers: before, marks, .. } = self.screen();
         let (user, me) = (&mut self.users[self.pen.writer], &mut self.replicas[self.pen.writer]);
         let has_written = write(&mut user.log, &mut user.doc, me, &mut self.pen).is_some();
         let after = Screen::of(&user.doc);
         self.story.push(format!("{} {name}: {}", self.pen.writer, after.value));
         user.removed.extend(before.difference(&after.containers).cloned());
         user.known.extend(before);
+        if name != "undo" {
+            user.revealed.extend(after.marks.difference(&marks));
+        }
         has_written
     }
 
@@ -276,7 +314,7 @@ fn contested(node: &Json) -> String {
 }
 
 fn histories(check: fn(&mut History)) {
-    (0..crate::size::scaled(100)).for_each(|seed| History::run(seed, check));
+    (0..crate::size::scaled(16 * PARTS)).for_each(|seed| History::run(seed, check));
 }
 
 #[test]
@@ -317,7 +355,10 @@ fn an_undo_hides_nothing_of_others_and_revives_nothing_that_others_removed() {
         assert_eq!(history.undo(), would_undo, "seed {seed}");
         let (after, user) = (history.screen(), &history.users[writer]);
         let story = || format!("seed {seed}, writer {writer}: {}, then {}", before.value, after.value);
-        let mut gone = before.marks.difference(&after.marks).filter(|mark| !contested.contains(**mark));
+        let mut gone = before
+            .marks
+            .difference(&after.marks)
+            .filter(|mark| !contested.contains(**mark) && !user.revealed.contains(mark));
         assert_eq!(gone.find(|mark| **mark as usize % WRITERS != writer), None, "{}", story());
         let mut back = after.containers.difference(&before.containers);
         assert_eq!(

@@ -279,7 +279,7 @@ fn a_writer_whose_numbers_somebody_claims_goes_on_under_another_id() {
     lab.link("a", "b");
     let frame = update_frame(ReplicaId::from_u128(99), &claim_of_all(first.replica));
     lab.forge("liar", "a", &frame).expect("a well-formed frame");
-    assert_eq!(lab.shown("a"), [], "the claim removes what it covers");
+    assert!(lab.shown("a").is_empty(), "the claim removes what it covers");
     let second = lab.insert("a", 2);
     assert_ne!(second.replica, first.replica);
     lab.run_for(MINUTE);

@@ -64,8 +64,12 @@ fn two_fields_with_one_tag_are_refused_at_the_one_that_was_written() {
 
 #[test]
 fn options_that_mean_nothing_are_refused() {
-    assert_refused("struct S { #[crdt(tga = 1)] a: A }", "a field takes `tag = number`", "tga");
-    assert_refused("struct S { #[crdt(crate = x)] a: A }", "a field takes `tag = number`", "crate");
+    assert_refused("struct S { #[crdt(tga = 1)] a: A }", "a field takes `tag = number` or `required`", "tga");
+    assert_refused(
+        "struct S { #[crdt(crate = x)] a: A }",
+        "a field takes `tag = number` or `required`",
+        "crate",
+    );
     assert_refused("#[crdt(tag = 1)] struct S { a: A }", "a struct takes `crate = path`", "tag");
     assert_refused("struct S { #[crdt(tag = 1, tag = 2)] a: A }", "this is said twice", "tag = 2");
     let twice = "#[crdt(crate = a)] #[crdt(crate = b)] struct S { a: A }";

@@ -1,0 +1,35 @@
+//! Generates the code that writes a plain value into a struct.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote};
+
+use crate::expand::{bounded_editors, names, parts};
+use crate::parse::{Struct, shown};
+
+/// Implements `SetFrom` for the editor if the editors of all fields have it.
+pub(crate) fn set_from(of: &Struct) -> TokenStream {
+    let Struct { krate, is_tuple, .. } = of;
+    let generics = bounded_editors(of, &quote!(#krate::json::SetFrom));
+    let (impls, types, bounds) = generics.split_for_impl();
+    let ([.., editor], (fields, ..)) = (names(of), parts(of));
+    let texts: Vec<_> = fields.iter().map(|field| shown(field)).collect();
+    let values: Vec<_> = (0..fields.len()).map(|at| format_ident!("__value{at}")).collect();
+    let (value, error) = (quote!(#krate::json::Value), quote!(#krate::json::Error));
+    quote! {
+        #[automatically_derived]
+        impl #impls #krate::json::SetFrom for #editor #types #bounds {
+            fn set_value(&self, value: &#value) -> ::core::result::Result<(), #error> {
+                let [#(#values),*] = value.__to_fields([#(#texts),*], #is_tuple)?;
+                #(if let ::core::option::Option::Some(value) = #values {
+                    #krate::json::SetFrom::set_value(&self.#fields, value).map_err(|error| error.below(#texts))?;
+                })*
+                ::core::result::Result::Ok(())
+            }
+
+            fn to_value(&self) -> ::core::result::Result<#value, #error> {
+                let values = [#(#krate::json::SetFrom::to_value(&self.#fields)?),*];
+                ::core::result::Result::Ok(#value::__from_fields([#(#texts),*], #is_tuple, values))
+            }
+        }
+    }
+}
