@@ -108,6 +108,18 @@ delete expected.title;
 Object.assign(expected, { cards: ["sow", "dig deep"], drafts: {}, visits: 11_111, note: "aöb🌱c3d4", open: true });
 await assertAllShow([tokyo, oslo, ...pages], expected);
 
+// An old page and an old host show a counter that was set, one that was a plain integer, and named items.
+await oslo.write("PATCH", { visits: 11_110, plain: 5, named: [{ id: 1, tags: ["a", "a"] }] });
+await oslo.write("POST", ["/visits", "/plain"].map((at) => ({ op: "add", at, amount: 1 })));
+Object.assign(expected, { plain: 6, named: [{ id: 1, tags: ["a", "a"] }] });
+await assertAllShow([tokyo, oslo, ...pages], expected);
+
+// The released host has created the document, so a fragment shows everywhere, also after the upgrade.
+pages[0].document.remove("/page0");
+pages[3].document.set("/page0/done", true);
+expected.page0 = { done: true };
+await assertAllShow([tokyo, oslo, ...pages], expected);
+
 // The upgraded host has no peer at first, so its value comes from its data directory.
 await Promise.all(pages.map(({ document }) => document.close()));
 await tokyo.stop();

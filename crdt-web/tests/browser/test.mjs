@@ -177,8 +177,9 @@ test("offline edits of several tabs survive closed tabs and arrive later", async
   await context.close();
 });
 
-test("no tab brings a deleted document back, or mixes it into the next one", async (t) => {
-  const data = mkdtempSync(join(tmpdir(), "crdt-deleted-"));
+/** Starts `crdt-host` for one test, and returns its address. */
+async function startHost(t) {
+  const data = mkdtempSync(join(tmpdir(), "crdt-host-"));
   const options = ["--data", data, "--http", "127.0.0.1:0", "--origin", page.origin, "--stop-notice", "0"];
   const host = spawn(process.env.CRDT_HOST, options, { stdio: ["ignore", "pipe", "ignore"] });
   t.after(async () => {
@@ -186,7 +187,40 @@ test("no tab brings a deleted document back, or mixes it into the next one", asy
     await once(host, "exit");
     rmSync(data, { recursive: true });
   });
-  const [, address] = /http:\/\/(\S+)/.exec(String(await once(host.stdout, "data")));
+  return /http:\/\/(\S+)/.exec(String(await once(host.stdout, "data")))[1];
+}
+
+test("two first visitors get one board, and a removed task stays removed", async (t) => {
+  const address = await startHost(t);
+  const url = `ws://${address}/replicas/board`;
+  const initial = { tasks: [{ id: 1, title: "milk" }], note: "Welcome.", views: 10 };
+  const probe = await open(url, { WebSocket });
+  await probe.close();
+  // With the name of the cluster, a page opens before it has a link.
+  const options = { WebSocket, initial, kinds: { "/note": "text" }, cluster: probe.cluster };
+  const [ann, bob] = await Promise.all([open(url, options), open(url, options)]);
+  t.after(() => Promise.all([ann.close(), bob.close()]));
+  // No message arrives between these edits.
+  ann.remove("/tasks/id=1");
+  bob.set("/tasks/id=1/done", true);
+  for (const board of [ann, bob]) {
+    board.add("/views", 1);
+    board.splice("/note", 8, 0, "!");
+  }
+  await until("both have all edits", () => [ann, bob].every(({ value }) => value.note.endsWith("!!")));
+  assert.deepEqual(ann.value, { tasks: [], note: "Welcome.!!", views: 12 });
+  assert.deepEqual(ann.conflicts(), [{ at: "/tasks/-", value: { done: true }, reason: "removed" }]);
+
+  const headers = { "content-type": "application/json", "crdt-kinds": '{"/tea": "stock"}' };
+  const answer = await fetch(`http://${address}/documents/board`, { method: "PATCH", headers, body: '{"tea": 5}' });
+  const late = await open(url, { ...options, after: answer.headers.get("crdt-session") });
+  t.after(() => late.close());
+  assert.equal(late.get("/tea"), 5);
+  assert.throws(() => late.add("/tea", 1), /a page can only read stock/);
+});
+
+test("no tab brings a deleted document back, or mixes it into the next one", async (t) => {
+  const address = await startHost(t);
   const [url, headers] = [`ws://${address}/replicas/cart`, { "content-type": "application/json" }];
   const ask = async (method, body) => (await fetch(`http://${address}/documents/cart`, { method, headers, body })).json();
   const isDeleted = (tab) => tab.waitForFunction(() => board.status.state === "deleted", null, { timeout: LIMIT });
