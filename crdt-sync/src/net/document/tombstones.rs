@@ -11,12 +11,14 @@ use crate::proto::Key;
 use crate::proto::ledger::Ledger;
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 
-/// The tombstones of a host. No other lock is taken while one of these is held.
+/// The tombstones of a host. No other lock is taken while that of `ledger` or `unsaved` is held.
 #[derive(Default)]
 pub(in crate::net) struct Tombstones {
     ledger: Mutex<Ledger>,
     /// The changes that the store lacks. A tombstone is in one batch with the removal of its document.
     unsaved: Mutex<DeletionBatch>,
+    /// Callers wait here for the store, and not each on a thread of its own.
+    pub(in crate::net) turn: tokio::sync::Mutex<()>,
     /// The number of batches that were taken and are not stored yet.
     pub(in crate::net) saving: AtomicU64,
     /// The number of documents that the store has removed.

@@ -10,6 +10,7 @@ use crate::store::{Store, StoreError};
 
 /// Returns when the store has all deletions so far. Concurrent calls share a transaction.
 pub(in crate::net) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
+    let _turn = hub.tombstones.turn.lock().await;
     let is_saved = hub.tombstones.unsaved().tombstones.is_empty();
     if is_saved && hub.tombstones.saving.load(Ordering::SeqCst) == 0 {
         return Ok(());
