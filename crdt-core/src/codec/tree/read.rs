@@ -68,6 +68,31 @@ impl<T: Wire> Doc<T> {
         doc.see(&dead);
         Ok(doc)
     }
+
+    /// Merges a delta of version 6 without keeping a copy of its entries. Passes their stamps to `each`.
+    ///
+    /// # Errors
+    /// As [`Delta::decode`]. The document then has a part of the delta, and must be dropped.
+    #[doc(hidden)]
+    pub fn merge_tree(
+        &mut self,
+        bytes: &[u8],
+        limits: &Limits,
+        each: &mut dyn FnMut(Stamp),
+    ) -> Result<(), DecodeError> {
+        let dead = read::<T>(bytes, limits, &mut |dot, found| match found {
+            Found::Read(entry) => {
+                T::stamp(&entry).into_iter().for_each(&mut *each);
+                self.join_owned((dot, entry));
+            }
+            Found::Kept(kept) => {
+                kept.stamp.into_iter().for_each(&mut *each);
+                self.join_unread(dot, kept);
+            }
+        })?;
+        self.join_dead(&dead);
+        Ok(())
+    }
 }
 
 /// Passes each entry to `each`. Returns the dots that are gone.

@@ -61,6 +61,11 @@ pub(crate) trait Document {
     /// Returns whether the staged delta is empty.
     fn has_nothing_staged(&self) -> bool;
 
+    /// Merges a delta from the store, and passes its timestamps to `each`. After an error, the document must be dropped.
+    fn merge_stored(&mut self, bytes: &[u8], each: &mut dyn FnMut(Stamp)) -> Result<(), DecodeError> {
+        merge_staged(self, bytes, each)
+    }
+
     /// Returns a delta of version 6 in the old format, or `None` if that needs more than `max_bytes`.
     fn in_old_format(&self, bytes: &[u8], max_bytes: usize) -> Option<Vec<u8>>;
 
@@ -338,6 +343,14 @@ impl<T: Wire> Document for Typed<T> {
         Ok(())
     }
 
+    fn merge_stored(&mut self, bytes: &[u8], each: &mut dyn FnMut(Stamp)) -> Result<(), DecodeError> {
+        // Decoded entries take more memory than the document that they become.
+        if T::SHARES_PATHS && is_tree(bytes) && self.transfers.is_empty() {
+            return self.doc.merge_tree(bytes, &Limits::TRUSTED, each);
+        }
+        merge_staged(self, bytes, each)
+    }
+
     fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>> {
         let is_short =
             self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS) && !is_tree(bytes);
@@ -515,6 +528,17 @@ impl<T: Wire> Document for Typed<T> {
             true
         })
     }
+}
+
+fn merge_staged(
+    doc: &mut (impl Document + ?Sized),
+    bytes: &[u8],
+    each: &mut dyn FnMut(Stamp),
+) -> Result<(), DecodeError> {
+    doc.stage(bytes, &Limits::TRUSTED)?;
+    doc.staged_stamps(each);
+    doc.merge();
+    Ok(())
 }
 
 /// Returns the path of an entry as bytes.

@@ -27,6 +27,9 @@ use super::time::{Now, Steps};
 use super::transfer::sender::{OutgoingTransfer, Start};
 use super::wire::vector::{self, Packing};
 
+/// Passes timestamps of a document to a function.
+type Stamps<'a> = &'a mut dyn FnMut(&mut dyn Document, &mut dyn FnMut(Stamp));
+
 /// The state of one node.
 ///
 /// It maintains four invariants:
@@ -276,11 +279,16 @@ impl State {
     /// Advances the clock of later writes to the staged timestamps, except those too far ahead of the wall
     /// clock. Returns how far the worst of these is ahead.
     pub(super) fn observe(&mut self, now: Now, config: &Config) -> Option<Duration> {
+        self.observe_by(now, config, &mut |doc, each| doc.staged_stamps(each))
+    }
+
+    /// Does the same for the timestamps that `stamps` passes on.
+    fn observe_by(&mut self, now: Now, config: &Config, stamps: Stamps<'_>) -> Option<Duration> {
         self.read_clock(now, config);
         let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
         let bound = now.wall_ms.saturating_add(drift);
         let (mut worst, highest) = (None, &mut self.highest);
-        self.doc.staged_stamps(&mut |stamp| {
+        stamps(&mut self.doc, &mut |stamp| {
             if stamp.millis() > bound {
                 worst = worst.max(Some(stamp.millis() - now.wall_ms));
             } else {

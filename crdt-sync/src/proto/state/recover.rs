@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crdt_core::clock::CausalContext;
-use crdt_core::codec::Limits;
 
 use super::State;
 use crate::proto::config::Config;
@@ -39,8 +38,7 @@ impl State {
         let head = Head::open(&first, config)?;
         let (mut state_bytes, mut later_bytes) = (first.len(), 0);
         for piece in pieces {
-            self.stage_stored(&piece, now, config)?;
-            self.doc.merge();
+            self.merge_stored(&piece, now, config)?;
             state_bytes += piece.len();
         }
         let head = head.read(&self.doc.context())?;
@@ -83,7 +81,7 @@ impl State {
             return Err(corrupt("records are missing"));
         }
         if record.index >= end {
-            self.stage_stored(bytes, now, config)?;
+            self.merge_stored(bytes, now, config)?;
             self.commit(update);
         } else if update.is_in(&self.applied) {
             self.log.push(update);
@@ -93,14 +91,14 @@ impl State {
         Ok(())
     }
 
-    fn stage_stored(&mut self, bytes: &[u8], now: Now, config: &Config) -> Result<(), RecoverError> {
-        self.doc.stage(bytes, &Limits::TRUSTED).map_err(|error| {
+    fn merge_stored(&mut self, bytes: &[u8], now: Now, config: &Config) -> Result<(), RecoverError> {
+        let mut merged = Ok(());
+        self.observe_by(now, config, &mut |doc, each| merged = doc.merge_stored(bytes, each));
+        merged.map_err(|error| {
             corrupt(format!(
                 "{error}; if fields of the struct have moved, give each its old number by `#[crdt(tag = N)]`"
             ))
-        })?;
-        self.observe(now, config);
-        Ok(())
+        })
     }
 
     /// Computes which applied updates the log lacks.
