@@ -86,6 +86,12 @@ const STOCK: &str = "a page can only read stock; create and change it over HTTP"
 /// The reason why an operation has failed.
 struct Refusal(String);
 
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 impl From<crdt_core::json::Error> for Refusal {
     fn from(error: crdt_core::json::Error) -> Self {
         Self(error.to_string())
