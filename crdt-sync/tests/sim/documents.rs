@@ -101,7 +101,8 @@ fn equal_servers_reconnect_with_few_bytes_and_changed_documents_follow() {
         hosts.traffic().1 - before
     };
     let bytes = reconnect(&mut hosts);
-    assert!(bytes < 100, "{bytes} bytes for equal hosts");
+    // The hosts compare one hash of their documents, and one of their tombstones.
+    assert!(bytes < 150, "{bytes} bytes for equal hosts");
     let idle = hosts.traffic().0;
     hosts.run_for(600 * SECOND);
     assert_eq!(hosts.traffic().0, idle, "resting documents send nothing");

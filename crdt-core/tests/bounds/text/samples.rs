@@ -51,7 +51,11 @@ pub(crate) fn each(visit: &mut impl Visit) {
         "a value in a JSON document",
         &json(|json| json.at("/0/c").unwrap().set("x").unwrap()),
     );
-    visit.visit::<Json>("a JSON document", &one::<Json>(|json| json.set(1.5).unwrap()));
+    visit.visit::<Json>(
+        "a JSON document",
+        &second::<Json>(|json| json.hide_fragments(), |json| json.set(1.5).unwrap()),
+    );
+    visit.visit::<Json>("a note in a JSON document", &one::<Json>(|json| json.hide_fragments()));
     let text = second::<Json>(
         |json| _ = json.at("/a/b").unwrap().text().unwrap(),
         |json| json.at("/a/b").unwrap().text().unwrap().push_str("é"),
