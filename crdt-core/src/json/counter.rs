@@ -51,10 +51,8 @@ impl JsonEditor<'_> {
         let plain = self.value.inner.read(|seen| Some((seen.first()?.stamp, seen.first()?.value.integer()?)));
         match (self.kind(), plain, self.declared_kind()) {
             (Some(Kind::Stock), ..) | (None, _, Some(Kind::Stock)) => self.add_to_stock(amount)?,
-            (Some(Kind::Value), Some((_, start)), Some(Kind::Stock)) => {
-                self.create_stock(start)?;
-                self.add_to_stock(amount)?;
-            }
+            // Each replica would make a stock of all units.
+            (Some(found), _, Some(needed @ Kind::Stock)) => return Err(Error::Kind { found, needed }),
             (Some(Kind::Value), Some((stamp, start)), _) => {
                 // With the old stamp, a concurrent write wins as it would against the integer.
                 self.start_at(stamp, start);
@@ -69,21 +67,26 @@ impl JsonEditor<'_> {
                 self.step(amount.into());
             }
         }
-        if let Some(step) = self.next_step().filter(|_| amount != 0) {
-            self.write_note((RECEIPT, step, 0), self.tx.stamp(None), amount.into());
-        }
+        self.write_receipt(amount.into());
         Ok(())
+    }
+
+    /// Marks an amount of a request with a key, so that reads recognise its second run.
+    pub(super) fn write_receipt(&self, amount: i128) {
+        if let Some(step) = self.next_step().filter(|_| amount != 0) {
+            self.write_note((RECEIPT, step, 0), self.tx.stamp(None), amount);
+        }
     }
 
     /// Makes this place a counter with this number. Additions that this replica has not seen count on top of it.
     pub(super) fn assign_count(&self, number: i128) {
         if self.kind() != Some(Kind::Counter) || self.count() != number {
-            return self.start_at(self.value.inner.stamp(), number);
+            return self.start_at(self.stamp(), number);
         }
         self.remove_content_except(Kind::Counter);
         if self.value.inner.read(|seen| seen.iter().any(|seen| seen.value != Atom::Counter) && seen.len() > 1)
         {
-            self.start_at(self.value.inner.stamp(), number);
+            self.start_at(self.stamp(), number);
         }
     }
 

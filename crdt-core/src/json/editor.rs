@@ -372,7 +372,11 @@ impl<'a> JsonEditor<'a> {
     }
 
     pub(super) fn write(&self, value: Atom) {
-        self.write_stamped(self.value.inner.stamp(), value);
+        self.write_stamped(self.stamp(), value);
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        if self.place.naming.get() == Naming::Step { Stamp::default() } else { self.value.inner.stamp() }
     }
 
     pub(super) fn write_stamped(&self, stamp: Stamp, value: Atom) {

@@ -22,6 +22,9 @@ pub(super) enum Naming {
     Content,
     /// The index. The node is in a new item whose own name stands for all its content.
     Index,
+    /// The same in an item that a [request with a key](JsonEditor::once) inserts. Its values have the time 0, so that a second
+    /// run does not win against edits of the first one.
+    Step,
     /// A dot. The node is in a new item that no other replica can write.
     Dot,
 }
@@ -69,7 +72,7 @@ impl JsonEditor<'_> {
     /// Inserts an item that is new even if the list has an equal one.
     pub(super) fn insert_item(&self, at: usize) -> Self {
         let Some(step) = self.next_step() else { return self.new_item(at, None, Naming::Dot) };
-        let item = self.new_item(at, Some((step, &mut 0)), Naming::Index);
+        let item = self.new_item(at, Some((step, &mut 0)), Naming::Step);
         item.write(Atom::Null);
         item
     }
@@ -89,7 +92,7 @@ impl JsonEditor<'_> {
             (Naming::Dot, _) | (_, None) => list.insert(at),
             (naming, Some((hash, repeats))) => loop {
                 let hash = if *repeats == 0 { hash } else { notes::hash_of(&[hash, 0]) };
-                let first = if naming == Naming::Index { at as u64 } else { hash >> (64 - NAME_BITS) };
+                let first = if naming == Naming::Content { hash >> (64 - NAME_BITS) } else { at as u64 };
                 let name = Dot::name(first + *repeats + 1);
                 *repeats += 1;
                 if list.index_of(name).is_none() {
@@ -198,7 +201,7 @@ fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
         (at, to) = (gap.old.end, gap.new.end);
     }
     let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
-    for at in gaps.iter().flat_map(|gap| gap.old.clone()).filter(|at| old[*at].is_container()) {
+    for at in gaps.iter().flat_map(|gap| gap.old.clone()) {
         lost.entry(old[at].key).or_default().push_back(at);
     }
     let mut is_moved = vec![false; old.len()];

@@ -21,7 +21,8 @@ impl JsonEditor<'_> {
     ///
     /// Call it at the root, before the changes of the request. `key` is unique for each intent of a user, and `request`
     /// describes the changes. If two replicas run the request before they meet, its [additions](JsonEditor::add) to counters
-    /// and its [insertions](JsonEditor::insert) into lists count once afterwards. Its other changes happen twice.
+    /// and its [insertions](JsonEditor::insert) into lists count once afterwards. Its other changes happen twice. So does an
+    /// addition or insertion whose first run was reset or removed before the replicas met.
     ///
     /// A document keeps the keys of the last ten minutes, and at least the last 256.
     ///

@@ -90,7 +90,10 @@ impl JsonEditor<'_> {
         let wanted = self.declared_kind().or(kind.filter(|kind| *kind != Kind::Value || self.is_whole()));
         match (value, integer, wanted) {
             _ if kind == Some(Kind::Stock) => return self.assign_units(integer),
-            (_, Some(units), Some(Kind::Stock)) => self.create_stock(units)?,
+            (_, Some(units), Some(Kind::Stock)) => {
+                self.create_stock(units)?;
+                self.write_receipt(units);
+            }
             (_, Some(number), Some(Kind::Counter)) => self.assign_count(number),
             (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
                 self.settle(Atom::Text);

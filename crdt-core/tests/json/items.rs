@@ -104,6 +104,11 @@ fn an_item_without_id_keeps_an_edit_when_it_moves() {
 }
 
 #[test]
+fn a_plain_item_that_moves_stays_removed() {
+    assert_eq!(both(json!(["a", "b", "c"]), json!(["b", "c", "a"]), json!(["b", "c"])), json!(["b", "c"]));
+}
+
+#[test]
 fn an_insertion_always_adds_an_item() {
     let mut people = Person::pair(json!([{ "id": 7 }]));
     people.iter_mut().for_each(|person| person.set("/-", json!({ "id": 7 })));

@@ -112,6 +112,25 @@ fn a_request_that_runs_on_two_replicas_counts_once() {
 }
 
 #[test]
+fn a_second_run_does_not_win_against_an_edit_of_the_first() {
+    let mut people = Person::pair(json!({}));
+    people[0].edit(|json| assert_eq!(pay(json, 1), Ok(true)));
+    people[0].set("/log/0/parts/0", json!("refunded"));
+    // Bob's clock is ahead.
+    (0..50).for_each(|n| people[1].set("/other", json!(n)));
+    people[1].edit(|json| assert_eq!(pay(json, 1), Ok(true)));
+    assert_eq!(meet(&mut people)["log"], json!([{ "parts": ["refunded", 5] }]));
+}
+
+#[test]
+fn an_addition_makes_no_stock_of_another_number() {
+    let [mut ann, _] = Person::pair(json!({ "tea": 5 }));
+    let kinds = Kinds::default().with("/tea", Kind::Stock).unwrap();
+    let refused = Err(Error::Kind { found: Kind::Value, needed: Kind::Stock });
+    ann.edit(|json| assert_eq!(json.with_kinds(&kinds).at("/tea").unwrap().add(-1), refused));
+}
+
+#[test]
 fn old_keys_are_forgotten_and_the_latest_stay() {
     struct Minutes(u64);
     impl crdt_core::clock::Clock for Minutes {
