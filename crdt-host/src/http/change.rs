@@ -142,6 +142,8 @@ impl Change {
                 app.documents.open_draft(name).await?
             } else if app.documents.host().contains(name) || self.changes_empty_document(edit)? {
                 app.documents.open(name).await?
+            } else if self.call.parameters.expires.is_some() {
+                return Err(Problem::absent());
             } else {
                 return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
             };
@@ -160,8 +162,7 @@ impl Change {
             }
         };
         // A repeat must not move a deadline that a later request has set.
-        let keeps_deadline = outcome.is_repeated && app.documents.host().expires_at(name).is_some();
-        let has_tombstone = !keeps_deadline && deletion::set_expiry(&self.call).await?;
+        let has_tombstone = !outcome.is_repeated && deletion::set_expiry(&self.call).await?;
         let notes = if outcome.is_repeated { json!({ "repeated": true }) } else { json!({}) };
         let mut answer =
             acknowledge(&self.call, Awaited { update: Some((&node, &token)), has_tombstone }, notes).await;
@@ -188,7 +189,7 @@ impl Change {
         let Some(observed) = observed.filter(|_| is_stale) else { return first };
         let as_read = |json: JsonEditor<'_>| {
             let before = json.value();
-            if !read.is_intact(&before, at) {
+            if !read.is_intact((json, &before), at) {
                 return Err(seen::refusal());
             }
             self.edit(json, edit)?;

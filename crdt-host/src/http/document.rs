@@ -33,16 +33,16 @@ pub(super) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
                 true => conditions::json_of(&doc.conflicts_at(at)),
                 false => conditions::json_at(doc, at)?,
             };
-            Some((conditions::digest(&body), body, doc.observe_live()))
+            Some((conditions::digest(&body), body, doc.observe_live(), seen::items_at(doc, at)))
         })
     })?;
-    let Some((digest, body, observed)) = found else {
+    let Some((digest, body, observed, items)) = found else {
         return Ok(session::attach(&call, Err(Problem::absent())).await);
     };
     let token = After::now(app, name).await.encode(name);
     let seen = match app.documents.host().check_deletion() {
         _ if parameters.conflicts => None,
-        Ok(()) => Some(seen::encode(&token, at, &digest, &observed)),
+        Ok(()) => Some(seen::encode(&token, at, (items, &digest), &observed)),
         // The next request can reach a host of version 0.1.1.
         Err(_) => seen::encode_old(&observed),
     };

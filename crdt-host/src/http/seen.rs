@@ -1,13 +1,13 @@
 //! The header `crdt-seen`: a change affects nothing that its client has not read, or it is refused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
 use crdt_core::json::Value;
-use crdt_core::{Doc, Json, JsonEditor, Observed};
+use crdt_core::{Doc, Dot, Json, JsonEditor, Observed};
 
 use super::Problem;
 use super::conditions::{Digest, digest, json_at, json_of};
@@ -30,6 +30,8 @@ pub(super) struct Read {
     pub(super) session: After,
     /// The length of the pointer that was read, and the beginning of its hash.
     at: (usize, [u8; 4]),
+    /// A hash of the list items on the way there. An index alone can lead to another item with an equal value.
+    items: [u8; 4],
     value: Digest,
     /// The beginning of each writer's id, and its last dot. Empty if there were too many.
     writers: Vec<([u8; 5], u64)>,
@@ -47,8 +49,14 @@ pub(super) enum Dependence {
 }
 
 /// Returns the header for a read of the value at `at`.
-pub(super) fn encode(session: &str, at: &str, value: &Digest, observed: &Observed) -> String {
-    let mut bytes = [&(at.len() as u32).to_be_bytes()[..], &digest(at.as_bytes())[..4], value].concat();
+pub(super) fn encode(
+    session: &str,
+    at: &str,
+    (items, value): ([u8; 4], &Digest),
+    observed: &Observed,
+) -> String {
+    let mut bytes =
+        [&(at.len() as u32).to_be_bytes()[..], &digest(at.as_bytes())[..4], &items, value].concat();
     let dots = observed.dots();
     for (id, _) in dots.iter().filter(|_| dots.replicas() <= MAX_WRITERS) {
         bytes.extend(id.as_bytes()[..5].iter().chain(&dots.max(id).to_be_bytes()[3..]));
@@ -79,12 +87,14 @@ impl Read {
         let bytes = BASE64.decode(rest).ok()?;
         let (len, rest) = bytes.split_first_chunk()?;
         let (at, rest) = rest.split_first_chunk()?;
+        let (items, rest) = rest.split_first_chunk()?;
         let (value, rest) = rest.split_first_chunk()?;
         let (writers, []) = rest.as_chunks::<10>() else { return None };
         let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, number(&bytes[5..])?));
         Some(Self {
             session: After::parse(session.as_bytes(), name).ok()?,
             at: (u32::from_be_bytes(*len) as usize, *at),
+            items: *items,
             value: *value,
             writers: writers.iter().map(writer).collect::<Option<_>>()?,
         })
@@ -111,15 +121,29 @@ impl Read {
 
     /// Returns whether the value that was read is still the present one.
     pub(super) fn is_current(&self, doc: Option<&Json>, at: &str) -> bool {
-        let json = self.scope(at).and_then(|scope| json_at(doc?, scope));
-        json.is_some_and(|json| digest(&json) == self.value)
+        let Some((doc, scope)) = doc.zip(self.scope(at)) else { return false };
+        items_at(doc, scope) == self.items
+            && json_at(doc, scope).is_some_and(|json| digest(&json) == self.value)
     }
 
     /// Returns whether the observed part of the document is all that was read. Others have then only added.
-    pub(super) fn is_intact(&self, observed: &Value, at: &str) -> bool {
-        let value = self.scope(at).and_then(|scope| observed.pointer(scope));
-        value.is_some_and(|value| digest(&json_of(value)) == self.value)
+    pub(super) fn is_intact(&self, (json, observed): (JsonEditor<'_>, &Value), at: &str) -> bool {
+        let Some(scope) = self.scope(at) else { return false };
+        // The value exists, so `at` creates nothing.
+        observed.pointer(scope).is_some_and(|value| digest(&json_of(value)) == self.value)
+            && hash_items(scope, &|list, index| json.at(list).ok()?.id(index)) == self.items
     }
+}
+
+/// Returns a hash of the list items that the indices of a pointer lead to.
+pub(super) fn items_at(doc: &Json, at: &str) -> [u8; 4] {
+    hash_items(at, &|list, index| doc.pointer(list)?.id(index))
+}
+
+fn hash_items(at: &str, id: &dyn Fn(&str, usize) -> Option<Dot>) -> [u8; 4] {
+    let item = |(end, _)| id(&at[..end], at[end + 1..].split('/').next()?.parse().ok()?);
+    let ids: Vec<Dot> = at.match_indices('/').filter_map(item).collect();
+    *digest(&json_of(&ids)).first_chunk().expect("a digest is longer")
 }
 
 pub(super) fn present(json: JsonEditor<'_>) -> Value {
@@ -145,14 +169,38 @@ pub(super) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new
                 keeps_additions(read.and_then(|read| read.get(key)), Some(value), new.get(key))
             })
         }
-        // Lists, texts and counters keep the changes of both.
-        (None | Some(Value::List(_)), Some(Value::List(_)), Some(Value::List(_)))
-        | (Some(Value::String(_)), Some(Value::String(_)), Some(Value::String(_))) => true,
+        (None, Some(Value::List(present)), Some(Value::List(new))) => keeps_items(&[], present, new),
+        (Some(Value::List(read)), Some(Value::List(present)), Some(Value::List(new))) => {
+            keeps_items(read, present, new)
+        }
+        // Texts and counters keep the changes of both.
+        (Some(Value::String(_)), Some(Value::String(_)), Some(Value::String(_))) => true,
         (Some(Value::Number(_)), Some(Value::Number(_)), Some(Value::Number(new))) => {
             new.as_integer().is_some()
         }
         _ => false,
     }
+}
+
+/// Does the same for lists. An item that others have added to must stay as it was read, unless an id or its index identifies it.
+fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
+    fn by_id(items: &[Value]) -> HashMap<Vec<u8>, &Value> {
+        items.iter().filter_map(|item| Some((json_of(item.get("id")?), item))).collect()
+    }
+    let (read_ids, new_ids) = (by_id(read), by_id(new));
+    let keeps_id = |(id, item): (&Vec<u8>, &&Value)| {
+        keeps_additions(read_ids.get(id).copied(), Some(item), new_ids.get(id).copied())
+    };
+    let [in_present, in_new] = [present, new].map(|items| items.iter().map(json_of).collect::<HashSet<_>>());
+    let is_aligned = read.len() == present.len() && read.len() == new.len();
+    let keeps_item = |(at, item): (usize, &Value)| {
+        let json = json_of(item);
+        item.get("id").is_some()
+            || in_present.contains(&json)
+            || in_new.contains(&json)
+            || is_aligned && keeps_additions(Some(item), present.get(at), new.get(at))
+    };
+    by_id(present).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
 }
 
 /// Returns whether a change from `present` to `new` replaces and removes only values that were read. `observed` is the part of

@@ -88,6 +88,44 @@ fn a_request_with_crdt_seen_undoes_nothing_newer() {
 }
 
 #[test]
+fn a_request_with_crdt_seen_affects_no_other_item_and_no_newer_one() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let write = |at: &str, (line, theirs): (&str, &str), own: &str| {
+        host.change(DELETE, "");
+        host.change(PUT, r#"[{"id": 1, "q": 1}, {"q": 1}]"#);
+        let seen = host.header(&format!("{READ}?at={at}"), "", "", ("crdt-seen", "crdt-seen"));
+        host.change(line, theirs);
+        host.ask_with(&format!("{PUT}?at={at}"), &seen, own).0
+    };
+    assert_eq!(write("/0/q", ("DELETE /documents/d?at=/0", ""), "7"), 409);
+    assert_eq!(write("/0/q", (POST, r#"[{"op": "insert", "at": "/0", "value": {"q": 1}}]"#), "7"), 200);
+    assert_eq!(host.get("/documents/d"), json!([{ "q": 1 }, { "id": 1, "q": 7 }, { "q": 1 }]));
+    let third = ("PUT /documents/d?at=/id=3", r#"{"id": 3, "q": 9}"#);
+    assert_eq!(write("", third, r#"[{"id": 1, "q": 1}, {"q": 1}, {"id": 3, "q": 1}]"#), 409);
+    assert_eq!(write("", ("PUT /documents/d?at=/0/b", "2"), r#"[{"q": 1}]"#), 409);
+    assert_eq!(write("", ("PUT /documents/d?at=/1/b", "2"), r#"[{"id": 1, "q": 1}]"#), 409);
+    assert_eq!(write("", ("PUT /documents/d?at=/0/b", "2"), r#"[{"id": 1, "q": 2}]"#), 200);
+    assert_eq!(host.get("/documents/d"), json!([{ "id": 1, "q": 2, "b": 2 }]));
+}
+
+#[test]
+fn a_repeat_sets_no_deadline_and_a_missing_document_gets_none() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    assert_eq!(host.ask("POST /documents/d?expires=100", "[]").0, 404);
+    host.change(PUT, "1");
+    assert_eq!(host.ask_with("POST /documents/d?expires=never", "Idempotency-Key: k\r\n", "[]").0, 200);
+    assert_eq!(
+        host.ask_with("POST /documents/d?expires=1", "Idempotency-Key: k\r\n", "[]").1["repeated"],
+        true
+    );
+    host.change("PUT /documents/clock?expires=2", "1");
+    host.wait_for("/documents/clock", &Value::Null);
+    assert_eq!(host.get("/documents/d"), json!(1));
+}
+
+#[test]
 fn the_headers_stay_short_and_work_after_many_starts() {
     let dir = Dir::new();
     let mut first = None;
