@@ -76,7 +76,8 @@ fn a_copy_of_a_value_takes_typing_and_additions() {
 
 fn initial(value: serde_json::Value, kinds: &Kinds) -> Result<Delta<Json>, InitialError> {
     Delta::initial(|json: crdt_core::JsonEditor<'_>| {
-        Ok(json.with_kinds(kinds).set(plain(value.clone())).unwrap())
+        json.with_kinds(kinds).set(plain(value.clone())).unwrap();
+        Ok(())
     })
 }
 
