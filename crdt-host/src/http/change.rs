@@ -11,7 +11,7 @@ use crdt_core::{Delta, Json, JsonEditor, Observed};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
 use serde_json::json;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::acknowledgement::{Awaited, acknowledge};
 use super::call::Call;
@@ -27,6 +27,8 @@ const KEY: &str = "idempotency-key";
 const MAX_KEY_BYTES: usize = 255;
 /// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
 const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
+/// The time in which a member that has just linked tells its features.
+const ANNOUNCEMENT: Duration = Duration::from_secs(2);
 
 /// Edits a document at a JSON Pointer.
 type Edit<'a> = &'a (dyn Fn(JsonEditor<'_>, &str) -> Result<(), Problem> + Sync);
@@ -69,12 +71,6 @@ impl Change {
         let kinds = kinds
             .map_err(|error| invalid(format!("the header {KINDS} is not valid: {error}")))?
             .unwrap_or_default();
-        if (kinds.contains(Kind::Value) || kinds.contains(Kind::Stock))
-            && call.app.documents.host().check_deletion().is_err()
-        {
-            let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
-            return Err(Problem::new(StatusCode::CONFLICT, text));
-        }
         let key = headers.get(KEY).map(HeaderValue::as_bytes);
         if key.is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
             return Err(invalid(format!("the header {KEY} needs 1 to {MAX_KEY_BYTES} bytes")));
@@ -91,8 +87,22 @@ impl Change {
         })
     }
 
-    /// Waits until the host has the state that the client knows.
+    /// Waits until the host has the state that the client knows. Refuses features that a member lacks.
     pub(super) async fn wait(&self) -> Result<(), Problem> {
+        let host = self.call.app.documents.host();
+        let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
+        let end = Instant::now() + ANNOUNCEMENT;
+        while (has_new_kinds || self.call.parameters.expires.is_some())
+            && host.check_deletion().is_err()
+            && Instant::now() < end
+        {
+            sleep(ANNOUNCEMENT / 100).await;
+        }
+        deletion::check_expiry(&self.call)?;
+        if has_new_kinds && host.check_deletion().is_err() {
+            let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
+            return Err(Problem::new(StatusCode::CONFLICT, text));
+        }
         session::wait_for_request(&self.call).await?;
         match &self.seen {
             Some(Seen::Read(read)) => read.session.wait(&self.call.app, &self.call.name).await,
@@ -114,7 +124,6 @@ impl Change {
                 "initial content has its own condition; leave out If-Match, If-None-Match and crdt-seen";
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
-        deletion::check_expiry(&self.call)?;
         let write = |json: JsonEditor<'_>| Ok::<_, Problem>(json.with_kinds(&self.kinds).set(value.clone())?);
         let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write))?;
         self.wait().await?;
@@ -135,7 +144,6 @@ impl Change {
     /// Makes the change, when the host has the state that the client knows.
     pub(super) async fn apply(&self, edit: Edit<'_>) -> Result<Response, Problem> {
         let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
-        deletion::check_expiry(&self.call)?;
         let (node, Written { value: outcome, token, .. }) = loop {
             let node = if self.is_heavy {
                 // A trial would take as long as the change.
@@ -211,8 +219,7 @@ impl Change {
         observed: Option<&Observed>,
         edit: Edit<'_>,
     ) -> Result<(), Problem> {
-        if self.dependence == Dependence::Nothing || read.is_current(json.before(), &self.call.parameters.at)
-        {
+        if read.is_current(json.before(), &self.call.parameters.at) {
             return self.edit(json, edit);
         }
         self.edit(json, edit).map_err(|problem| match problem.status {
@@ -226,6 +233,7 @@ impl Change {
             .filter(|_| self.dependence == Dependence::Fields)
             .map(|observed| json.observed_value(observed));
         let is_safe = present == new
+            || self.dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
             || observed.is_some() && seen::changes_only_read(observed.as_ref(), Some(&present), Some(&new));
         if is_safe { Ok(()) } else { Err(seen::refusal()) }
     }

@@ -153,7 +153,7 @@ pub(super) fn present(json: JsonEditor<'_>) -> Value {
 pub(super) fn refusal() -> Problem {
     let text = format!(
         "nothing was written: the document has changed since the read of {SEEN}, and this request could undo that; \
-         read it again, or send only your changes with PATCH"
+         read it again"
     );
     Problem::new(StatusCode::CONFLICT, text)
 }
@@ -219,4 +219,10 @@ pub(super) fn changes_only_read(
         (None, Some(Value::Map(_))) | (Some(Value::List(_)), Some(_)) => false,
         _ => observed == present,
     }
+}
+
+/// Returns whether a change adds an object under a key. Somebody may have removed that object since the read.
+pub(super) fn creates_object(present: Option<&Value>, new: &Value) -> bool {
+    let Value::Map(new) = new else { return false };
+    present.is_none_or(|present| new.iter().any(|(key, value)| creates_object(present.get(key), value)))
 }

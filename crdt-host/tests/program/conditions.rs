@@ -77,6 +77,12 @@ fn a_request_with_crdt_seen_undoes_nothing_newer() {
         ((PATCH, r#"{"more": 1}"#), (PATCH, r#"{"more": 2}"#), 409, json!({ "more": 1 })),
         ((PATCH, r#"{"more": 1}"#), (DELETE, ""), 409, json!({ "more": 1 })),
         (drop_card, (PATCH, r#"{"card": {"pin": 2}}"#), 409, json!({ "card": null })),
+        (
+            drop_card,
+            (POST, r#"[{"op": "add", "at": "/card/no", "amount": 1}]"#),
+            409,
+            json!({ "card": null }),
+        ),
         (drop_card, rename, 200, json!({ "card": null, "title": "new" })),
         ((POST, ADD), (POST, ADD), 200, json!({ "n": 15 })),
     ];
