@@ -245,10 +245,9 @@ impl<'a> JsonEditor<'a> {
     /// # Errors
     /// If this place has a value of another kind.
     pub fn text(&self) -> Result<TextEditor<'a>, Error> {
-        if self.kind() == Some(Kind::Value)
-            && let Value::String(plain) = self.value()
-        {
-            self.create_text(&plain);
+        if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
+            // With the old stamp, a concurrent write wins as it would against the string.
+            self.create_text(stamp, &plain);
         }
         self.declare(Atom::Text)?;
         Ok(self.text.open())

@@ -9,6 +9,7 @@ use super::diff::{self, Change};
 use super::{Error, JsonEditor, Value, likeness, notes};
 use crate::dot::Dot;
 use crate::list::ListEditor;
+use crate::view::Crdt;
 use crate::view::Reset;
 
 /// Names have this many bits. Only items that replicas add to one list at the same time can collide.
@@ -44,18 +45,18 @@ struct Item<'a> {
     /// The hash of its id, or of its value if it has none.
     key: u64,
     has_id: bool,
-    /// Whether it is replaced as a whole, even if it is an array or an object.
-    is_whole: bool,
+    /// Whether it must keep its place, because a new item would lack its kinds: it is a whole value, or has a stock.
+    is_pinned: bool,
 }
 
 impl<'a> Item<'a> {
-    fn new(value: &'a Value, field: &str, is_whole: bool) -> Self {
+    fn new(value: &'a Value, field: &str, is_pinned: bool) -> Self {
         let id = value.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
         Self {
             value,
             key: id.map_or_else(|| likeness::hash(value), key_of_id),
             has_id: id.is_some(),
-            is_whole,
+            is_pinned,
         }
     }
 
@@ -69,6 +70,10 @@ fn key_of_id(id: &Value) -> u64 {
 }
 
 impl JsonEditor<'_> {
+    fn is_pinned(&self) -> bool {
+        self.is_whole() || self.base.is_some_and(Crdt::has_rights)
+    }
+
     /// Inserts an item that is new even if the list has an equal one.
     pub(super) fn insert_item(&self, at: usize) -> Self {
         let Some(step) = self.next_step() else { return self.new_item(at, None, Naming::Dot) };
@@ -112,10 +117,10 @@ impl JsonEditor<'_> {
         let (item, kinds) = (self.item(at)?, self.kinds());
         let before = item.value();
         let (old, new) =
-            (Item::new(&before, kinds.id(), item.is_whole()), Item::new(&value, kinds.id(), false));
+            (Item::new(&before, kinds.id(), item.is_pinned()), Item::new(&value, kinds.id(), false));
         let is_same =
             if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
-        if is_same || old.is_whole || !old.is_container() {
+        if is_same || item.is_whole() || !old.is_container() {
             return item.set(value);
         }
         item.check(&value)?;
@@ -131,7 +136,7 @@ impl JsonEditor<'_> {
         let old = values
             .iter()
             .enumerate()
-            .map(|(at, value)| Item::new(value, kinds.id(), list.entry(at).is_whole()));
+            .map(|(at, value)| Item::new(value, kinds.id(), list.entry(at).is_pinned()));
         let old: Vec<Item<'_>> = old.collect();
         let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
         let sources = sources(&old, &new);
@@ -224,10 +229,10 @@ const LEVELS: u8 = 3;
 
 /// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
 fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
-    if old.is_whole || !old.is_container() && !new.is_container() {
-        return level == LEVELS - 1;
+    if level == LEVELS - 1 && (old.is_pinned || !old.is_container() && !new.is_container()) {
+        return true;
     }
-    if core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
+    if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
         return false;
     }
     let (kept, weight) = (likeness::kept(old.value, new.value), likeness::weight(old.value));

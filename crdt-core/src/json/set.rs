@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use super::atom::Atom;
 use super::diff::changes;
 use super::{Error, JsonEditor, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};
+use crate::clock::Stamp;
 use crate::text::TextEditor;
 
 impl JsonEditor<'_> {
@@ -99,7 +100,7 @@ impl JsonEditor<'_> {
                 self.settle(Atom::Text);
                 replace_words(&self.text.open(), new);
             }
-            (Value::String(new), _, Some(Kind::Text)) => self.create_text(new),
+            (Value::String(new), _, Some(Kind::Text)) => self.create_text(self.stamp(), new),
             (Value::Map(_) | Value::List(_), _, Some(Kind::Value)) => {
                 self.settle(Atom::Whole(Box::new(value.clone())))
             }
@@ -140,9 +141,9 @@ impl JsonEditor<'_> {
     }
 
     /// Replaces the value here by a new text.
-    pub(super) fn create_text(&self, content: &str) {
+    pub(super) fn create_text(&self, stamp: Stamp, content: &str) {
         self.remove_content_except(Kind::Value);
-        self.write(Atom::Text);
+        self.write_stamped(stamp, Atom::Text);
         self.text.open().push_str(content);
     }
 

@@ -1,12 +1,25 @@
 //! Changes of a JSON node that an undo takes back.
 
+use super::atom::Atom;
 use super::{Json, JsonEditor, JsonEntry, Kind};
 use crate::dot::Dot;
 use crate::view::{Change, Crdt, Presence, Standing};
 
 /// Takes back the change of a node. A container that the change created stays if others have written into it.
 pub(super) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
-    let created = created(node, change);
+    let created = match converted(change) {
+        // The integer comes back, and the additions of others count on top of it.
+        Some((Atom::Number(_), _)) => None,
+        Some((Atom::String(plain), first)) if node.kind() == Some(Kind::Text) => {
+            let (added, characters) = (change.added().and_then(Json::as_text), plain.chars().count() as u64);
+            if added.is_some_and(|added| node.text.open().take_back_except(added, first..first + characters))
+            {
+                return;
+            }
+            created(node, change)
+        }
+        _ => created(node, change),
+    };
     if let Some(kind) = created {
         take_back_part(node, change, kind);
     }
@@ -43,6 +56,16 @@ pub(super) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Stan
         Some(node) if node.held().inner.is_empty() => Presence::Loose,
         Some(_) => Presence::Firm,
     })
+}
+
+/// Returns the plain value that the change made a counter or a text, and the number of the first dot of that content. The new
+/// kind has the stamp of the value.
+fn converted<'a>(change: &Change<'a, Json>) -> Option<(&'a Atom, u64)> {
+    let (new, old) = (&change.added()?.held().inner, change.removed()?.held().inner.first()?);
+    let is_converted = new
+        .first()
+        .is_some_and(|new| new.stamp == old.stamp && matches!(new.value, Atom::Counter | Atom::Text));
+    is_converted.then_some((&old.value, new.dots().next()?.seq() + 1))
 }
 
 /// Returns the kind of the container that shows, if all its content is of the change or newer.

@@ -6,6 +6,22 @@ use crate::sequence::EMPTY;
 use crate::view::{Change, Renewal};
 
 impl TextEditor<'_> {
+    /// If others have written into the text, removes the characters of `added` except those with these numbers, and
+    /// returns true. Otherwise it changes nothing.
+    #[cfg(feature = "derive")]
+    pub(crate) fn take_back_except(&self, added: &Text, kept: core::ops::Range<u64>) -> bool {
+        let ranges = |sequence| self.with(|changes| changes.draft.ranges_of(self.base, sequence));
+        if ranges(added.sequence()).iter().map(ExactSizeIterator::len).sum::<usize>() == self.len() {
+            return false;
+        }
+        let mut later = added.sequence().clone();
+        let spots =
+            added.sequence().order.pieces().flat_map(|piece| (0..piece.len).map(move |at| piece.at(at)));
+        spots.filter(|spot| kept.contains(&spot.key.unsigned_abs())).for_each(|spot| later.remove(spot));
+        ranges(&later).into_iter().rev().for_each(|range| self.remove(range));
+        true
+    }
+
     /// Removes the characters that the change inserted. Inserts the removed ones again at their old places.
     pub(super) fn take_back(&self, change: &Change<'_, Text>) {
         if let Some(added) = change.added().filter(|added| !added.is_empty()) {

@@ -173,6 +173,16 @@ fn a_replica_sells_only_units_that_it_has_the_rights_to() {
 }
 
 #[test]
+fn a_renamed_item_keeps_its_stock() {
+    let (kinds, [mut ann, _]) =
+        (Kinds::default().with("/*/s", Kind::Stock).unwrap(), Person::pair(json!([])));
+    ann.edit(|json| json.with_kinds(&kinds).set(plain(json!([{ "n": "apple", "s": 4 }]))).unwrap());
+    ann.set("", json!([{ "n": "pear", "s": 4 }]));
+    ann.set("/0", json!({ "n": "plum", "s": 4 }));
+    ann.edit(|json| assert_eq!(json.at("/0/s").unwrap().add(-9), Err(Error::SoldOut { asked: 9, units: 4 })));
+}
+
+#[test]
 fn a_new_stock_inherits_nothing_from_a_removed_one() {
     let mut people = with_stock(5);
     people[1].remove("/stock");

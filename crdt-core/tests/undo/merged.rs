@@ -337,3 +337,28 @@ fn a_saved_log_of_another_version_is_refused() {
     let error = serde_json::from_value::<UndoLog<Text>>(saved).unwrap_err();
     assert_eq!(error.to_string(), "unsupported version 2 of an undo log");
 }
+
+#[test]
+fn an_undo_of_the_first_addition_or_key_press_keeps_the_plain_value() {
+    let (mut ann, mut bob) = users::<Json>();
+    let edit = |amount, word| {
+        move |root: JsonEditor<'_>| {
+            root.at("/t")?.text()?.push_str(word);
+            root.at("/n")?.add(amount)
+        }
+    };
+    ann.set("", json!({ "n": 10, "t": "hi" }));
+    ann.change(edit(5, "A"));
+    assert!(ann.undo() && ann.shown() == json!({ "n": 10, "t": "hi" }));
+    ann.change(edit(5, "A"));
+    sync(&mut ann, &mut bob);
+    bob.change(edit(1, "B"));
+    sync(&mut ann, &mut bob);
+    assert!(ann.undo());
+    assert_eq!(ann.shown(), json!({ "n": 11, "t": "hiB" }));
+    assert!(ann.redo());
+    assert_eq!(ann.shown(), json!({ "n": 16, "t": "hiAB" }));
+    sync(&mut ann, &mut bob);
+    assert!(bob.undo());
+    assert_eq!(bob.shown(), json!({ "n": 15, "t": "hiA" }));
+}
