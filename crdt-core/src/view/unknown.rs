@@ -51,6 +51,7 @@ pub struct At<'a> {
     pub(crate) unknown: &'a mut Unknown,
     pub(crate) holder: u32,
     /// Whether a `Json` above has the rule that removed values stay removed.
+    #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` reads it"))]
     pub(crate) hides_fragments: bool,
 }
 
