@@ -60,8 +60,16 @@ export class Replica {
   /** The session token that the server must reach, until this page has the state of the server. */
   #after;
 
-  constructor(Core, url, options) {
+  #isFlushing = false;
+
+  constructor(Core, url, options = {}) {
     this.#Core = Core;
+    if (url === undefined) {
+      this.#core = new Core("local", crypto.getRandomValues(new Uint8Array(32)), []);
+      this.#state = "local";
+      this.opened = Promise.resolve();
+      return;
+    }
     this.#urls = [url].flat().map(String);
     this.#name = storageName(url);
     this.#options = options;
@@ -97,9 +105,18 @@ export class Replica {
       return edit(this.#core);
     } finally {
       this.#changed();
-      this.#flush();
+      if (!this.#isFlushing) {
+        this.#isFlushing = true;
+        queueMicrotask(this.#flush);
+      }
     }
   }
+
+  /** Runs after each call of the Rust object that may have changed the document and was no `edit`. */
+  merged() {}
+
+  /** Runs after `core` became another object. With `keeps`, a subclass moves the content of `previous` over. */
+  replaced(previous, keeps) {}
 
   /** Calls `listener` after each change of the document or its status. Returns a function that ends this. */
   subscribe(listener) {
@@ -110,6 +127,7 @@ export class Replica {
 
   /** Ends the link, and waits until the local store has everything. */
   async close() {
+    this.#flush();
     this.#isClosed = true;
     Object.values(this.#timers).forEach(clearTimeout);
     globalThis.removeEventListener?.("online", this.#hurry);
@@ -121,6 +139,8 @@ export class Replica {
   }
 
   async #start() {
+    // The hooks of a subclass need its fields.
+    await undefined;
     if (this.#options.storage !== false) {
       this.#storage = await openStorage(this.#name);
     }
@@ -162,6 +182,7 @@ export class Replica {
       }
     }
     this.#changed();
+    this.replaced(undefined, false);
     this.#flush();
   }
 
@@ -202,6 +223,7 @@ export class Replica {
         this.#accepted();
         if (this.#core.receive(new Uint8Array(data))) {
           this.#changed();
+          this.merged();
         }
       }
     } catch (error) {
@@ -300,6 +322,7 @@ export class Replica {
 
   /** Sends and stores all news, and sets the timer of the Rust object. */
   #flush = () => {
+    this.#isFlushing = false;
     clearTimeout(this.#timers.flush);
     if (this.#isClosed || !this.#core) {
       return;
@@ -316,7 +339,7 @@ export class Replica {
     }
     clearTimeout(this.#timers.core);
     const due = this.#core.dueIn();
-    if (due !== undefined) {
+    if (due !== undefined && this.#urls) {
       this.#timers.core = setTimeout(this.#timeout, Math.ceil(due));
     }
     this.#write();
