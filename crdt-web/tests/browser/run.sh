@@ -1,12 +1,21 @@
 #!/usr/bin/env bash
-# Tests the npm package and the page of `gossip-demo --web` in Chromium: `bash crdt-web/tests/browser/run.sh`.
+# Tests the npm package, its example and the page of `gossip-demo --web`: `bash crdt-web/tests/browser/run.sh [FILE]...`.
+#
+# A file is named from `crdt-web/tests`, such as `browser/react.test.mjs`. Without one, all tests of `node/` and `browser/`
+# run. Arguments that start with `--` go to Node.js, such as `--test-name-pattern=undo`.
 #
 # It installs missing tools. Exit status 77 means that this machine cannot install one of them. The last line of the
 # error output names it.
 #
 #   SCREENSHOTS=FOLDER    keep pictures of the page
 #   CHROMIUM=PATH         the browser, if it is not on the PATH
+#   FIREFOX=PATH          the second browser, if it is not on the PATH
+#   BUILD=no              use the WebAssembly module that is in `crdt-web/npm/wasm`
+#   WORK=FOLDER           the full path of a folder that keeps the installed packages for the next run
 #   PROGRAMS=FOLDER       the full path of a folder with `gossip-demo-web` and `crdt-host`, if they are built already
+#
+# The tests run in a copy of `crdt-web/tests`. They get CHROMIUM, FIREFOX, CRDT_HOST (the program), CRDT_WEB (the installed
+# package), DEMO (the address of the demo page) and REPOSITORY.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -15,14 +24,23 @@ skip() {
     exit 77
 }
 
-browser() {
+# program NAME...: prints the path of the first of these programs that exists.
+program() {
     local name
-    for name in "${CHROMIUM:-}" chromium chromium-browser google-chrome; do
+    for name in "$@"; do
         if [[ -n "$name" ]] && command -v "$name"; then
             return
         fi
     done
     return 1
+}
+
+# browser PACKAGE NAME...: the same, after installing the Debian package if none exists.
+browser() {
+    if ! program "${@:2}" >/dev/null && command -v apt-get >/dev/null && ((EUID == 0)); then
+        { apt-get update && apt-get install -y --no-install-recommends "$1"; } >"$scratch/apt" 2>&1 || true
+    fi
+    program "${@:2}"
 }
 
 scratch="$(mktemp -d)"
@@ -35,19 +53,23 @@ finish() {
 }
 trap finish EXIT
 
-if ! browser >/dev/null && command -v apt-get >/dev/null && ((EUID == 0)); then
-    { apt-get update && apt-get install -y --no-install-recommends chromium; } >"$scratch/apt" 2>&1 || true
-fi
-CHROMIUM="$(browser)" || skip 'there is no Chromium, and it cannot be installed here'
-export CHROMIUM
+CHROMIUM="$(browser chromium "${CHROMIUM:-}" chromium chromium-browser google-chrome)" ||
+    skip 'there is no Chromium, and it cannot be installed here'
+FIREFOX="$(browser firefox-esr "${FIREFOX:-}" firefox-esr firefox)" || skip 'there is no Firefox, and it cannot be installed here'
 command -v npm >/dev/null || skip 'there is no npm'
-rustup target add wasm32-unknown-unknown >"$scratch/rustup" 2>&1 ||
-    skip "wasm32-unknown-unknown cannot be installed here: $(tail -n 1 "$scratch/rustup")"
+if [[ "${BUILD:-}" != no ]]; then
+    rustup target add wasm32-unknown-unknown >"$scratch/rustup" 2>&1 ||
+        skip "wasm32-unknown-unknown cannot be installed here: $(tail -n 1 "$scratch/rustup")"
+    bash crdt-web/build.sh
+fi
 
-bash crdt-web/build.sh
-cp crdt-web/tests/browser/*.mjs "$scratch"
+work="${WORK:-$scratch}/crdt-web-tests"
+mkdir -p "$work"
+# npm would keep an installed package of the same version.
+rm -rf "$work"/{node,browser,package-lock.json,node_modules/crdt-web}
+cp -r crdt-web/tests/. "$work"
 # The package is installed as a user installs it.
-(cd "$scratch" && npm install --no-audit --no-fund --loglevel=error --install-links "$OLDPWD/crdt-web/npm" playwright-core@1 ws@8)
+(cd "$work" && npm install --no-audit --no-fund --prefer-offline --loglevel=error --install-links "$OLDPWD/crdt-web/npm")
 
 if [[ -z "${PROGRAMS:-}" ]]; then
     cargo build --locked --quiet -p crdt-examples-servers -p crdt-host --bin gossip-demo-web --bin crdt-host
@@ -57,7 +79,23 @@ fi
 demo=$!
 for _ in {1..100}; do
     page="$(grep -o 'http://[^ ]*' "$scratch/demo")" && break
+    kill -0 "$demo" 2>/dev/null || break
     sleep 0.1
 done
-export CRDT_HOST="$PROGRAMS/crdt-host"
-(cd "$scratch" && DEMO="$page" timeout 300 node --test-reporter=spec test.mjs)
+export CHROMIUM FIREFOX CRDT_HOST="$PROGRAMS/crdt-host" CRDT_WEB="$work/node_modules/crdt-web" DEMO="$page" REPOSITORY="$PWD"
+
+cd "$work"
+options=()
+files=()
+for argument in "$@"; do
+    if [[ "$argument" == --* ]]; then
+        options+=("$argument")
+    else
+        files+=("$argument")
+    fi
+done
+if ((${#files[@]} == 0)); then
+    shopt -s nullglob
+    files=(node/*.test.mjs browser/test.mjs browser/*.test.mjs)
+fi
+timeout 900 node --test --test-concurrency=1 --test-reporter=spec "${options[@]}" "${files[@]}"
