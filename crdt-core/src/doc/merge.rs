@@ -186,6 +186,23 @@ impl<T: Crdt> Doc<T> {
         self.copy_of(self.news_since(other))
     }
 
+    /// Returns the part of a delta that would change this document.
+    pub fn news_in(&self, mut delta: Delta<T>) -> Delta<T> {
+        let seen = self.context();
+        let mut dead = delta.dead.difference(&seen);
+        dead.union_with(&self.entries_of(&delta.dead).live());
+        if !self.unread.is_empty() {
+            dead = delta.dead.clone();
+        }
+        let (mut unread, mut entries) = (delta.take_unread(), Vec::new());
+        unread.retain(|(dot, _)| !seen.contains(*dot));
+        for entry in delta.entries {
+            let seqs = seen.get(entry.0.replica);
+            runs::cut_out::<T>(entry, seqs, &mut |part| entries.push(part));
+        }
+        Delta::new(entries, dead).with_unread(unread)
+    }
+
     /// Returns the smallest delta that brings a state with this digest up to date with the document.
     pub fn delta_since(&self, since: &Digest) -> Delta<T> {
         self.copy_of(self.news_for(|id| since.get(id), None, |_, _| false))

@@ -10,6 +10,7 @@ mod ended;
 mod fill;
 mod index;
 mod inspect;
+mod journal;
 mod merge;
 mod news;
 mod repack;
@@ -28,6 +29,7 @@ pub use digest::Digest;
 #[cfg(feature = "codec")]
 pub(crate) use fill::Filling;
 pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
+pub use journal::Journal;
 #[cfg(feature = "codec")]
 pub(crate) use unread::{Mixed, UnreadEntries};
 pub use walk::{Walk, WalkOverflow};

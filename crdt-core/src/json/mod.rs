@@ -28,6 +28,7 @@ mod routes;
 mod ser;
 mod set;
 mod stock;
+mod touched;
 mod typed;
 mod undo;
 mod value;
@@ -45,6 +46,7 @@ pub use error::Error;
 pub use kinds::Kinds;
 pub use parts::{JsonEntry, JsonSlot};
 pub use patch::Patch;
+pub use touched::Touched;
 pub use typed::SetFrom;
 pub use value::{Number, Value};
 

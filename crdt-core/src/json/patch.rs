@@ -1,18 +1,17 @@
 //! The effect of a merge on the value that shows.
 
 use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::Serialize;
 
-use super::{Json, JsonEntry, Kind, Value, path};
+use super::touched::{Before, Step, Touched};
+use super::{Json, Kind, Value, path};
 use crate::doc::{Delta, Doc};
-use crate::dot::Dot;
 use crate::sort;
-use crate::text::{Text, TextEntry};
+use crate::text::Text;
 
 /// The size of a [`Patch::Text`] without its text. A shorter string is replaced as a whole.
 const TEXT_PATCH: usize = 64;
@@ -70,11 +69,7 @@ impl Doc<Json> {
     /// assert_eq!(patches, [vec![Patch::Remove { at: "/city".to_owned() }], vec![]]);
     /// ```
     pub fn merge_with_patches(&mut self, delta: Delta<Json>, pointers: &[&str]) -> Vec<Vec<Patch>> {
-        let removed = self.entries_of(delta.dead());
-        let mut root = Touched::default();
-        for (dot, entry) in removed.entries.iter().chain(delta.entries.iter()) {
-            root.add(*dot, entry);
-        }
+        let mut root = Touched::new(&self.entries_of(delta.dead()).entries, &delta.entries);
         root.record(self);
         // A pointer without a node can lead into a value that is replaced as a whole.
         let steps =
@@ -99,13 +94,6 @@ impl Doc<Json> {
         };
         pointers.iter().zip(before).map(patches_of).collect()
     }
-}
-
-/// A step to a node that names the same one after a merge.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
-    Key(String),
-    Item(Dot),
 }
 
 /// Returns the steps to the node at a pointer, and the node.
@@ -133,45 +121,7 @@ fn child<'a>(json: &'a Json, step: &Step) -> Option<(usize, &'a Json)> {
     }
 }
 
-/// A node at or below which a delta adds or removes entries.
-#[derive(Default)]
-struct Touched {
-    children: BTreeMap<Step, Self>,
-    /// The added and the removed characters of its text.
-    characters: Vec<(Dot, TextEntry)>,
-    /// Whether it is a list item that gets or loses a place.
-    is_placed: bool,
-    /// Its index in a list and its value before the merge, if it showed.
-    before: Option<(usize, Before)>,
-}
-
-#[derive(PartialEq)]
-enum Before {
-    Map,
-    List,
-    /// The length, and the numbers of characters before and after the removed ones.
-    Text(usize, (usize, usize)),
-    Plain(Value),
-}
-
 impl Touched {
-    fn add(&mut self, dot: Dot, entry: &JsonEntry) {
-        match entry {
-            JsonEntry::Map((key, entry)) => {
-                self.children.entry(Step::Key(key.clone())).or_default().add(dot, &entry.0)
-            }
-            JsonEntry::List(entry) => {
-                let item = self.children.entry(Step::Item(entry.item(dot))).or_default();
-                match entry.content() {
-                    Some(entry) => item.add(dot, &entry.0),
-                    None => item.is_placed = true,
-                }
-            }
-            JsonEntry::Text(entry) => self.characters.push((dot, entry.clone())),
-            _ => {}
-        }
-    }
-
     /// Notes the values of this node and its children before the merge.
     fn record(&mut self, json: &Json) {
         let before = match json.kind() {
@@ -192,7 +142,7 @@ impl Touched {
     /// Returns how many characters of a text stand before and after all touched ones.
     fn margins(&self, text: Option<&Text>) -> (usize, usize) {
         let Some(text) = text else { return (0, 0) };
-        self.characters.iter().fold((text.len(), text.len()), |(head, tail), (dot, entry)| {
+        self.characters.iter().fold((text.len(), text.len()), |(head, tail), (dot, entry, _)| {
             let range = text.range_of(*dot, entry);
             (head.min(range.start), tail.min(text.len() - range.end))
         })

@@ -5,6 +5,8 @@ mod changes;
 mod editor;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "derive")]
+mod touched;
 mod undo;
 #[cfg(feature = "codec")]
 mod wire;

@@ -130,6 +130,18 @@ impl<T: Crdt> UndoStep<T> {
     }
 }
 
+impl<T: Crdt> Clone for UndoStep<T> {
+    fn clone(&self) -> Self {
+        Self {
+            added: self.added.clone(),
+            removed: self.removed.clone(),
+            firsts: self.firsts.clone(),
+            spared: self.spared.clone(),
+            standings: self.standings.clone(),
+        }
+    }
+}
+
 impl<T: Crdt> fmt::Debug for UndoStep<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("UndoStep");

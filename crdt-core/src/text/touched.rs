@@ -1,0 +1,72 @@
+//! The changes of a text, from its added and removed entries.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::{Text, TextChange, TextEntry};
+use crate::dot::Dot;
+use crate::sequence::{Element, Piece};
+use crate::sort;
+use crate::view::LocalDot;
+
+/// Added characters at these indices of the present text, and the characters and UTF-16 units that were removed there.
+struct Part {
+    added: Range<usize>,
+    removed: (usize, usize),
+}
+
+impl Text {
+    /// Returns the changes that have led to this text. The added entries are in it, and the others are gone.
+    pub(crate) fn changes_by(&self, entries: &[(Dot, TextEntry, bool)]) -> Vec<TextChange> {
+        let mut parts = Vec::new();
+        entries.iter().for_each(|(dot, entry, is_added)| self.divide(*dot, entry, *is_added, &mut parts));
+        sort::by_key(&mut parts, |part| part.added.start);
+        let mut joined: Vec<Part> = Vec::new();
+        for part in parts {
+            match joined.last_mut().filter(|last| part.added.start <= last.added.end) {
+                Some(last) => {
+                    last.added.end = last.added.end.max(part.added.end);
+                    last.removed = (last.removed.0 + part.removed.0, last.removed.1 + part.removed.1);
+                }
+                None => joined.push(part),
+            }
+        }
+        let change = |Part { added, removed: (removed, removed_utf16) }| TextChange {
+            at: added.start,
+            at_utf16: self.char_to_utf16(added.start),
+            removed,
+            removed_utf16,
+            inserted: self.slice(added),
+        };
+        joined.into_iter().map(change).collect()
+    }
+
+    /// Divides a run where other characters stand inside it.
+    fn divide(&self, dot: Dot, entry: &TextEntry, is_added: bool, parts: &mut Vec<Part>) {
+        let len = entry.characters.len() as usize;
+        let first = Piece::of_dots(0, entry.is_back, LocalDot::new(0, dot.seq), len as u32).key;
+        let index = |at: usize| {
+            let element = Element { path: entry.path.clone(), replica: dot.replica, key: first + at as i64 };
+            self.sequence().find(&element).0
+        };
+        let (mut buffer, mut wide) = ([0; 4], Vec::new());
+        if !is_added {
+            let characters = entry.characters.as_str(&mut buffer).chars().enumerate();
+            let offsets = characters.filter(|(_, character)| character.len_utf16() == 2);
+            wide.extend(offsets.map(|(at, _)| if entry.is_back { len - 1 - at } else { at }));
+            sort::ascending(&mut wide);
+        }
+        let wide_before = |end: usize| wide.partition_point(|at| *at < end);
+        let mut open = Vec::from([(0, len)]);
+        while let Some((from, to)) = open.pop() {
+            let (start, count) = (index(from), to - from);
+            let (added, removed) = if is_added { (count, 0) } else { (0, count) };
+            if count > 1 && index(to - 1) != start + added.saturating_sub(1) {
+                open.extend([(from, from + count / 2), (from + count / 2, to)]);
+            } else {
+                let units = removed + wide_before(to) - wide_before(from);
+                parts.push(Part { added: start..start + added, removed: (removed, units) });
+            }
+        }
+    }
+}
