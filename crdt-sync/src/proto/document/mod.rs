@@ -12,7 +12,7 @@ use std::mem;
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
 use crdt_core::view::Rights;
-use crdt_core::{Delta, Doc, Dot, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
+use crdt_core::{Delta, Doc, Dot, Journal, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
 
 pub(crate) use self::empty::Nothing;
 use super::config::StoreFormat;
@@ -209,6 +209,8 @@ pub(crate) struct Typed<T: Wire> {
     is_compact: bool,
     doc: Doc<T>,
     staged: Delta<T>,
+    /// The merges since the application has last asked, if it does.
+    pub(crate) journal: Option<Box<Journal<T>>>,
     /// The current state transfers, in the order of their start. There are only a few.
     transfers: Vec<Passage<T>>,
     last_transfer: u64,
@@ -229,7 +231,15 @@ impl<T: Wire> Typed<T> {
     pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
         let (doc, staged) = (Doc::with_key(key), Delta::default());
         let is_compact = T::SHARES_PATHS && format == StoreFormat::Compact;
-        Self { form: Form::Short, is_compact, doc, staged, transfers: Vec::new(), last_transfer: 0 }
+        Self {
+            form: Form::Short,
+            is_compact,
+            doc,
+            staged,
+            journal: None,
+            transfers: Vec::new(),
+            last_transfer: 0,
+        }
     }
 
     pub(crate) fn set_form(&mut self, form: Form) {
@@ -266,6 +276,11 @@ impl<T: Wire> Typed<T> {
     /// Stages initial content, or an empty delta if the document has a history.
     pub(crate) fn stage_initial(&mut self, content: Delta<T>) {
         self.staged = if self.doc.is_new() { content } else { Delta::default() };
+    }
+
+    /// Stages the part of a delta that is new here.
+    pub(crate) fn stage_news(&mut self, delta: Delta<T>) {
+        self.staged = self.doc.news_in(delta);
     }
 
     /// Stages the result of an edit, or an empty delta if the edit returns false. `edit` is called once.
@@ -392,6 +407,9 @@ impl<T: Wire> Document for Typed<T> {
         let delta = mem::take(&mut self.staged);
         for passage in self.transfers.iter_mut().filter(|passage| !passage.is_overflown) {
             passage.is_overflown = passage.transfer.before_merge(&self.doc, &delta).is_err();
+        }
+        if let Some(journal) = &mut self.journal {
+            journal.note(&self.doc, &delta);
         }
         self.doc.merge(delta)
     }

@@ -1,7 +1,7 @@
 //! Undo and redo on an engine.
 
-use crdt_core::UndoLog;
 use crdt_core::codec::Wire;
+use crdt_core::{UndoLog, UndoStep};
 
 use super::Engine;
 use crate::proto::error::UpdateError;
@@ -22,6 +22,23 @@ impl<T: Wire> Engine<T> {
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, UpdateError> {
         self.machine.update_undoable(now, log, edit)
+    }
+
+    /// Makes a write and returns its step, for a user with several logs. `edit` returns false to cancel the write.
+    ///
+    /// Pass `is_undo` for the edits of [`UndoLog::undo_in`] and [`UndoLog::redo_in`]. They may exceed `max_update_bytes`.
+    ///
+    /// # Errors
+    ///
+    /// As [`update`](Self::update).
+    pub fn update_as_step(
+        &mut self,
+        now: Now,
+        is_undo: bool,
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+    ) -> Result<Written<UndoStep<T>>, UpdateError> {
+        let (step, update) = self.machine.write_step(now, is_undo, edit)?;
+        Ok(Written::new(step, self.token(), update))
     }
 
     /// Takes back the last change of `log`. Returns `None` if there is nothing to take back.

@@ -17,8 +17,10 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, UpdateError> {
         let (mut edit, mut value) = (Some(edit), None);
-        let (step, update) =
-            self.write_step(now, false, &mut |editor| value = edit.take().map(|edit| edit(editor)))?;
+        let (step, update) = self.write_step(now, false, &mut |editor| {
+            value = edit.take().map(|edit| edit(editor));
+            true
+        })?;
         log.record(step);
         Ok(Written::new(value.expect("the closure of an edit runs once"), self.any().token(), update))
     }
@@ -54,24 +56,24 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: &dyn Fn(T::Editor<'_>),
         written: &mut Option<Dot>,
     ) -> Result<UndoStep<T>, UpdateError> {
-        let (step, update) = self.write_step(now, true, &mut |editor| edit(editor))?;
+        let (step, update) = self.write_step(now, true, &mut |editor| {
+            edit(editor);
+            true
+        })?;
         *written = update;
         Ok(step)
     }
 
-    /// Makes a write. Returns its change and its update id.
-    fn write_step(
+    /// Makes a write, unless `edit` returns false. Returns its change and its update id.
+    pub(crate) fn write_step(
         &mut self,
         now: Now,
         is_undo: bool,
-        edit: &mut dyn FnMut(T::Editor<'_>),
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
     ) -> Result<(UndoStep<T>, Option<Dot>), UpdateError> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
-        let drawn = doc.edit(writer, None, &mut |editor| {
-            edit(editor);
-            true
-        });
+        let drawn = doc.edit(writer, None, edit);
         let mut step = doc.staged_step();
         let update = self.any_mut().finish_edit(drawn, is_undo, now)?;
         step.observe(self.doc());

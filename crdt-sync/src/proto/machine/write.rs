@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Dot, Observed, ReplicaId};
+use crdt_core::{Delta, Dot, Journal, Observed, ReplicaId};
 use rand::Rng;
 
 use super::Machine;
@@ -16,7 +16,7 @@ use crate::proto::time::Now;
 use crate::proto::token::Written;
 
 /// The highest value of `max_update_bytes`.
-const MAX_UNDO_BYTES: usize = 1 << 30;
+const MAX_RESTORED_BYTES: usize = 1 << 30;
 
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn update<R>(
@@ -52,6 +52,20 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.writing().0.stage_initial(content);
         let update = self.any_mut().finish_edit(Vec::new(), false, now)?;
         Ok(Written::new((), self.any().token(), update))
+    }
+
+    pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
+        self.any_mut().begin_write(now)?;
+        self.state.doc_mut().stage_news(delta);
+        let this = self.any_mut();
+        this.state.observe(now, &this.config);
+        let update = this.finish_edit(Vec::new(), true, now)?;
+        Ok(Written::new((), self.any().token(), update))
+    }
+
+    pub(crate) fn take_journal(&mut self) -> Option<Journal<T>> {
+        let journal = &mut self.state.doc_mut().journal;
+        journal.replace(Box::default()).map(|journal| *journal)
     }
 
     /// Makes a write. It is compiled once per document type, not for each closure. `edit` is called once and
@@ -110,14 +124,15 @@ impl Machine {
 
     /// Commits a staged edit of the application, like [`finish_write`](Self::finish_write).
     ///
-    /// An undo can bring back more than one update may add. Peers then get it by a state transfer (I13).
+    /// An undo or an import *restores* data, which can be more than one update may add. Peers then get it by a state
+    /// transfer (I13).
     pub(super) fn finish_edit(
         &mut self,
         drawn: Vec<Drawn>,
-        is_undo: bool,
+        restores: bool,
         now: Now,
     ) -> Result<Option<Dot>, UpdateError> {
-        let max_bytes = if is_undo { MAX_UNDO_BYTES } else { self.config.max_update_bytes };
+        let max_bytes = if restores { MAX_RESTORED_BYTES } else { self.config.max_update_bytes };
         let written = self.commit(drawn, max_bytes, now);
         if !self.has_edited && matches!(written, Ok(Some(_))) {
             self.has_edited = true;

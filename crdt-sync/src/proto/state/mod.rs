@@ -121,6 +121,11 @@ impl<D: ?Sized> State<D> {
         &self.doc
     }
 
+    /// Returns the document for settings that do not change its content.
+    pub(super) fn doc_mut(&mut self) -> &mut D {
+        &mut self.doc
+    }
+
     /// Returns the document and the writing replica. Call [`ready_writer`](State::ready_writer) first.
     pub(super) fn writing(&mut self) -> (&mut D, &mut Replica) {
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
