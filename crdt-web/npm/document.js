@@ -1,100 +1,131 @@
-// A JSON document, and its connection to text fields.
+// A JSON document. `index.d.ts` describes its methods.
 
+import { Handle } from "./handle.js";
+import { Mirror } from "./mirror.js";
 import { Replica } from "./replica.js";
+import { UndoManager } from "./undo.js";
+import { known } from "./values.js";
+import { NOT_ASYNC, Writer } from "./writer.js";
 
 export class Document extends Replica {
-  #value;
-  #version;
-  /** The operations of the current `change`. */
-  #operations;
-  /** The declared kinds as JSON. */
-  #kinds;
+  #mirror = new Mirror(this);
+  #writer = new Writer(this, this.#mirror, (edit) => super.edit(edit));
+  #context = { document: this, mirror: this.#mirror, writer: this.#writer };
+  #root = new Handle(this.#context, { pin: undefined, keys: [] });
 
   constructor(Core, url, options) {
     super(Core, url, options);
-    this.#kinds = JSON.stringify(options?.kinds);
+    this.#writer.kinds = JSON.stringify(options?.kinds);
   }
 
-  /** The whole document as plain JSON. It is `undefined` if the document is empty. Do not change the result. */
   get value() {
-    if (this.#version !== this.version) {
-      [this.#value, this.#version] = [this.get(""), this.version];
-    }
-    return this.#value;
+    return this.#root.value;
   }
 
-  /** Returns the value at a path such as `/tasks/0/title`, or `undefined`. */
   get(path) {
-    const json = this.core.value(path);
-    return json === undefined ? undefined : JSON.parse(json);
+    return this.#root.get(path);
   }
 
-  /** Returns the values at or below a path that lost against concurrent changes. */
-  conflicts(path = "") {
-    return JSON.parse(this.core.conflicts(path));
+  at(path) {
+    return this.#root.at(path);
   }
 
-  /** Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes. */
+  items(path) {
+    return this.#root.items(path);
+  }
+
+  conflicts(path) {
+    return this.#root.conflicts(path);
+  }
+
+  observe(path, listener) {
+    return this.#root.observe(path, listener);
+  }
+
+  anchor(path, index, side) {
+    return this.#root.anchor(path, index, side);
+  }
+
+  resolve(anchor) {
+    return Handle.resolve(this.#context, anchor);
+  }
+
   set(path, value) {
-    this.#run("set", path, plain(value));
+    this.#root.set(path, value);
   }
 
-  /** Applies a JSON Merge Patch: `null` removes a key. */
   merge(path, patch) {
-    this.#run("merge", path, plain(patch));
+    this.#root.merge(path, patch);
   }
 
-  /** Removes the value at a path: a key or a list item. */
   remove(path) {
-    this.#run("remove", path);
+    // A handle removes its place without a path. Here that would be the whole document.
+    this.#root.remove(path ?? null);
   }
 
-  /** Inserts an item into a list. Without an index, the item becomes the last one. */
   insert(path, value, index) {
-    this.#run(...(index === undefined ? ["push", path] : ["insert", path, index]), plain(value));
+    this.#root.insert(path, value, index);
   }
 
-  /** Moves an item of a list. It has the index `to` afterwards. */
   move(path, from, to) {
-    this.#run("move", path, from, to);
+    this.#root.move(path, from, to);
   }
 
-  /** Adds to a counter. Additions of several users at the same time all count. */
   add(path, amount) {
-    this.#run("add", path, amount);
+    this.#root.add(path, amount);
   }
 
-  /** Replaces a part of a text that several users can edit at the same time. Creates the text if there is no value. */
-  splice(path, at, removed, inserted = "") {
-    this.#run("text", path, at, removed, inserted);
+  splice(path, at, removed, inserted) {
+    this.#root.splice(path, at, removed, inserted);
   }
 
-  /**
-   * Runs several changes as one. Others see all of them or none, and an error cancels all of them. Reads in between
-   * return the document as it was before.
-   */
-  change(edit) {
-    if (this.#operations) {
-      return edit(this);
+  change(edit, options = {}) {
+    if (edit?.[Symbol.toStringTag] === "AsyncFunction") {
+      throw new TypeError(NOT_ASYNC);
     }
-    this.#operations = [];
+    return this.#writer.change(() => edit(this), known(options, ["origin"]).origin);
+  }
+
+  undoManager(options = {}) {
+    return new UndoManager(this.#context, options);
+  }
+
+  save() {
+    this.#writer.refuseInChange("`save`");
+    return this.core.save();
+  }
+
+  import(bytes) {
+    this.#writer.refuseInChange("`import`");
+    if (!ArrayBuffer.isView(bytes) && !(bytes instanceof ArrayBuffer)) {
+      throw new TypeError("a saved document is a Uint8Array or an ArrayBuffer");
+    }
+    const view = ArrayBuffer.isView(bytes) ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength) : new Uint8Array(bytes);
+    this.#writer.write((core) => core.importBytes(view), { isLocal: false });
+  }
+
+  edit(edit) {
     try {
-      const result = edit(this);
-      const operations = JSON.stringify(this.#operations);
-      this.edit((core) => core.runWithKinds(operations, this.#kinds));
-      return result;
+      return super.edit(edit);
     } finally {
-      this.#operations = undefined;
+      this.#mirror.changed({ isLocal: true });
     }
   }
 
-  #run(...operation) {
-    this.change(() => this.#operations.push(operation));
+  merged() {
+    this.#mirror.changed({ isLocal: false });
+  }
+
+  replaced(previous, keeps) {
+    if (keeps) {
+      this.core.importBytes(previous.save());
+    } else {
+      this.#writer.managers.forEach((manager) => manager.clear());
+    }
+    this.#mirror.outdate();
+    this.merged();
   }
 }
-
-/** `undefined` has no JSON. */
-const plain = (value) => (value === undefined ? null : value);
 
 /** Connects a text field to a text of the document. Returns a function that ends this. */
 export function bindText(document, path, field) {

@@ -1,6 +1,9 @@
+import type { At, Found, Item, MergePatch, Path } from "./paths.js";
 import { Address, Options, Replica } from "./replica.js";
 
+export type { At, Found, Item, MergePatch, Path } from "./paths.js";
 export type { Address, Options, Status } from "./replica.js";
+export { bindText, type TextOptions } from "./text-field.js";
 
 /** A JSON value. */
 export type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
@@ -9,12 +12,15 @@ export type Json = null | boolean | number | string | Json[] | { [key: string]: 
 export type Kinds = { [path: string]: "whole" | "text" | "counter" | { id: string } };
 
 /** Settings of `open` for a JSON document. */
-export interface DocumentOptions extends Options {
+export interface DocumentOptions<T = unknown> extends Options {
   /** The kinds of the values that this page writes. */
   kinds?: Kinds;
   /** The content of a document that never had any. If several pages write equal content, it counts once. */
-  initial?: unknown;
+  initial?: T;
 }
+
+/** Settings of `create` and `load`. */
+export type LocalOptions = Pick<DocumentOptions, "kinds" | "module">;
 
 /** A value that somebody wrote, and that lost against a concurrent change. */
 export interface Conflict {
@@ -24,41 +30,140 @@ export interface Conflict {
   reason: "overwritten" | "removed" | "repeated";
 }
 
+/** One step from an earlier value to a later one. `at` begins at the observed place, in the result of the steps before. */
+export type Patch =
+  | { op: "set"; at: string; value: Json }
+  | { op: "remove"; at: string }
+  | { op: "insert"; at: string; value: Json }
+  /** `at` is the list. The item has the index `to` afterwards. */
+  | { op: "move"; at: string; from: number; to: number }
+  /** The numbers count UTF-16 units, as the indices of strings do. */
+  | { op: "text"; at: string; index: number; remove: number; insert: string };
+
+/** A change of an observed place. */
+export interface Change {
+  readonly patches: readonly Patch[];
+  /** Whether an edit or an undo of this `Document` object has made it. */
+  readonly isLocal: boolean;
+  /** The `origin` that was passed to `change`, or the `UndoManager` of an undo or redo. */
+  readonly origin: unknown;
+}
+
 /**
- * A shared JSON document. This page has all of it, so reads and changes need no network.
+ * The reads and edits of a document and of a handle.
  *
- * A path is a JSON Pointer such as `/tasks/0/title`. The empty path is the whole document. In a key, write `~1` for `/`
+ * A path is a JSON Pointer such as `/tasks/0/title`. The empty path is the place itself. In a key, write `~1` for `/`
  * and `~0` for `~`. In a list, the step `id=7` selects the item with this field.
  */
-export declare class Document extends Replica {
-  /** The whole document as plain JSON. It is `undefined` if the document is empty. Do not change the result. */
-  readonly value: any;
-  /** Returns the value at a path, or `undefined`. */
-  get(path: string): any;
+export interface Place<T = any> {
+  /** Returns the value at a path, or `undefined`. It is the same object until it changes. */
+  get<P extends string = "">(path?: Path<T, P>): Found<T, P>;
+  /** Returns a handle that follows the list items on a path. The place needs no value yet. */
+  at<P extends string>(path: Path<T, P>): Handle<At<T, P>>;
+  /** Returns handles for the items of a list. It is the same array until items come, go or move. */
+  items<P extends string = "">(path?: Path<T, P, readonly unknown[]>): readonly Handle<Item<At<T, P>>>[];
   /** Returns the values at or below a path that lost against concurrent changes. */
   conflicts(path?: string): Conflict[];
+  /**
+   * Calls `listener` directly after each change at or below a path. It follows list items as a handle does. Returns a
+   * function that ends this.
+   */
+  observe<P extends string>(path: Path<T, P>, listener: (change: Change) => void): () => void;
+  observe(listener: (change: Change) => void): () => void;
+  /**
+   * Returns a position in a text that keeps its place while others type. It is a string that `resolve` reads in any page.
+   * It stays `"after"` the character on its left, or `"before"` the one on its right.
+   */
+  anchor<P extends string>(path: Path<T, P, string>, index: number, side?: "before" | "after"): string;
   /** Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes. */
-  set(path: string, value: unknown): void;
+  set<P extends string>(path: Path<T, P>, value: At<T, P>): void;
   /** Applies a JSON Merge Patch (RFC 7396): `null` removes a key. */
-  merge(path: string, patch: unknown): void;
+  merge<P extends string>(path: Path<T, P>, patch: MergePatch<At<T, P>>): void;
   /** Removes the value at a path: a key or a list item. */
-  remove(path: string): void;
+  remove<P extends string>(path: Path<T, P>): void;
   /** Inserts an item into a list. Without an index, the item becomes the last one. */
-  insert(path: string, value: unknown, index?: number): void;
+  insert<P extends string>(path: Path<T, P, readonly unknown[]>, value: Item<At<T, P>>, index?: number): void;
   /** Moves an item of a list. It has the index `to` afterwards. */
-  move(path: string, from: number, to: number): void;
+  move<P extends string>(path: Path<T, P, readonly unknown[]>, from: number, to: number): void;
   /** Adds to a counter. Additions of several users at the same time all count. */
-  add(path: string, amount: number): void;
+  add<P extends string>(path: Path<T, P, number>, amount: number): void;
   /**
-   * Replaces a part of a text that several users can edit at the same time. Creates the text if there is no value.
-   * Indices count UTF-16 units, as those of JavaScript strings do.
+   * Replaces a part of a text that several users can edit at the same time. A plain string or a missing value becomes a
+   * text. Indices count UTF-16 units, as those of JavaScript strings do.
    */
-  splice(path: string, at: number, removed: number, inserted?: string): void;
+  splice<P extends string>(path: Path<T, P, string>, at: number, removed: number, inserted?: string): void;
+}
+
+/** A place that stays with its list item while items come, go and move. While the item is removed, edits throw an error. */
+export interface Handle<T = any> extends Place<T> {
+  readonly document: Document;
+  /** A name that never changes, for example as a `key` in React. */
+  readonly id: string;
+  /** The present path in the document, or `undefined` while the item is removed. */
+  readonly path: string | undefined;
+  /** The value, or `undefined`. Unchanged parts stay the same objects. Do not change the result. */
+  readonly value: T | undefined;
+  /** Without a path, this removes the place itself. */
+  remove<P extends string = "">(path?: Path<T, P>): void;
   /**
-   * Runs several changes as one. Others see all of them or none, and an error cancels all of them. Reads in between
-   * return the document as it was before.
+   * Moves the item to an index of a list, or to its end. A path begins at the root of the document.
+   *
+   * Another list gets a copy. Concurrent edits of the item do not reach the copy, and two concurrent moves make two.
    */
-  change<R>(edit: (document: this) => R): R;
+  moveTo(list: string | Handle, index?: number): void;
+}
+
+/** Settings of an `UndoManager`. */
+export interface UndoOptions {
+  /** It records the changes at or below these places. Default: the whole document. */
+  paths?: readonly (string | Handle)[];
+  /** Edits of one string with shorter pauses are one step. Default: 500 milliseconds. */
+  pause?: number;
+  /** The number of steps that it keeps. Default: 100. */
+  steps?: number;
+}
+
+/** Takes back the changes of this page, and leaves those of all others. */
+export interface UndoManager {
+  /** Takes back the last step that still has an effect. Returns whether there was one. */
+  undo(): boolean;
+  redo(): boolean;
+  readonly canUndo: boolean;
+  readonly canRedo: boolean;
+  /** Makes the next edit a step of its own. */
+  endStep(): void;
+  /** Adds the next edit of the same string to the last step, however long the pause is. */
+  continueStep(): void;
+  /** Forgets all steps. */
+  clear(): void;
+  /** Calls `listener` when `canUndo` or `canRedo` changes. Returns a function that ends this. */
+  subscribe(listener: () => void): () => void;
+  /** Ends the recording, and frees the steps. */
+  close(): void;
+}
+
+export interface Document<T = any> extends Place<T> {}
+
+/** A shared JSON document. This page has all of it, so reads and changes need no network. */
+export declare class Document<T = any> extends Replica {
+  /**
+   * The whole document as plain JSON. It is `undefined` if the document is empty, so pass `initial` to `open`. Unchanged
+   * parts stay the same objects. Do not change the result.
+   */
+  readonly value: T;
+  /**
+   * Runs several edits as one change. Others see all of them or none, and an error cancels all of them. `get`, `value`,
+   * `at` and `items` include the edits so far. The function must not be `async`.
+   */
+  change<R>(edit: (document: this) => R, options?: { origin?: unknown }): R;
+  /** Returns the present position of an anchor, or `undefined` if its text is gone. */
+  resolve(anchor: string): { path: string; index: number } | undefined;
+  /** Begins to record the changes of this page. */
+  undoManager(options?: UndoOptions): UndoManager;
+  /** Returns the document as bytes for `load` and `import`. */
+  save(): Uint8Array<ArrayBuffer>;
+  /** Merges a saved copy of this document. Other pages and the server get its changes. */
+  import(bytes: Uint8Array | ArrayBuffer): void;
 }
 
 /**
@@ -66,17 +171,22 @@ export declare class Document extends Replica {
  *
  * The promise is rejected if the server refuses the token or the document, or if the local copy is damaged.
  */
-export declare function open(url: Address, options?: DocumentOptions): Promise<Document>;
+export declare function open<T = any>(url: Address, options?: DocumentOptions<Given<T>>): Promise<Document<T>>;
 
-/** Deletes the local copy of a document, for example when a user signs out. Close the document first. */
+/** Makes a document without a server and without a local copy. `connect` adds both. */
+export declare function create<T = any>(initial?: Given<T>, options?: LocalOptions): Promise<Document<T>>;
+
+/** Does the same with the bytes of `save`. */
+export declare function load<T = any>(bytes: Uint8Array | ArrayBuffer, options?: LocalOptions): Promise<Document<T>>;
+
+/** Marks a string in a written value as a text that several users can edit. The result is only for writes. */
+export declare function text(value?: string): string;
+
+/** Marks a number in a written value as a counter. The result is only for writes. */
+export declare function counter(value?: number): number;
+
+/** Deletes the local copy of a document, for example when a user signs out. */
 export declare function forget(url: Address): Promise<void>;
 
-/**
- * Connects a text field to a text of the document. Carets and selections keep their places while others type. Returns a
- * function that ends this.
- */
-export declare function bindText(
-  document: Document,
-  path: string,
-  field: HTMLTextAreaElement | HTMLInputElement,
-): () => void;
+/** Initial content such as `{ tasks: [] }` says too little to infer a type from it. */
+type Given<T> = [T][T extends unknown ? 0 : never];

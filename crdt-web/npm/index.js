@@ -3,29 +3,72 @@
 import { Document } from "./document.js";
 import { opened, storageName } from "./replica.js";
 import { deleteStorage } from "./storage.js";
+import { known, written } from "./values.js";
 import init, { JsonReplica } from "./wasm/crdt_web.js";
 
 export { Document, bindText } from "./document.js";
 
-/** Opens a document. It has the local copy at once. Without one, this waits for the server. */
-export async function open(url, options = {}) {
-  // Only the first call loads the module. Bundlers recognise this form of its address.
-  await init({ module_or_path: options.module ?? new URL("./wasm/crdt_web_bg.wasm", import.meta.url) });
-  const document = await opened(new Document(JsonReplica, url, options));
-  const { state, access } = document.status;
+export { counter, text } from "./values.js";
+
+let loading;
+
+/** Only the first call loads the module, unless it fails. */
+function loadModule(module) {
+  // Bundlers recognise this form of its address.
+  loading ??= init({ module_or_path: module ?? new URL("./wasm/crdt_web_bg.wasm", import.meta.url) }).catch((cause) => {
+    loading = undefined;
+    const remedy = "serve wasm/crdt_web_bg.wasm of the package beside its scripts, or pass it as the option `module`";
+    throw new Error(`the WebAssembly module cannot be loaded (${cause.message}); ${remedy}`, { cause });
+  });
+  return loading;
+}
+
+/** Prepares a document. After an error, it is closed. */
+async function prepared(document, options, prepare) {
   try {
     const kinds = JSON.stringify(options.kinds);
     // This checks the kinds.
     document.core.runWithKinds("[]", kinds);
-    if (options.initial !== undefined && access !== "read" && state !== "deleted") {
-      document.edit((core) => core.initialize(JSON.stringify(options.initial), kinds));
-    }
+    prepare(kinds);
+    return document;
   } catch (error) {
     await document.close();
     throw error;
   }
-  return document;
 }
+
+const asOperations = (initial) => (initial === undefined ? undefined : JSON.stringify([["set", "", ...written(initial, "")]]));
+
+/** Opens a document. It has the local copy at once. Without one, this waits for the server. */
+export async function open(url, options = {}) {
+  if (url === undefined) {
+    throw new TypeError("`open` needs an address; `create` makes a document without one");
+  }
+  const initial = asOperations(options.initial);
+  await loadModule(options.module);
+  const document = await opened(new Document(JsonReplica, url, options));
+  const { state, access } = document.status;
+  return prepared(document, options, (kinds) => {
+    if (initial && access !== "read" && state !== "deleted") {
+      document.edit((core) => core.initialize(initial, kinds));
+    }
+  });
+}
+
+async function local(options, prepare) {
+  await loadModule(known(options, ["kinds", "module"]).module);
+  const document = new Document(JsonReplica, undefined, options);
+  return prepared(document, options, (kinds) => prepare(document, kinds));
+}
+
+/** Makes a document without a server. */
+export async function create(value, options = {}) {
+  const initial = asOperations(value);
+  return local(options, (document, kinds) => initial && document.edit((core) => core.initialize(initial, kinds)));
+}
+
+/** Makes a document without a server from the bytes of `save`. */
+export const load = (bytes, options = {}) => local(options, (document) => document.import(bytes));
 
 /** Deletes the local copy of a document, for example when a user signs out. Close the document first. */
 export const forget = (url) => deleteStorage(storageName(url));

@@ -1,10 +1,25 @@
 // The same package for Node.js, which reads the module from a file. There is no local store.
 
 import { readFile } from "node:fs/promises";
-import { open as openWith } from "./index.js";
+import * as web from "./index.js";
 
 export * from "./index.js";
 
-const file = new URL("./wasm/crdt_web_bg.wasm", import.meta.url);
+let bytes;
 
-export const open = async (url, options = {}) => openWith(url, { module: await readFile(file), ...options });
+async function withModule(options) {
+  if (options?.module) {
+    return options;
+  }
+  try {
+    bytes ??= await readFile(new URL("./wasm/crdt_web_bg.wasm", import.meta.url));
+  } catch (cause) {
+    const remedy = "mark crdt-web as external in your bundler, or pass the bytes of wasm/crdt_web_bg.wasm as the option `module`";
+    throw new Error(`the WebAssembly module cannot be read (${cause.message}); ${remedy}`, { cause });
+  }
+  return { ...options, module: bytes };
+}
+
+export const open = async (url, options) => web.open(url, await withModule(options));
+export const create = async (initial, options) => web.create(initial, await withModule(options));
+export const load = async (saved, options) => web.load(saved, await withModule(options));

@@ -1,5 +1,7 @@
 //! One document in a browser: its engine, its link to a node, and its store.
 
+mod copies;
+
 use std::fmt;
 use std::time::Duration;
 

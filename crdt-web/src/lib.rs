@@ -18,7 +18,7 @@ pub mod server;
 
 pub use client::{Client, OpenError};
 #[cfg(target_arch = "wasm32")]
-pub use json::{JsonReplica, TextCopy};
+pub use json::{History, JsonReplica, Step, TextCopy};
 pub use key_value::{Change, DamagedStore, Entry};
 #[cfg(target_arch = "wasm32")]
 pub use page::{Page, now};

@@ -1,0 +1,150 @@
+// One value of a document as JavaScript holds it. Reads need no call of the WebAssembly module.
+
+import { isEqual, put } from "./values.js";
+
+/** @typedef {"none" | "value" | "whole" | "counter" | "stock" | "text" | "map" | "list"} Kind */
+
+/** @type {Map<string, Part>} */
+const NO_CHILDREN = new Map();
+/** @type {Part[]} */
+const NO_ITEMS = [];
+
+export class Part {
+  /** @type {Part | undefined} */
+  parent;
+  /** The key in a map, or the id in a list. */
+  key = "";
+  children = NO_CHILDREN;
+  items = NO_ITEMS;
+  /**
+   * The object that applications get, until the part changes. The part never reads it.
+   * @type {any}
+   */
+  #view;
+  /** @type {import("./handle.js").Handle | undefined} */
+  handle;
+  /** @type {import("./handle.js").Handle[] | undefined} */
+  handles;
+  /** @type {import("./pin.js").Pin | undefined} */
+  pin;
+  /**
+   * The last change of this part: the patches of its round, the range in them, and the length of the part's pointer.
+   * @type {{ patches: import("./index.js").Patch[], from: number, to: number, prefix: number } | undefined}
+   */
+  changed;
+
+  /**
+   * @param {Kind} kind
+   * @param {any} [data] The value, unless the part is a map or a list.
+   */
+  constructor(kind, data) {
+    this.kind = kind;
+    this.data = data;
+    if (kind === "map" || kind === "list") {
+      this.children = new Map();
+      this.items = kind === "list" ? [] : NO_ITEMS;
+    }
+  }
+
+  /** @returns {any} */
+  get value() {
+    if (this.kind === "list") {
+      return (this.#view ??= this.items.map((item) => item.#view ?? item.value));
+    }
+    if (this.kind === "map" && !this.#view) {
+      this.#view = {};
+      for (const key of [...this.children.keys()].sort()) {
+        put(this.#view, key, this.children.get(key)?.value);
+      }
+    } else if (this.kind === "whole") {
+      this.#view ??= JSON.parse(JSON.stringify(this.data));
+    }
+    return this.#view ?? this.data;
+  }
+
+  /**
+   * @param {string} key
+   * @param {Part} child
+   */
+  adopt(key, child) {
+    child.parent = this;
+    child.key = key;
+    this.children.set(key, child);
+    return child;
+  }
+
+  /**
+   * Takes the content of a new part, and keeps the place.
+   * @param {Part} other
+   */
+  become(other) {
+    ({ kind: this.kind, data: this.data, children: this.children, items: this.items } = other);
+    this.children.forEach((child) => (child.parent = this));
+    this.handles = undefined;
+    this.outdate();
+  }
+
+  outdate() {
+    for (let part = /** @type {Part | undefined} */ (this); part; part = part.parent) {
+      part.#view = undefined;
+    }
+  }
+
+  /** Drops the objects that an application has changed, such as a list that it has sorted. */
+  verify() {
+    let isIntact = this.kind !== "whole" || isEqual(this.#view, this.data);
+    this.children.forEach((child) => child.verify());
+    const view = this.#view;
+    if (view && this.kind === "list") {
+      isIntact = view.length === this.items.length && this.items.every((item, at) => view[at] === item.value);
+    } else if (view && this.kind === "map") {
+      const keys = Object.keys(view);
+      isIntact = keys.length === this.children.size && keys.every((key) => view[key] === this.children.get(key)?.value);
+    }
+    if (view && !isIntact) {
+      this.outdate();
+    }
+  }
+
+  /**
+   * Returns the part at one step of a pointer. In a list, this is an index or `FIELD=VALUE`.
+   * @param {string} step
+   * @returns {Part | undefined}
+   */
+  step(step) {
+    if (this.kind === "list") {
+      return this.items[select(this.items, step, (item, field) => item.step(field)?.data)];
+    }
+    if (this.kind !== "whole") {
+      return this.children.get(step);
+    }
+    const { data } = this;
+    const key = Array.isArray(data) ? select(data, step, (item, field) => item?.[field]) : step;
+    if (!Object.hasOwn(data, key)) {
+      return undefined;
+    }
+    const inner = new Part(typeof data[key] === "object" && data[key] ? "whole" : "value", data[key]);
+    inner.#view = inner.kind === "whole" ? this.value[key] : undefined;
+    inner.parent = this;
+    return inner;
+  }
+}
+
+/**
+ * Returns the index that a step stands for, or -1.
+ * @template T
+ * @param {T[]} items
+ * @param {string} step
+ * @param {(item: T, field: string) => unknown} read
+ */
+function select(items, step, read) {
+  const sign = step.indexOf("=");
+  if (sign < 0) {
+    return /^(0|[1-9]\d*)$/.test(step) ? Number(step) : -1;
+  }
+  const [field, wanted] = [step.slice(0, sign), step.slice(sign + 1)];
+  return items.findIndex((item) => {
+    const value = read(item, field);
+    return ["string", "number", "boolean"].includes(typeof value) && String(value) === wanted;
+  });
+}

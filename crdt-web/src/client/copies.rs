@@ -1,0 +1,41 @@
+//! Change events, undo and saved copies of a client.
+
+use crdt_core::codec::Wire;
+use crdt_core::{Delta, Journal, UndoStep};
+use crdt_sync::proto::{Now, UpdateError};
+
+use super::Client;
+
+impl<T: Wire> Client<T> {
+    /// Returns the changes since the last call: see [`Engine::take_journal`](crdt_sync::proto::Engine::take_journal).
+    pub fn take_journal(&mut self) -> Option<Journal<T>> {
+        self.engine.take_journal()
+    }
+
+    /// Edits the document and returns the step for undo logs: see
+    /// [`Engine::update_as_step`](crdt_sync::proto::Engine::update_as_step).
+    ///
+    /// # Errors
+    /// As [`update`](Client::update).
+    pub fn update_as_step(
+        &mut self,
+        now: Now,
+        is_undo: bool,
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+    ) -> Result<UndoStep<T>, UpdateError> {
+        let now = self.time(now);
+        let written = self.engine.update_as_step(now, is_undo, edit)?;
+        self.written = written.token;
+        Ok(written.value)
+    }
+
+    /// Merges a saved copy of the document. The node gets its new part as a change of this replica.
+    ///
+    /// # Errors
+    /// As [`update`](Client::update).
+    pub fn import(&mut self, now: Now, delta: Delta<T>) -> Result<(), UpdateError> {
+        let now = self.time(now);
+        self.written = self.engine.import(now, delta)?.token;
+        Ok(())
+    }
+}

@@ -1,0 +1,179 @@
+//! The document type of the npm package: JSON whose shape is chosen at run time.
+//!
+//! Arguments and results cross the border as JSON. `crdt-web/npm/document.js` is the other side.
+
+mod operation;
+mod text_copy;
+mod tree;
+mod undo;
+
+use crdt_core::codec::Limits;
+use crdt_core::{Anchor, Delta, Json, JsonEditor, Side};
+use crdt_sync::proto::TryUpdateError;
+use wasm_bindgen::prelude::*;
+
+use self::operation::{Operations, Refusal};
+pub use self::text_copy::TextCopy;
+pub use self::undo::{History, Step};
+
+crate::replica! {
+    /// A replica of a [`Json`] document.
+    pub struct JsonReplica(Json);
+}
+
+/// Reads.
+#[wasm_bindgen]
+impl JsonReplica {
+    /// Returns the value at a JSON Pointer as JSON. Returns `undefined` if there is no value.
+    #[must_use]
+    pub fn value(&self, pointer: &str) -> Option<String> {
+        serde_json::to_string(&self.page.0.doc().value_at(pointer)?).ok()
+    }
+
+    /// Returns the values at or below a JSON Pointer that lost against concurrent changes, as a JSON array.
+    #[must_use]
+    pub fn conflicts(&self, pointer: &str) -> Option<String> {
+        serde_json::to_string(&self.page.0.doc().conflicts_at(pointer)).ok()
+    }
+
+    /// Returns the concurrent values at a JSON Pointer that do not show, as a JSON array.
+    #[must_use]
+    pub fn others(&self, pointer: &str) -> Option<String> {
+        serde_json::to_string(&self.page.0.doc().pointer(pointer)?.others()).ok()
+    }
+
+    /// Returns a copy of the text at a JSON Pointer. The package itself uses [`changes`](Self::changes).
+    #[must_use]
+    pub fn text(&self, pointer: &str) -> TextCopy {
+        TextCopy(self.page.0.doc().pointer(pointer).and_then(Json::as_text).cloned().unwrap_or_default())
+    }
+
+    /// Returns the value at a JSON Pointer with its kinds and the ids of its items.
+    #[must_use]
+    pub fn tree(&self, pointer: &str) -> String {
+        tree::write(self.page.0.doc().pointer(pointer), None)
+    }
+
+    /// Returns the changed part of the [tree](Self::tree) since the last call. The first call returns all of it.
+    pub fn changes(&mut self) -> String {
+        let journal = self.page.0.take_journal();
+        let doc = self.page.0.doc();
+        tree::write(Some(doc), journal.map(|journal| doc.touched(&journal)).as_ref())
+    }
+
+    /// Returns whether removed values stay removed. The change of this rule can alter any part of the tree.
+    #[wasm_bindgen(js_name = hidesFragments)]
+    #[must_use]
+    pub fn hides_fragments(&self) -> bool {
+        self.page.0.doc().hides_fragments()
+    }
+
+    /// Returns a stable place in the text at a JSON Pointer, as JSON. The index counts UTF-16 units.
+    #[must_use]
+    pub fn anchor(&self, pointer: &str, index: usize, is_before: bool) -> Option<String> {
+        let text = self.page.0.doc().pointer(pointer)?.as_text()?;
+        let side = if is_before { Side::Before } else { Side::After };
+        serde_json::to_string(&text.anchor(text.utf16_to_char(index)?, side)).ok()
+    }
+
+    /// Returns the index of an [anchor](Self::anchor) in the text at a JSON Pointer.
+    #[must_use]
+    pub fn resolve(&self, pointer: &str, anchor: &str) -> Option<usize> {
+        let text = self.page.0.doc().pointer(pointer)?.as_text()?;
+        Some(text.char_to_utf16(text.index_of(&serde_json::from_str::<Anchor>(anchor).ok()?)))
+    }
+
+    /// Returns the document as bytes, which `Doc::<Json>::decode` reads too.
+    ///
+    /// # Errors
+    /// If a value cannot be encoded.
+    pub fn save(&self) -> Result<Vec<u8>, JsError> {
+        Ok(self.page.0.doc().to_delta().encode()?)
+    }
+}
+
+/// Writes. After an error, nothing was written.
+#[wasm_bindgen]
+impl JsonReplica {
+    /// Runs operations, a JSON array of arrays such as `["set", "/title", "Garden"]`. All of them become one update, or
+    /// none if one fails.
+    ///
+    /// # Errors
+    /// If an operation is invalid or does not fit the document.
+    pub fn run(&mut self, operations: &str) -> Result<(), JsError> {
+        self.run_with_kinds(operations, None)
+    }
+
+    /// Works like [`run`](Self::run), with the declared kinds as JSON.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run). If the kinds are not valid.
+    #[wasm_bindgen(js_name = runWithKinds)]
+    pub fn run_with_kinds(&mut self, operations: &str, kinds: Option<String>) -> Result<(), JsError> {
+        let operations = Operations::parse(operations, kinds.as_deref())?;
+        self.write(&mut |doc| operations.run(doc))
+    }
+
+    /// Works like [`run`](Self::run) with one operation `text`, and is faster.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run).
+    pub fn splice(
+        &mut self,
+        pointer: &str,
+        at: usize,
+        removed: usize,
+        inserted: &str,
+    ) -> Result<(), JsError> {
+        self.write(&mut |doc| {
+            doc.edit_at(pointer, |doc, pointer| operation::splice(doc.at(pointer)?, at, removed, inserted))
+        })
+    }
+
+    /// Returns what a read at a route would find after these operations, and writes nothing.
+    ///
+    /// # Errors
+    /// As [`run_with_kinds`](Self::run_with_kinds).
+    pub fn peek(&mut self, operations: &str, kinds: Option<String>, route: &str) -> Result<String, JsError> {
+        let (operations, mut found) = (Operations::parse(operations, kinds.as_deref())?, None);
+        let route = serde_json::from_str(route)?;
+        let cancelled = self.write(&mut |doc| {
+            operations.run(doc)?;
+            found = Some(operation::find(doc, &route));
+            Err(Refusal::new(""))
+        });
+        match found {
+            Some(found) => Ok(serde_json::to_string(&found)?),
+            None => cancelled.map(|()| String::new()),
+        }
+    }
+
+    /// Runs operations as initial content, if the document never had an entry.
+    ///
+    /// # Errors
+    /// As [`run_with_kinds`](Self::run_with_kinds).
+    pub fn initialize(&mut self, operations: &str, kinds: Option<String>) -> Result<(), JsError> {
+        let operations = Operations::parse(operations, kinds.as_deref())?;
+        let content = Delta::<Json>::initial(|doc| Ok::<_, JsError>(operations.run(doc)?))?;
+        Ok(self.page.0.initialize(crate::now(), content)?)
+    }
+
+    /// Merges the bytes of [`save`](Self::save) or of `Doc::<Json>::encode`.
+    ///
+    /// # Errors
+    /// If the bytes are no JSON document.
+    #[wasm_bindgen(js_name = importBytes)]
+    pub fn import(&mut self, bytes: &[u8]) -> Result<(), JsError> {
+        let delta = Delta::decode(bytes, &Limits::default())
+            .map_err(|error| JsError::new(&format!("the bytes are no saved document: {error}")))?;
+        Ok(self.page.0.import(crate::now(), delta)?)
+    }
+
+    fn write(&mut self, edit: &mut dyn FnMut(JsonEditor<'_>) -> Result<(), Refusal>) -> Result<(), JsError> {
+        match self.page.0.try_update(crate::now(), edit) {
+            Ok(()) => Ok(()),
+            Err(TryUpdateError::Closure(refusal)) => Err(refusal.into()),
+            Err(error) => Err(JsError::new(&error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The edits of a page.
+//!
+//! An operation is an array of a name, a route and arguments. A *route* is a JSON Pointer, or an array in which pointers
+//! and the ids of list items alternate, such as `["/cards", ID, "/title"]`.
+
+use std::fmt;
+
+use crdt_core::JsonEditor;
+use crdt_core::json::{Error, Kind, Kinds, Value};
+use wasm_bindgen::JsError;
+
+use super::tree::{read_id, write_id};
+
+/// A page holds no rights (I36), so units that it added could never be sold.
+const STOCK: &str = "a page can only read stock; create and change it over HTTP";
+
+/// The reason why an operation has failed.
+pub(super) struct Refusal(String);
+
+impl Refusal {
+    pub(super) fn new(reason: &str) -> Self {
+        Self(reason.to_owned())
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<Refusal> for JsError {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(&refusal.0)
+    }
+}
+
+/// The operations of one update, and the declared kinds.
+pub(super) struct Operations {
+    all: Vec<Value>,
+    kinds: Kinds,
+}
+
+impl Operations {
+    pub(super) fn parse(operations: &str, kinds: Option<&str>) -> Result<Self, JsError> {
+        let kinds: Kinds = kinds.map_or(Ok(Kinds::default()), serde_json::from_str)?;
+        match serde_json::from_str(operations)? {
+            _ if kinds.contains(Kind::Stock) => Err(JsError::new(STOCK)),
+            Value::List(all) => Ok(Self { all, kinds }),
+            _ => Err(JsError::new("operations are an array")),
+        }
+    }
+
+    pub(super) fn run(&self, doc: JsonEditor<'_>) -> Result<(), Refusal> {
+        let doc = doc.with_kinds(&self.kinds);
+        for operation in &self.all {
+            let [Value::String(name), route, arguments @ ..] = items(operation) else {
+                return Err(Refusal::new("an operation begins with its name and a path"));
+            };
+            let pointer =
+                pointer(doc, route).ok_or_else(|| Refusal::new("the item of the handle was removed"))?;
+            doc.edit_at(&pointer, |doc, pointer| run_at(doc, pointer, name, arguments))?;
+        }
+        Ok(())
+    }
+}
+
+fn items(value: &Value) -> &[Value] {
+    if let Value::List(items) = value { items } else { &[] }
+}
+
+/// Returns the pointer that a route has now.
+fn pointer(doc: JsonEditor<'_>, route: &Value) -> Option<String> {
+    let parts = if let Value::List(parts) = route { parts } else { std::slice::from_ref(route) };
+    let mut pointer = String::new();
+    for (number, part) in parts.iter().enumerate() {
+        let Value::String(part) = part else { return None };
+        if number % 2 == 0 {
+            pointer.push_str(part);
+        } else {
+            pointer = format!("{pointer}/{}", doc.at(&pointer).ok()?.index_of(read_id(part)?)?);
+        }
+    }
+    Some(pointer)
+}
+
+/// Returns the ids of the items on a route by their depth, and the value if there is one: `[[id or null, …], value]`.
+pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
+    let mut ids = Vec::new();
+    let value = pointer(doc, route).and_then(|pointer| {
+        let (mut place, mut rest) = (doc, pointer.as_str());
+        while let Some(steps) = rest.strip_prefix('/').filter(|_| place.kind() != Some(Kind::Value)) {
+            let (step, below) = steps.split_at(steps.find('/').unwrap_or(steps.len()));
+            if place.kind()? == Kind::List {
+                let index = place.index(step).ok()?;
+                ids.push(write_id(place.id(index)?).into());
+                place = place.item(index).ok()?;
+            } else {
+                ids.push(Value::Null);
+                place = place.get(&step.replace("~1", "/").replace("~0", "~"))?;
+            }
+            rest = below;
+        }
+        place.kind()?;
+        if rest.is_empty() { Some(place.value()) } else { place.value().pointer(rest).cloned() }
+    });
+    Value::List([Value::List(ids)].into_iter().chain(value).collect())
+}
+
+/// Writes have an optional last argument that [marks](mark) texts and counters in their value.
+fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -> Result<(), Refusal> {
+    let write = |place: JsonEditor<'_>, value: &Value, marks| {
+        place.set(value.clone())?;
+        mark(place, "", marks)
+    };
+    match (name, arguments) {
+        ("set", [value, marks @ ..]) => {
+            doc.set_at(pointer, value.clone())?;
+            mark(doc, pointer, marks)
+        }
+        ("merge", [patch, marks @ ..]) => {
+            doc.at(pointer)?.merge_patch(patch)?;
+            mark(doc, pointer, marks)
+        }
+        ("remove", []) => Ok(doc.remove_at(pointer)?),
+        ("push", [value, marks @ ..]) => write(doc.at(pointer)?.push()?, value, marks),
+        ("insert", [at, value, marks @ ..]) => write(doc.at(pointer)?.insert(index(at)?)?, value, marks),
+        ("move", [from, to]) => Ok(doc.at(pointer)?.move_item(index(from)?, index(to)?)?),
+        // This moves the item at the pointer. Without an index, it becomes the last one.
+        ("place", to) => {
+            let (list, step) = pointer.rsplit_once('/').ok_or(Error::Pointer)?;
+            let list = doc.at(list)?;
+            let to = to.first().map_or(Ok(list.size().saturating_sub(1)), index)?;
+            Ok(list.move_item(list.index(step)?, to)?)
+        }
+        ("add", [amount]) => {
+            let amount = integer(amount).ok_or_else(|| Refusal::new("a counter takes whole numbers"))?;
+            let counter = doc.at(pointer)?;
+            if counter.kind() == Some(Kind::Stock) {
+                Err(Refusal::new(STOCK))
+            } else {
+                Ok(counter.add(amount)?)
+            }
+        }
+        ("text", [at, removed, Value::String(inserted)]) => {
+            splice(doc.at(pointer)?, index(at)?, index(removed)?, inserted)
+        }
+        ("text", [_, _, _]) => Err(Refusal::new("only a string can be inserted into a text")),
+        _ => Err(Refusal(format!("there is no operation {name:?} with {} arguments", arguments.len()))),
+    }
+}
+
+/// Makes the strings at some pointers below a place texts, and the numbers counters.
+fn mark(doc: JsonEditor<'_>, base: &str, marks: &[Value]) -> Result<(), Refusal> {
+    for mark in marks.iter().flat_map(items) {
+        let Value::String(below) = mark else { return Err(Error::Pointer.into()) };
+        doc.edit_at(&format!("{base}{below}"), |doc, pointer| {
+            let place = doc.at(pointer)?;
+            match (place.kind() == Some(Kind::Value)).then(|| place.value()) {
+                Some(Value::String(_)) => place.text().map(drop),
+                Some(_) => place.add(0),
+                None => Ok(()),
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Replaces a part of a text. Indices count UTF-16 units, as JavaScript does.
+pub(super) fn splice(
+    place: JsonEditor<'_>,
+    at: usize,
+    removed: usize,
+    inserted: &str,
+) -> Result<(), Refusal> {
+    let text = place.text()?;
+    let index = |units| {
+        text.utf16_to_char(units)
+            .ok_or_else(|| Refusal(format!("no character begins at {units} in the text")))
+    };
+    let from = index(at)?;
+    let to = if removed == 0 { from } else { index(at.saturating_add(removed))? };
+    text.replace(from..to, inserted);
+    Ok(())
+}
+
+fn integer(value: &Value) -> Option<i64> {
+    let Value::Number(number) = value else { return None };
+    i64::try_from(number.as_integer()?).ok()
+}
+
+fn index(value: &Value) -> Result<usize, Refusal> {
+    let index = integer(value).and_then(|index| usize::try_from(index).ok());
+    index.ok_or_else(|| Refusal::new("an index is a whole number from 0"))
+}

@@ -1,0 +1,35 @@
+//! Copies of texts, which the package of version 0.1.1 compared to find changes.
+
+use crdt_core::Text;
+use wasm_bindgen::prelude::*;
+
+/// The text that an editor shows.
+#[wasm_bindgen]
+#[derive(Debug)]
+pub struct TextCopy(pub(super) Text);
+
+#[wasm_bindgen]
+impl TextCopy {
+    /// Returns the text.
+    #[must_use]
+    pub fn value(&self) -> String {
+        self.0.to_string()
+    }
+
+    /// Adopts a newer copy. Returns the changes in their order, as a JSON array of `[at, removed, inserted]`. Indices
+    /// count UTF-16 units.
+    pub fn update(&mut self, newer: &Self) -> String {
+        let (mut grown, mut shrunk) = (0, 0);
+        let changes = newer.0.changes_since(&self.0).into_iter().map(|change| {
+            // Everything before this change is equal to the newer text.
+            let old = change.at + shrunk - grown;
+            let removed = self.0.char_to_utf16(old + change.removed) - self.0.char_to_utf16(old);
+            grown += change.inserted.chars().count();
+            shrunk += change.removed;
+            (newer.0.char_to_utf16(change.at), removed, change.inserted)
+        });
+        let changes = serde_json::to_string(&changes.collect::<Vec<_>>()).unwrap_or_default();
+        self.0 = newer.0.clone();
+        changes
+    }
+}

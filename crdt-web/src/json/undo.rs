@@ -1,0 +1,87 @@
+//! Undo and redo in a page. The logs are objects of their own, so that they outlast a replica.
+
+use crdt_core::{Json, JsonEditor, UndoLog, UndoStep};
+use wasm_bindgen::prelude::*;
+
+use super::JsonReplica;
+use super::operation::Operations;
+use crate::Client;
+
+/// One change, which several logs can record.
+#[wasm_bindgen]
+#[derive(Debug)]
+pub struct Step(UndoStep<Json>);
+
+/// The changes that a user can take back.
+#[wasm_bindgen]
+#[derive(Debug)]
+pub struct History(UndoLog<Json>);
+
+#[wasm_bindgen]
+impl History {
+    /// Creates a log that keeps this many steps.
+    #[wasm_bindgen(constructor)]
+    #[must_use]
+    pub fn new(steps: usize) -> Self {
+        Self(UndoLog::with_steps(steps))
+    }
+
+    /// Keeps a change as a step, or as a part of the last one.
+    pub fn record(&mut self, step: &Step, joins: bool) {
+        if joins {
+            self.0.join();
+        }
+        self.0.record(step.0.clone());
+    }
+
+    /// Returns whether there is a step to undo, or to redo.
+    #[must_use]
+    pub fn has(&self, is_undo: bool) -> bool {
+        if is_undo { self.0.can_undo() } else { self.0.can_redo() }
+    }
+
+    /// Forgets all steps.
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+#[wasm_bindgen]
+impl JsonReplica {
+    /// Works like [`run_with_kinds`](Self::run_with_kinds), and returns the change.
+    ///
+    /// # Errors
+    /// As [`run_with_kinds`](Self::run_with_kinds).
+    #[wasm_bindgen(js_name = runAsStep)]
+    pub fn run_as_step(&mut self, operations: &str, kinds: Option<String>) -> Result<Step, JsError> {
+        let (operations, mut result) = (Operations::parse(operations, kinds.as_deref())?, Ok(()));
+        let step = self.page.0.update_as_step(crate::now(), false, &mut |doc| {
+            result = operations.run(doc);
+            result.is_ok()
+        });
+        result?;
+        Ok(Step(step?))
+    }
+
+    /// Undoes or redoes a step. Returns the change that this has made, if there was something to do.
+    ///
+    /// # Errors
+    /// If the change cannot be written. The step then stays.
+    pub fn turn(&mut self, history: &mut History, is_undo: bool) -> Result<Option<Step>, JsError> {
+        let mut made = None;
+        let write: &mut dyn FnMut(&mut Client<Json>, &dyn Fn(JsonEditor<'_>)) -> _ = &mut |client, edit| {
+            let step = client.update_as_step(crate::now(), true, &mut |doc| {
+                edit(doc);
+                true
+            });
+            step.inspect(|step| made = Some(step.clone()))
+        };
+        let (log, client) = (&mut history.0, &mut self.page.0);
+        let is_done = if is_undo {
+            log.undo_in(client, Client::doc, write)
+        } else {
+            log.redo_in(client, Client::doc, write)
+        }?;
+        Ok(made.filter(|_| is_done).map(Step))
+    }
+}
