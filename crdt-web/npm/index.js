@@ -6,8 +6,8 @@ import { deleteStorage } from "./storage.js";
 import { known, written } from "./values.js";
 import init, { JsonReplica } from "./wasm/crdt_web.js";
 
-export { Document, bindText } from "./document.js";
-
+export { Document } from "./document.js";
+export { bindText } from "./text-field.js";
 export { counter, text } from "./values.js";
 
 let loading;
