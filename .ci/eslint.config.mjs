@@ -4,6 +4,6 @@ import typescript from "typescript-eslint";
 
 export default [
   js.configs.recommended,
-  ...typescript.configs.recommended.map((config) => ({ ...config, files: ["**/*.{ts,cts,mts}"] })),
+  ...typescript.configs.recommended.map((config) => ({ ...config, files: ["**/*.{ts,tsx,cts,mts}"] })),
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
 ];
