@@ -2,10 +2,12 @@
 
 mod regions;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::{fs, io};
 
 use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{Path as Part, State};
@@ -24,22 +26,20 @@ use self::regions::{LinkOrder, Regions};
 const HELP: &str = "\
 gossip-demo-web: the server behind gossip-demo --web
 
-usage: gossip-demo-web [--listen ADDRESS]
+usage: gossip-demo-web [--listen ADDRESS] [--package FOLDER]
 
   --listen ADDRESS  where the browser finds the regions [127.0.0.1:8080]
+  --package FOLDER  the npm package crdt-web [that of the source tree]
   -h, --help        this text
   -V, --version     the version
 ";
-
-/// The files of the npm package. The demo serves no others.
-const PACKAGE: [&str; 6] =
-    ["index.js", "document.js", "replica.js", "storage.js", "wasm/crdt_web.js", "wasm/crdt_web_bg.wasm"];
 
 struct Demo {
     regions: Regions,
     /// The secret in the address of the page. Other pages in the same browser do not know it.
     token: String,
-    package: Vec<(&'static str, Vec<u8>)>,
+    /// The files of the npm package by their paths. The demo serves no others.
+    package: BTreeMap<String, Vec<u8>>,
 }
 
 fn main() -> ExitCode {
@@ -53,22 +53,25 @@ fn start() -> Result<ExitCode, lexopt::Error> {
     use lexopt::Arg::{Long, Short};
     let mut args = Parser::from_env();
     let mut listen = SocketAddr::from(([127, 0, 0, 1], 8080));
+    let mut package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crdt-web/npm");
     while let Some(arg) = args.next()? {
         match arg {
             Long("help") | Short('h') => return Ok(cli::print(HELP)),
             Long("version") | Short('V') => return Ok(cli::version("gossip-demo-web")),
             Long("listen") => listen = args.value()?.parse()?,
+            Long("package") => package = args.value()?.into(),
             other => return Err(other.unexpected()),
         }
     }
-    Ok(run(listen).map_or_else(|error| cli::fail("gossip-demo", error, cli::FAILED), |()| ExitCode::SUCCESS))
+    Ok(run(listen, &package)
+        .map_or_else(|error| cli::fail("gossip-demo", error, cli::FAILED), |()| ExitCode::SUCCESS))
 }
 
 /// Serves the demo until the process ends.
-fn run(listen: SocketAddr) -> Result<(), String> {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crdt-web/npm");
-    let package = PACKAGE.into_iter().map(|name| read(package.join(name)).map(|bytes| (name, bytes)));
-    let package = package.collect::<Result<_, _>>()?;
+fn run(listen: SocketAddr, package: &Path) -> Result<(), String> {
+    let package = read_package(package).map_err(|error| {
+        format!("cannot read {}: {error}; build the package with `bash crdt-web/build.sh`", package.display())
+    })?;
     let runtime = tokio::runtime::Runtime::new().map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let regions = Regions::start().await?;
@@ -82,10 +85,19 @@ fn run(listen: SocketAddr) -> Result<(), String> {
     })
 }
 
-fn read(file: PathBuf) -> Result<Vec<u8>, String> {
-    std::fs::read(&file).map_err(|error| {
-        format!("cannot read {}: {error}; build the package with `bash crdt-web/build.sh`", file.display())
-    })
+/// Reads the scripts and the WebAssembly module. So no path of a request reaches the file system.
+fn read_package(package: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for folder in ["", "wasm/"] {
+        for entry in fs::read_dir(package.join(folder))? {
+            let path = format!("{folder}{}", entry?.file_name().to_string_lossy());
+            if path.ends_with(".js") || path.ends_with(".wasm") {
+                let bytes = fs::read(package.join(&path))?;
+                files.insert(path, bytes);
+            }
+        }
+    }
+    Ok(files)
 }
 
 fn routes(demo: Arc<Demo>) -> Router {
@@ -119,8 +131,8 @@ fn file(kind: &'static str, bytes: Vec<u8>) -> Response {
 
 async fn package(State(demo): State<Arc<Demo>>, Part(name): Part<String>) -> Response {
     let kind = if name.ends_with(".wasm") { "application/wasm" } else { SCRIPT };
-    match demo.package.iter().find(|(known, _)| *known == name) {
-        Some((_, bytes)) => file(kind, bytes.clone()),
+    match demo.package.get(&name) {
+        Some(bytes) => file(kind, bytes.clone()),
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
