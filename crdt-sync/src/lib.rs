@@ -109,8 +109,8 @@ pub use net::{
     Access, Builder, ConflictCounts, ConflictKind, ConflictRecord, Connections, DeleteError, DeletionMark,
     DocumentCounts, DrainReport, Health, Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError,
     LinkState, LinkStatus, NetConfig, Node, NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError,
-    Readiness, Reason, ReloadError, Replicated, StartError, Subscription, Traffic, TryError, WaitError,
-    certs,
+    Presence, PresenceChange, PresenceError, Readiness, Reason, ReloadError, Replicated, StartError,
+    Subscription, Traffic, TryError, WaitError, certs,
 };
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]

@@ -29,6 +29,7 @@ use crate::net::tasks::dial::dial_too;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
+use crate::net::tasks::presence;
 use crate::net::tasks::reaper;
 use crate::net::tasks::{accept, evict, timers};
 use crate::net::tls::certs::{Identity, check_name};
@@ -290,6 +291,7 @@ impl Settings {
         tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
         spawn(&hub, evict::sweep(hub.clone()));
         spawn(&hub, reaper::run(hub.clone()));
+        spawn(&hub, presence::refresh(hub.clone()));
         spawn(&hub, monitor::expire(hub.clone()));
         spawn(&hub, monitor::guard(hub.clone(), replacement));
         spawn(&hub, accept::accept(hub.clone()));

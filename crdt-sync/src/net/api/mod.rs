@@ -12,6 +12,7 @@
 //! - `catch_up`: the wait for the updates of all members
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests
+//! - `presence`: the presence of guests
 
 pub(super) mod admin;
 pub(super) mod backup;
@@ -22,6 +23,7 @@ pub(super) mod host;
 pub(super) mod host_builder;
 pub(super) mod node;
 pub(super) mod pipe;
+pub(super) mod presence;
 pub(super) mod retire;
 pub(super) mod subscription;
 pub(super) mod undo;

@@ -7,11 +7,13 @@
 //! - `tombstones`: the deleted names, and the deletions that wait for the store
 //! - `reentrancy`: calls from within a closure
 //! - `typed`: a loaded document with its type
+//! - `presence`: the presence of guests in all documents
 //! - `registry`: all named documents, loaded or evicted
 
 pub(super) mod access;
 pub(super) mod dirty;
 pub(super) mod loaded;
+pub(super) mod presence;
 pub(super) mod reentrancy;
 pub(super) mod registry;
 pub(super) mod store;

@@ -27,6 +27,7 @@ use super::document::access::{Access, Rule};
 use super::document::dirty::DirtySet;
 use super::document::loaded::Loaded;
 use super::document::loaded::PeerSink;
+use super::document::presence::Presences;
 use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
 use super::document::tombstones::Tombstones;
@@ -84,6 +85,7 @@ pub(super) struct Hub {
     /// Wakes the task that looks for idle documents.
     pub(super) documents_changed: Notify,
     pub(super) dirty: DirtySet,
+    pub(super) presences: Presences,
     pub(super) tombstones: Tombstones,
     pub(super) store_handle: Arc<StoreHandle>,
     /// The place where volatile documents rest.
@@ -152,6 +154,7 @@ impl Hub {
             documents: Documents::default(),
             documents_changed: Notify::new(),
             dirty: DirtySet::default(),
+            presences: Presences::default(),
             tombstones,
             store_handle,
             memory: StoreHandle::in_memory(),

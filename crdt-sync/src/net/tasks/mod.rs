@@ -7,6 +7,7 @@
 //! - `deletions`: deletes named documents, and merges the tombstones of peers
 //! - `reaper`: deletes expired documents, purges tombstones, and shrinks the store
 //! - `named_stream`: moves the frames of named documents
+//! - `presence`: exchanges the presence of guests
 //! - `stream`: moves the frames of the document without a name
 //! - `handshake`: from a handshake to the one connection that both sides keep
 //! - `accept`: incoming connections
@@ -34,6 +35,7 @@ pub(super) mod metrics;
 pub(super) mod monitor;
 pub(super) mod named_stream;
 pub(super) mod persist;
+pub(super) mod presence;
 pub(super) mod readiness;
 pub(super) mod reaper;
 pub(super) mod shutdown;

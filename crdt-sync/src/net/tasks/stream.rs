@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
-use super::named_stream;
+use super::{named_stream, presence};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
@@ -42,6 +42,7 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
     tasks.spawn(write(hub.clone(), link.clone(), send).instrument(span.clone()));
     tasks.spawn(read_frames(hub.clone(), link.clone(), receive).instrument(span.clone()));
     tasks.spawn(read_datagrams(hub.clone(), link.clone()).instrument(span.clone()));
+    tasks.spawn(presence::exchange(hub.clone(), link.clone()).instrument(span.clone()));
     tasks.spawn(named_stream::exchange(hub.clone(), link.clone()).instrument(span));
     tasks.spawn(link.clone().listen());
     tasks.join_next().await;

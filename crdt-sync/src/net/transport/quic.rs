@@ -62,7 +62,8 @@ fn transport(liveness: Liveness) -> TransportConfig {
         .stream_receive_window(STREAM_WINDOW.into())
         .send_window(SEND_WINDOW)
         .max_concurrent_bidi_streams(STREAMS.into())
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        // The stream for the presence of guests.
+        .max_concurrent_uni_streams(VarInt::from_u32(1))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER))
         .datagram_send_buffer_size(DATAGRAM_BUFFER)
         .send_fairness(true)

@@ -1,0 +1,188 @@
+//! The presence of guests.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::node::Node;
+use crate::net::document::presence::Record;
+use crate::net::env;
+use crate::net::hub::Hub;
+use crate::net::replicated::Replicated;
+
+/// The most bytes of a user's name that others get.
+const MAX_USER: usize = 255;
+
+/// One guest's place among the users of a document, on all hosts of the cluster. Use it for names and carets.
+///
+/// A guest has one short value. No store gets the value, and it ends when this handle is dropped. If its host fails or
+/// cannot be reached, it ends on the other hosts after about ten seconds. Hosts of version 0.1.1 neither show nor forward it.
+///
+/// ```
+/// use crdt_core::Text;
+/// use crdt_sync::{Node, certs::Ca};
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let identity = Ca::generate("notes")?.issue("tokyo")?;
+/// # let node = Node::<Text>::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?;
+/// let (ann, bob) = (node.presence("ann"), node.presence("bob"));
+/// ann.set(Some("line 7"))?;
+/// assert_eq!(bob.changes().await[0].value(), Some("line 7"));
+/// drop(ann);
+/// assert_eq!(bob.changes().await[0].value(), None);
+/// # Ok(())
+/// # }
+/// ```
+pub struct Presence {
+    hub: Arc<Hub>,
+    /// The record of this guest, without a value.
+    own: Record,
+    has_value: AtomicBool,
+    /// `None` only while the handle is dropped.
+    changed: Option<watch::Receiver<()>>,
+    /// The values of others that [`changes`](Presence::changes) has returned.
+    told: Mutex<BTreeMap<u64, (u64, Arc<Record>)>>,
+}
+
+/// The new value of another guest, from [`Presence::changes`].
+#[derive(Clone, Debug)]
+pub struct PresenceChange(Arc<Record>);
+
+impl<T: Replicated> Node<T> {
+    /// Adds a guest to the users of this document. Others see the first 255 bytes of `user` beside its value.
+    #[doc(alias("awareness", "cursor", "caret"))]
+    #[must_use]
+    pub fn presence(&self, user: &str) -> Presence {
+        Presence::new(self.hub(), self.document(), user)
+    }
+}
+
+impl Presence {
+    /// The largest value in bytes.
+    pub const MAX_BYTES: usize = 16 << 10;
+
+    fn new(hub: &Arc<Hub>, document: &str, user: &str) -> Self {
+        let end = (0..=user.len().min(MAX_USER)).rev().find(|end| user.is_char_boundary(*end)).unwrap_or(0);
+        let id = u64::from_le_bytes(env::random());
+        let own = Record {
+            document: document.to_owned(),
+            id,
+            version: 0,
+            user: user[..end].to_owned(),
+            value: None,
+        };
+        let changed = Some(hub.presences.lock().enter(document));
+        Self { hub: hub.clone(), own, has_value: AtomicBool::new(false), changed, told: Mutex::default() }
+    }
+
+    /// Replaces the value. With `None`, others no longer see this guest.
+    ///
+    /// # Errors
+    /// If the value is too large, or the host has no room for it. The previous value stays.
+    pub fn set(&self, value: Option<&str>) -> Result<(), PresenceError> {
+        if value.is_some_and(|value| value.len() > Self::MAX_BYTES) {
+            return Err(PresenceError::TooLarge);
+        }
+        let mut table = self.hub.presences.lock();
+        if value.is_none() && !self.has_value.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        if !table.publish(Record { value: value.map(str::to_owned), ..self.own.clone() }, env::instant()) {
+            return Err(PresenceError::Full);
+        }
+        self.has_value.store(value.is_some(), Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Waits until other guests have new values or have left, and returns the last value of each. The first call returns all
+    /// present guests. If the future is dropped early, no change is lost.
+    pub async fn changes(&self) -> Vec<PresenceChange> {
+        let mut changed = self.changed.clone();
+        loop {
+            let changes = self.take_changes();
+            let Some(changed) = changed.as_mut().filter(|_| changes.is_empty()) else { return changes };
+            // The room stays as long as it has a receiver.
+            let _ = changed.changed().await;
+        }
+    }
+
+    fn take_changes(&self) -> Vec<PresenceChange> {
+        let mut told = self.told.lock();
+        let table = self.hub.presences.lock();
+        let others = table.present(&self.own.document).filter(|(_, record)| record.id != self.own.id);
+        let present = others.map(|(number, record)| (record.id, (number, record.clone()))).collect();
+        drop(table);
+        let mut before = std::mem::replace(&mut *told, present);
+        let mut changes = Vec::new();
+        for (id, (number, record)) in &*told {
+            if before.remove(id).is_none_or(|(old, _)| old != *number) {
+                changes.push(PresenceChange(record.clone()));
+            }
+        }
+        let left = before.into_values().map(|(_, record)| Record { value: None, ..Record::clone(&record) });
+        changes.extend(left.map(|record| PresenceChange(Arc::new(record))));
+        changes
+    }
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        // A record without a value needs no more room.
+        let _ = self.set(None);
+        self.changed = None;
+        self.hub.presences.lock().leave(&self.own.document);
+    }
+}
+
+impl fmt::Debug for Presence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Presence").field("user", &self.own.user).finish_non_exhaustive()
+    }
+}
+
+impl PresenceChange {
+    /// Returns the random number of the guest's [`Presence`].
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.0.id
+    }
+
+    /// Returns the name from [`Node::presence`].
+    #[must_use]
+    pub fn user(&self) -> &str {
+        &self.0.user
+    }
+
+    /// Returns the value, or `None` if the guest has left.
+    #[must_use]
+    pub fn value(&self) -> Option<&str> {
+        self.0.value.as_deref()
+    }
+}
+
+/// The reason why [`Presence::set`] has refused a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PresenceError {
+    /// The value exceeds [`Presence::MAX_BYTES`].
+    TooLarge,
+    /// The values of all guests take 64 MiB on this host.
+    Full,
+}
+
+impl fmt::Display for PresenceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooLarge => write!(f, "a presence may have {} bytes", Presence::MAX_BYTES),
+            Self::Full => f.write_str("this host has no room for a further presence"),
+        }
+    }
+}
+
+impl Error for PresenceError {}

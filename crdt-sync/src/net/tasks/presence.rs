@@ -1,0 +1,167 @@
+//! Exchanges the presence of guests with peers.
+//!
+//! Each side opens one unidirectional stream when it has its first record. Nodes up to version 0.1.1 allow no such stream, so
+//! they get nothing. A frame is a kind and its fields. Numbers are little-endian, and a text follows its length of two bytes.
+//! A node skips unknown kinds.
+//!
+//! | kind | fields |
+//! |---|---|
+//! | 0 | the names of the sender's peers, which get its records too |
+//! | 1 | id (8 bytes), version (8 bytes), document, user, and the value if there is one |
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use quinn::RecvStream;
+use tokio::time::sleep;
+
+use crate::net::document::presence::{REFRESH, Reached, Record};
+use crate::net::env;
+use crate::net::hub::Hub;
+use crate::net::link::connection::Link;
+use crate::net::transport::framing::{BATCH, next_frame, write_all};
+use crate::net::transport::link_error::LinkError;
+use crate::proto::{FrameError, put_frame};
+
+const PEERS: u8 = 0;
+const RECORD: u8 = 1;
+/// The most names in a frame of peers. Further peers can get a record twice.
+const MAX_PEERS: usize = 128;
+const MAX_FRAME: usize = 64 << 10;
+/// The pause after the last waiting record. Of several values in this time, a peer gets the last one.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Repeats and ends records, while there are any.
+pub(in crate::net) async fn refresh(hub: Arc<Hub>) {
+    let mut changed = hub.presences.lock().watch();
+    while changed.changed().await.is_ok() {
+        while !hub.presences.lock().is_empty() {
+            sleep(REFRESH / 6).await;
+            hub.presences.lock().refresh(env::instant());
+        }
+    }
+}
+
+/// Exchanges records with a peer until the connection ends.
+pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
+    let read = async {
+        if let Ok(stream) = link.connection.accept_uni().await
+            && let Err(error) = read(&hub, &link, stream).await
+        {
+            hub.refuse_link(&link, error);
+        }
+    };
+    tokio::select! {
+        () = read => {}
+        _ = write(&hub, &link) => {}
+    }
+}
+
+async fn write(hub: &Hub, link: &Link) -> Option<()> {
+    let mut changed = hub.presences.lock().watch();
+    while hub.presences.lock().is_empty() {
+        changed.changed().await.ok()?;
+    }
+    let mut stream = link.connection.open_uni().await.ok()?;
+    let (mut position, mut told) = (0, Vec::new());
+    loop {
+        let mut batch = Vec::new();
+        let peers: Vec<String> = hub.links().live.keys().take(MAX_PEERS).cloned().collect();
+        if peers != told {
+            put_frame(&with_texts(vec![PEERS], &peers), &mut batch);
+            told = peers;
+        }
+        while batch.len() < BATCH {
+            // The rule of the application runs without the lock.
+            let Some(record) = hub.presences.lock().next_for(&link.name, &mut position) else { break };
+            if may_see(hub, link, &record) {
+                put_frame(&encode(&record), &mut batch);
+            }
+        }
+        write_all(&link.connection, &AtomicUsize::new(0), &mut stream, &batch).await.ok()?;
+        if batch.len() < BATCH {
+            sleep(PAUSE).await;
+            changed.changed().await.ok()?;
+        }
+    }
+}
+
+async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), LinkError> {
+    let invalid = || LinkError::Protocol(FrameError::Value.into());
+    let mut reached: Reached = [link.name.clone()].into();
+    let mut frame = Vec::new();
+    loop {
+        next_frame(&mut stream, MAX_FRAME, &mut frame).await?;
+        match frame.split_first() {
+            Some((&PEERS, fields)) => {
+                let peers = texts(fields).filter(|peers| peers.len() <= MAX_PEERS).ok_or_else(invalid)?;
+                let peers = peers.into_iter().chain([link.name.clone()]);
+                reached = peers.collect();
+            }
+            Some((&RECORD, fields)) => {
+                let record = decode(fields).ok_or_else(invalid)?;
+                if may_see(hub, link, &record) {
+                    hub.presences.lock().insert(record, Some(reached.clone()), env::instant());
+                }
+            }
+            _ => {}
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+}
+
+/// Every member has the document of the empty name.
+fn may_see(hub: &Hub, link: &Link, record: &Record) -> bool {
+    record.document.is_empty() || hub.may_see(&link.name, &record.document)
+}
+
+fn encode(record: &Record) -> Vec<u8> {
+    let head = [&[RECORD][..], &record.id.to_le_bytes(), &record.version.to_le_bytes()].concat();
+    with_texts(head, [&record.document, &record.user].into_iter().chain(&record.value))
+}
+
+fn decode(fields: &[u8]) -> Option<Record> {
+    let (id, rest) = fields.split_first_chunk()?;
+    let (version, rest) = rest.split_first_chunk()?;
+    let mut texts = texts(rest)?.into_iter();
+    let (document, user, value) = (texts.next()?, texts.next()?, texts.next());
+    Some(Record { document, id: u64::from_le_bytes(*id), version: u64::from_le_bytes(*version), user, value })
+}
+
+/// Appends texts. None is longer than a frame.
+fn with_texts<'a>(mut frame: Vec<u8>, texts: impl IntoIterator<Item = &'a String>) -> Vec<u8> {
+    for text in texts {
+        frame.extend_from_slice(&(text.len() as u16).to_le_bytes());
+        frame.extend_from_slice(text.as_bytes());
+    }
+    frame
+}
+
+fn texts(mut bytes: &[u8]) -> Option<Vec<String>> {
+    let mut texts = Vec::new();
+    while !bytes.is_empty() {
+        let (len, rest) = bytes.split_first_chunk()?;
+        let (text, rest) = rest.split_at_checked(u16::from_le_bytes(*len).into())?;
+        texts.push(str::from_utf8(text).ok()?.to_owned());
+        bytes = rest;
+    }
+    Some(texts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_has_fixed_bytes_and_no_part_of_them_gives_its_value() {
+        let record =
+            Record { document: "d".into(), id: 2, version: 3, user: "ü".into(), value: Some("{}".into()) };
+        let frame = encode(&record);
+        assert_eq!(frame, b"\x01\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x01\0d\x02\0\xc3\xbc\x02\0{}");
+        assert_eq!(decode(&frame[1..]), Some(record));
+        for end in 1..frame.len() {
+            assert_eq!(decode(&frame[1..end]).and_then(|record| record.value), None, "{end}");
+        }
+    }
+}
