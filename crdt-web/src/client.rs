@@ -35,6 +35,8 @@ pub struct Client<T: Wire> {
     now: Duration,
     /// Covers all changes of this page.
     written: Token,
+    /// The value of `written` at the last [`checkpoint`](Client::checkpoint).
+    checkpoint: Token,
 }
 
 impl<T: Wire> fmt::Debug for Client<T> {
@@ -54,6 +56,8 @@ fn config(cluster: &str) -> Config {
     (config.log_bytes, config.pinned_bytes, config.held_bytes) = (8 * MIB, 8 * MIB, 8 * MIB);
     // A page replays its records at each load.
     (config.store_log_bytes, config.store_batch_bytes) = (MIB / 16, MIB);
+    // A frame can wait behind those of other documents on a slow socket. The page notices a dead socket by itself.
+    (config.hello_timeout, config.walk_timeout) = (Duration::from_secs(300), Duration::from_secs(300));
     config
 }
 
@@ -68,7 +72,17 @@ impl<T: Wire> Client<T> {
         let (layout, stored) = Layout::load(store)?;
         let engine = Engine::recover(config(cluster), seed, now, &stored)?;
         let written = engine.token();
-        Ok(Self { engine, layout, link: None, links: 0, ahead: Duration::ZERO, now: now.mono, written })
+        let checkpoint = written.clone();
+        Ok(Self {
+            engine,
+            layout,
+            link: None,
+            links: 0,
+            ahead: Duration::ZERO,
+            now: now.mono,
+            written,
+            checkpoint,
+        })
     }
 
     /// Adds the content of another local store of the same document, which a closed tab has left.
@@ -218,6 +232,18 @@ impl<T: Wire> Client<T> {
         let lag = status.peers.iter().find(|peer| Some(peer.peer) == self.link)?.lag_updates?;
         let is_stored = self.engine.replicas_covering(&self.written) > 0;
         Some(if is_stored { 0 } else { lag.max(1) })
+    }
+
+    /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved).
+    pub fn checkpoint(&mut self) {
+        self.checkpoint = self.written.clone();
+    }
+
+    /// Returns whether the node has stored all changes before the last [`checkpoint`](Client::checkpoint). Unlike
+    /// [`unsent`](Client::unsent), it does not wait for later ones.
+    #[must_use]
+    pub fn is_checkpoint_saved(&self) -> bool {
+        self.engine.replicas_covering(&self.checkpoint) > 0
     }
 
     /// Returns whether this replica has all data that the node had at the start of the link.

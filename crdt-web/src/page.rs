@@ -162,6 +162,15 @@ macro_rules! replica {
                 self.page.0.unsent().map(|updates| updates as f64)
             }
 
+            pub fn checkpoint(&mut self) {
+                self.page.0.checkpoint();
+            }
+
+            #[wasm_bindgen(js_name = isCheckpointSaved)]
+            pub fn is_checkpoint_saved(&self) -> bool {
+                self.page.0.is_checkpoint_saved()
+            }
+
             #[wasm_bindgen(js_name = isCurrent)]
             pub fn is_current(&self) -> bool {
                 self.page.0.is_current()

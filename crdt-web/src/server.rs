@@ -6,24 +6,34 @@
 //!
 //! The code 4410 says that the page's copy belongs to a deleted document. If the first message has the field `deletions`,
 //! the answer has it too: a [`DeletionMark`] in hexadecimal digits. The page sends the last one that it got, or `""`.
+//!
+//! If the first message has `"channels": true`, the answer has it too, and the socket continues with
+//! channels. They carry presence, messages in pieces, and with [`serve_many`] further documents.
+
+mod channels;
+mod document;
+mod window;
 
 use std::convert::Infallible;
 use std::fmt;
 use std::future::pending;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use crdt_sync::proto::Fault;
-use crdt_sync::{DeletionMark, Node, Pipe, PipeError, Replicated};
+use crdt_sync::{DeletionMark, Node, Pipe, PipeError, Presence, Replicated};
 use futures_util::{SinkExt, StreamExt};
 use serde::Deserialize;
 use tokio::time::{interval, timeout};
 
 /// The time for the first message of a page.
 const GREETING: Duration = Duration::from_secs(10);
+/// The time for a page to confirm the end of its socket.
+const FAREWELL: Duration = Duration::from_secs(2);
 /// The largest first message in bytes.
 const MAX_GREETING: usize = 16 << 10;
 /// The interval between two pings. Browsers answer them also for pages in the background.
@@ -41,7 +51,7 @@ const MAX_REASON: usize = 123;
 pub struct Guest<T: Replicated> {
     /// The node of the document.
     pub node: Node<T>,
-    /// The name of the user, for status and logs.
+    /// The name of the user, for status and logs. Other pages of the document see it beside the presence of this page.
     pub name: String,
     /// Whether the user may change the document.
     pub may_write: bool,
@@ -106,46 +116,159 @@ where
     A: FnOnce(String) -> F + Send + 'static,
     F: Future<Output = Result<Guest<T>, Refusal>> + Send,
 {
-    let upgrade = upgrade.read_buffer_size(READ_BUFFER);
-    upgrade.max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE).on_upgrade(async move |mut socket| {
-        let ended = match admitted(&mut socket, admit).await {
-            Ok((pipe, welcome, until)) => exchange(&pipe, welcome, until, &mut socket).await,
-            Err(refusal) => Some(refusal),
-        };
-        if let Some(Refusal { code, reason }) = ended {
-            let frame = CloseFrame { code, reason: shortened(&reason) };
-            // The page may be gone.
-            let _ = timeout(GREETING, socket.send(Message::Close(Some(frame)))).await;
-        }
+    limited(upgrade).on_upgrade(async move |socket| {
+        attend(socket, |greeting| admit(greeting.token), None).await;
     })
 }
 
-/// Returns the link to the node, the answer to the page, and the end that the application sets.
-async fn admitted<T, A, F>(socket: &mut WebSocket, admit: A) -> Result<(Pipe, String, Until), Refusal>
+/// A page's request for a document, for [`serve_many`].
+#[non_exhaustive]
+pub struct Admission {
+    /// The name of the document.
+    pub document: String,
+    /// The token of the page for this document, or an empty string.
+    pub token: String,
+    /// The option `after` of the page. For the first document, it is in the query of the address.
+    pub after: Option<String>,
+    /// Whether this is the document in the address of the socket.
+    pub is_first: bool,
+}
+
+impl fmt::Debug for Admission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admission").field("document", &self.document).finish_non_exhaustive()
+    }
+}
+
+/// Like [`serve`], but the page can open further documents on the same socket.
+///
+/// Pages share a socket if the address of each document ends with `/replicas/` and its name. `document` is the name in the
+/// address of this request. `admit` runs for each document, with the token for that document. Checks of a proxy or of a
+/// middleware apply to the first document only. A socket has at most 16,384 documents.
+pub fn serve_many<T, A, F>(upgrade: WebSocketUpgrade, document: String, admit: A) -> Response
+where
+    T: Replicated + 'static,
+    A: Fn(Admission) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<Guest<T>, Refusal>> + Send + 'static,
+{
+    limited(upgrade).on_upgrade(async move |socket| {
+        let admit = Arc::new(admit);
+        let first = admit.clone();
+        let further = move |mut greeting: Greeting| -> Opening {
+            let admit = admit.clone();
+            let (document, after) = (std::mem::take(&mut greeting.document), greeting.after.take());
+            let admit =
+                move |Greeting { token, .. }| admit(Admission { document, token, after, is_first: false });
+            Box::pin(admitted(greeting, admit))
+        };
+        let further = Further { first: document.clone(), admit: Box::new(further) };
+        let first =
+            move |Greeting { token, .. }| first(Admission { document, token, after: None, is_first: true });
+        attend(socket, first, Some(further)).await;
+    })
+}
+
+/// Accepts a WebSocket only to close it with a refusal. A page cannot read the status or the text of an HTTP error.
+pub fn refuse(upgrade: WebSocketUpgrade, refusal: Refusal) -> Response {
+    let upgrade =
+        upgrade.read_buffer_size(READ_BUFFER).max_message_size(MAX_GREETING).max_frame_size(MAX_GREETING);
+    upgrade.on_upgrade(async move |socket| close(socket, refusal).await)
+}
+
+fn limited(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
+    upgrade.read_buffer_size(READ_BUFFER).max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE)
+}
+
+/// The first message for a document.
+#[derive(Deserialize)]
+struct Greeting {
+    #[serde(default)]
+    token: String,
+    deletions: Option<String>,
+    /// Whether the page can use channels.
+    #[serde(default)]
+    channels: bool,
+    #[serde(default)]
+    document: String,
+    after: Option<String>,
+}
+
+/// The link of a page to one document.
+struct Link {
+    pipe: Pipe,
+    presence: Presence,
+    /// The answer to the greeting.
+    welcome: serde_json::Value,
+    until: Until,
+}
+
+/// A link that waits for its admission.
+type Opening = Pin<Box<dyn Future<Output = Result<Link, Refusal>> + Send>>;
+
+/// The admission of further documents on a socket.
+struct Further {
+    /// The name of the first document.
+    first: String,
+    admit: Box<dyn Fn(Greeting) -> Opening + Send + Sync>,
+}
+
+/// Serves a socket from its first message to its end.
+async fn attend<T, F>(mut socket: WebSocket, admit: impl FnOnce(Greeting) -> F, further: Option<Further>)
 where
     T: Replicated,
-    A: FnOnce(String) -> F,
     F: Future<Output = Result<Guest<T>, Refusal>>,
 {
-    #[derive(Deserialize)]
-    struct Greeting {
-        #[serde(default)]
-        token: String,
-        deletions: Option<String>,
+    let ended = async {
+        let greeting = greeting(&mut socket).await?;
+        let has_channels = greeting.channels;
+        let link = admitted(greeting, admit).await?;
+        let ended = match has_channels {
+            true => channels::exchange(link, further, &mut socket).await,
+            false => exchange(link, &mut socket).await,
+        };
+        ended.map_or(Ok(()), Err)
+    };
+    if let Err(refusal) = ended.await {
+        close(socket, refusal).await;
     }
+}
 
+async fn close(mut socket: WebSocket, Refusal { code, reason }: Refusal) {
+    let frame = CloseFrame { code, reason: shortened(&reason) };
+    let closed = async {
+        socket.send(Message::Close(Some(frame))).await.ok()?;
+        // Unread data would reset the connection, and the page could lose the reason.
+        while socket.recv().await?.is_ok() {}
+        Some(())
+    };
+    // The page may be gone.
+    let _ = timeout(FAREWELL, closed).await;
+}
+
+async fn greeting(socket: &mut WebSocket) -> Result<Greeting, Refusal> {
     let first = timeout(GREETING, socket.recv()).await;
     // A slow network is no reason to give up, so the page connects again.
     let first =
         first.map_err(|_| Refusal::new(close_code::AGAIN, "the first message did not arrive in time"))?;
-    let greeting = match &first {
-        Some(Ok(Message::Text(text))) if text.len() <= MAX_GREETING => serde_json::from_str(text).ok(),
-        _ => None,
-    };
-    let Greeting { token, deletions } =
-        greeting.ok_or_else(|| Refusal::new(4400, "the first message must be a JSON object with a token"))?;
-    let last = deletions.as_deref().map(read_mark).transpose()?;
-    let Guest { node, name, may_write, until } = admit(token).await?;
+    match &first {
+        Some(Ok(Message::Text(text))) => read_greeting(text.as_bytes()),
+        _ => read_greeting(&[]),
+    }
+}
+
+fn read_greeting(json: &[u8]) -> Result<Greeting, Refusal> {
+    let greeting = if json.len() <= MAX_GREETING { serde_json::from_slice(json).ok() } else { None };
+    greeting.ok_or_else(|| Refusal::new(4400, "the first message must be a JSON object with a token"))
+}
+
+/// Asks the application, and attaches the page to the node.
+async fn admitted<T, F>(greeting: Greeting, admit: impl FnOnce(Greeting) -> F) -> Result<Link, Refusal>
+where
+    T: Replicated,
+    F: Future<Output = Result<Guest<T>, Refusal>>,
+{
+    let last = greeting.deletions.as_deref().map(read_mark).transpose()?;
+    let Guest { node, name, may_write, until } = admit(greeting).await?;
     let pipe = if may_write { node.attach(&name) } else { node.attach_reader(&name) };
     let pipe = pipe.map_err(|error| Refusal::new(close_code::RESTART, error.to_string()))?;
     let mut welcome = serde_json::json!({ "cluster": node.cluster(), "node": node.name() });
@@ -154,7 +277,8 @@ where
             || Refusal::new(close_code::AGAIN, "this server lacks a deletion of the document so far");
         welcome["deletions"] = write_mark(pipe.resume(last).ok_or_else(behind)?).into();
     }
-    Ok((pipe, welcome.to_string(), until.unwrap_or_else(|| Box::pin(pending()))))
+    let until = until.unwrap_or_else(|| Box::pin(pending()));
+    Ok(Link { pipe, presence: node.presence(&name), welcome, until })
 }
 
 fn read_mark(digits: &str) -> Result<DeletionMark, Refusal> {
@@ -172,12 +296,12 @@ fn write_mark(mark: DeletionMark) -> String {
     format!("{number:024x}")
 }
 
-/// Moves messages until one side ends the link. Returns the reason, unless the page is gone.
-async fn exchange(pipe: &Pipe, welcome: String, until: Until, socket: &mut WebSocket) -> Option<Refusal> {
+/// Moves the messages of a page without channels until one side ends the link. Returns the reason, unless the page is gone.
+async fn exchange(Link { pipe, welcome, until, .. }: Link, socket: &mut WebSocket) -> Option<Refusal> {
     let (mut sender, mut receiver) = socket.split();
     let send = async {
         let mut pings = interval(PING);
-        let mut message = Message::Text(welcome.into());
+        let mut message = Message::Text(welcome.to_string().into());
         loop {
             sender.send(message).await.map_err(|_| None)?;
             message = tokio::select! {

@@ -1,11 +1,14 @@
 //! The places for event streams and pages.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// A user gets at most this many places for each place that stays free. So one user leaves a ninth of the places to
 /// others, and the next user leaves a ninth of those.
 const SHARE: usize = 8;
+
+/// This many documents of one user on one socket take one place.
+const DOCUMENTS: usize = 100;
 
 /// The kind of a follower.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +70,25 @@ impl Followers {
     }
 }
 
+/// The places of one socket. Each document holds a reference to its place.
+#[derive(Default)]
+pub(super) struct SocketPlaces(Mutex<Vec<Weak<Permit>>>);
+
+impl SocketPlaces {
+    /// Returns the place for a further document, or the reason for the refusal.
+    pub(super) fn admit(&self, followers: &Arc<Followers>, user: &Arc<str>) -> Result<Arc<Permit>, String> {
+        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        places.retain(|place| place.strong_count() > 0);
+        let with_room = places.iter().filter(|place| place.strong_count() < DOCUMENTS);
+        if let Some(place) = with_room.filter_map(Weak::upgrade).find(|place| place.user == *user) {
+            return Ok(place);
+        }
+        let place = Arc::new(followers.admit(user, Kind::Page)?);
+        places.push(Arc::downgrade(&place));
+        Ok(place)
+    }
+}
+
 impl Drop for Permit {
     fn drop(&mut self) {
         let mut taken = self.followers.taken();
@@ -80,6 +102,19 @@ impl Drop for Permit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_hundred_documents_of_one_user_on_a_socket_take_one_place() {
+        let (followers, socket) = (Arc::new(Followers::new(3, false)), SocketPlaces::default());
+        let take_all = |user: &str| -> Vec<_> {
+            std::iter::from_fn(|| socket.admit(&followers, &user.into()).ok()).collect()
+        };
+        let other = socket.admit(&followers, &"bob".into());
+        assert_eq!(take_all("ann").len(), 200);
+        assert_eq!(followers.count(Kind::Page), 1);
+        drop(other);
+        assert_eq!(take_all("ann").len(), 300);
+    }
 
     #[test]
     fn one_user_leaves_places_to_others() {

@@ -184,6 +184,8 @@ pub struct App {
     limits: Limits,
     metrics: Figures,
     rates: Rates,
+    /// Limits the warnings about refused pages, because any web site can cause them.
+    refused_sites: Rates,
     options: Options,
     followers: Arc<Followers>,
     /// Each open connection has a clone, so the count of references gives their number.
@@ -222,6 +224,7 @@ impl App {
             limits,
             metrics,
             rates: Rates::new(limits.rate),
+            refused_sites: Rates::new(1),
             options: Options::default(),
             followers: Arc::new(followers),
             connections: Arc::new(()),

@@ -22,14 +22,19 @@ impl Rates {
 
     /// Counts a request. Returns whether the user may send it.
     pub(super) fn admits(&self, user: &Arc<str>, now: Instant) -> bool {
+        self.admits_share(user, 1.0, now)
+    }
+
+    /// Like [`admits`](Self::admits), for work that counts as a share of a request.
+    pub(super) fn admits_share(&self, user: &Arc<str>, share: f64, now: Instant) -> bool {
         let most = self.per_second * BURST;
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         let (count, last) = left.entry(user.clone()).or_insert((most, now));
         let earned = now.saturating_duration_since(*last).as_secs_f64() * self.per_second;
         (*count, *last) = ((*count + earned).min(most), now);
-        let admits = *count >= 1.0;
+        let admits = *count >= share;
         if admits {
-            *count -= 1.0;
+            *count -= share;
         }
         admits
     }

@@ -8,19 +8,22 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{WebSocketUpgrade, close_code};
 use axum::extract::{Path, Query, State};
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::Response;
 use crdt_core::Json;
-use crdt_web::server::{Guest, Refusal, serve};
+use crdt_web::server::{Admission, Guest, Refusal, refuse, serve, serve_many};
 
 use super::connections::Allowance;
-use super::followers::Kind;
+use super::followers::SocketPlaces;
 use super::session::After;
-use super::{App, Problem};
+use super::{App, Problem, Users};
 use crate::access::Right;
 
 /// The bytes that a socket may send before its token is accepted.
 const GREETING_BYTES: usize = 24 << 10;
+
+/// A further document on a socket counts as this share of a request.
+const FURTHER_DOCUMENT: f64 = 0.1;
 
 /// The parameters of the address.
 #[derive(serde::Deserialize)]
@@ -39,44 +42,72 @@ pub(super) async fn attach(
     State(app): State<Arc<App>>,
     name: Result<Path<String>, PathRejection>,
     uri: Uri,
+    headers: HeaderMap,
     allowance: Option<Extension<Allowance>>,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, Problem> {
-    let Path(name) = name.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
-    let parameters = Query::<Parameters>::try_from_uri(&uri);
-    let after = parameters.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?.0.after;
     let upgrade = upgrade.map_err(|error| {
         let text = format!("this path needs a WebSocket, and a proxy must pass it on: {}", error.body_text());
         Problem::new(error.status(), text)
-    })?;
+    });
+    let address = name.map_err(|error| error.body_text()).and_then(|Path(name)| {
+        let parameters = Query::<Parameters>::try_from_uri(&uri).map_err(|error| error.body_text())?;
+        Ok((name, parameters.0.after))
+    });
+    let ((name, after), upgrade) = match (address, upgrade) {
+        (Ok(address), upgrade) => (address, upgrade?),
+        // A page cannot read an HTTP error.
+        (Err(text), Ok(upgrade)) if headers.contains_key(header::ORIGIN) => {
+            return Ok(refuse(upgrade, Refusal::new(4400, text)));
+        }
+        (Err(text), _) => return Err(Problem::new(StatusCode::BAD_REQUEST, text)),
+    };
     if let Some(allowance) = &allowance {
         allowance.limit(GREETING_BYTES);
     }
-    Ok(serve(upgrade, async move |token| {
-        let guest = admit(app, name, &token, after).await?;
-        if let Some(allowance) = allowance {
-            allowance.lift();
-        }
-        Ok(guest)
+    // A proxy that checks the users sees only the address of a socket.
+    let is_shared = !(app.options.trusts_proxy && matches!(app.users, Users::Local(_)));
+    let socket =
+        Arc::new(Socket { app, places: SocketPlaces::default(), allowance: allowance.map(|found| found.0) });
+    if !is_shared {
+        return Ok(serve(upgrade, async move |token| admit(&socket, name, &token, after, 1.0).await));
+    }
+    Ok(serve_many(upgrade, name, move |asked: Admission| {
+        let (after, share) =
+            if asked.is_first { (after.clone(), 1.0) } else { (asked.after, FURTHER_DOCUMENT) };
+        let socket = socket.clone();
+        async move { admit(&socket, asked.document, &asked.token, after, share).await }
     }))
 }
 
-async fn admit(
+/// The state that the documents of one socket share.
+struct Socket {
     app: Arc<App>,
+    places: SocketPlaces,
+    allowance: Option<Allowance>,
+}
+
+/// Decides whether a page gets a document. The decision counts as `share` of a request.
+async fn admit(
+    socket: &Socket,
     name: String,
     token: &str,
     after: Option<String>,
+    share: f64,
 ) -> Result<Guest<Json>, Refusal> {
+    let app = socket.app.clone();
     let user = app.users.find(Some(token)).ok_or_else(|| Refusal::new(4401, "the token is not valid"))?;
-    if !app.rates.admits(&user.name, Instant::now()) {
+    if !app.rates.admits_share(&user.name, share, Instant::now()) {
         return Err(Refusal::new(
             close_code::AGAIN,
             format!("you may send {} requests per second", app.limits.rate),
         ));
     }
     let right = user.right(&name);
-    let permit =
-        app.followers.admit(&user.name, Kind::Page).map_err(|text| Refusal::new(close_code::AGAIN, text))?;
+    let permit = socket
+        .places
+        .admit(&app.followers, &user.name)
+        .map_err(|text| Refusal::new(close_code::AGAIN, text))?;
     if let Some(after) = after.filter(|_| right >= Right::Read) {
         let after = After::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
@@ -88,6 +119,9 @@ async fn admit(
     let node = app.documents.follow(&name, right).await;
     let node = node.map_err(|error| Refusal::new(4400, error.to_string()))?;
     let node = node.ok_or_else(|| Refusal::new(4404, "there is no such document"))?;
+    if let Some(allowance) = &socket.allowance {
+        allowance.lift();
+    }
     let user_name = user.name.to_string();
     // The page connects again. It then gets its new rights, a refusal, or another host.
     let until = async move {

@@ -2,13 +2,15 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Instant;
 
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts, Request, State, WebSocketUpgrade};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use crdt_web::server::{Refusal, refuse};
 
 use super::{App, Problem, Users};
 
@@ -41,10 +43,10 @@ pub fn parse_origin(text: &str) -> Result<String, String> {
 /// Refuses requests from pages of other web sites, unless the host allows the site. Otherwise every page that a
 /// user visits could use a host on the same machine. Without tokens, it also refuses requests from other machines.
 pub(super) async fn check(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let allowed = match allowed_origin(&app, &parts) {
         Ok(allowed) => allowed,
-        Err(text) => return Problem::new(StatusCode::FORBIDDEN, text).into_response(),
+        Err(text) => return forbidden(&app, &mut parts, text).await,
     };
     let request = Request::from_parts(parts, body);
     let Some(origin) = allowed else { return next.run(request).await };
@@ -53,6 +55,21 @@ pub(super) async fn check(State(app): State<Arc<App>>, request: Request, next: N
         if is_preflight { StatusCode::NO_CONTENT.into_response() } else { next.run(request).await };
     allow(response.headers_mut(), origin);
     response
+}
+
+/// Answers a refused request. A page cannot read the answer to a refused WebSocket, so it gets the reason in a close frame.
+async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Response {
+    if parts.headers.contains_key(header::ORIGIN) {
+        if app.refused_sites.admits(&Arc::from(""), Instant::now()) {
+            tracing::warn!(origin = ?text(parts, "origin"), reason, "page refused");
+        }
+        if parts.uri.path().starts_with("/replicas/")
+            && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(parts, &()).await
+        {
+            return refuse(upgrade, Refusal::new(4403, reason));
+        }
+    }
+    Problem::new(StatusCode::FORBIDDEN, reason).into_response()
 }
 
 /// Returns the site that may read the answer, if the request names one, or the reason for a refusal.

@@ -1,0 +1,280 @@
+//! A socket with a channel for each document. The other side is `npm/socket.js`.
+//!
+//! After the welcome, each message is binary and begins with a number in little-endian base 128. Its two low bits are the
+//! [`Kind`], and the others are the channel. The document in the address has channel 0. The page opens a further channel with
+//! a higher number than all before, by a greeting with the field `document`. It does so only if the welcome has this field.
+//!
+//! | control message | sender | meaning |
+//! |---|---|---|
+//! | `{"cluster", "node", "deletions"}` | server | the welcome of a further document |
+//! | `{"close": code, "reason"}` | both | the end of the channel, with the codes of a socket |
+//! | `{"presence": text or null}` | page | the value of the page |
+//! | `{"other": id, "user", "presence": text or null}` | server | the value of another page |
+//! | `{"problem": text}` | server | the last value was refused |
+//!
+//! Both sides skip unknown control messages, and messages for a channel that has ended. The server closes a socket that has
+//! had no channel for two seconds.
+
+use std::collections::HashMap;
+use std::future::{pending, ready};
+use std::pin::pin;
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::ws::{Message, WebSocket, close_code};
+use futures_util::stream::{SplitSink, SplitStream};
+use futures_util::{SinkExt, StreamExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, interval, sleep, timeout};
+
+use super::window::Window;
+use super::{FAREWELL, Further, Link, Opening, PING, Refusal, SILENCE, document, read_greeting};
+
+/// The largest part of a message of the protocol in one message of the socket.
+const PIECE: usize = 8 << 10;
+/// The received bytes after which a side confirms them.
+const CONFIRM: usize = 8 << 10;
+/// The received bytes that the documents of a socket may hold, in incomplete or waiting messages.
+const INBOX_BYTES: usize = 16 << 20;
+/// The messages that wait for one document.
+const INBOX_MESSAGES: usize = 16;
+const MAX_CHANNELS: usize = 16_384;
+
+/// The kind of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A message of the protocol, or its last piece.
+    Last = 0,
+    /// A piece that others follow.
+    Piece = 1,
+    /// A JSON object.
+    Control = 2,
+    /// Confirms as many bytes of other messages as the channel says.
+    Confirmation = 3,
+}
+
+/// A message of the page for one document.
+pub(super) struct Received {
+    pub(super) kind: Kind,
+    pub(super) body: Bytes,
+    /// Its share of [`INBOX_BYTES`].
+    pub(super) room: OwnedSemaphorePermit,
+}
+
+/// Sends the messages of one document. Documents take turns, piece by piece.
+pub(super) struct Outbox {
+    channel: u64,
+    messages: mpsc::Sender<Vec<u8>>,
+}
+
+impl Outbox {
+    pub(super) async fn data(&self, message: &[u8]) {
+        let mut pieces = message.chunks(PIECE).peekable();
+        while let Some(piece) = pieces.next() {
+            self.send(if pieces.peek().is_some() { Kind::Piece } else { Kind::Last }, piece).await;
+        }
+    }
+
+    pub(super) async fn control(&self, message: &serde_json::Value) {
+        self.send(Kind::Control, message.to_string().as_bytes()).await;
+    }
+
+    async fn send(&self, kind: Kind, body: &[u8]) {
+        // After the end of the socket, a document still takes the messages that have arrived.
+        let _ = self.messages.send(encode(self.channel, kind, body)).await;
+    }
+}
+
+/// The bytes of a socket in both directions.
+#[derive(Default)]
+struct Flow {
+    window: Window,
+    /// Received bytes that wait for their confirmation.
+    received: usize,
+}
+
+/// The documents of a socket.
+struct Channels {
+    further: Option<Further>,
+    inboxes: HashMap<u64, mpsc::Sender<Received>>,
+    /// Each task returns its channel.
+    tasks: JoinSet<u64>,
+    last: u64,
+    room: Arc<Semaphore>,
+    messages: mpsc::Sender<Vec<u8>>,
+}
+
+/// Sends the welcome, and serves documents until the last one has ended. Returns the reason, unless the page is gone.
+pub(super) async fn exchange(
+    mut first: Link,
+    further: Option<Further>,
+    socket: &mut WebSocket,
+) -> Option<Refusal> {
+    let mut welcome = first.welcome.take();
+    welcome["channels"] = true.into();
+    if let Some(further) = &further {
+        welcome["document"] = further.first.as_str().into();
+    }
+    socket.send(Message::Text(welcome.to_string().into())).await.ok()?;
+
+    let (messages, outgoing) = mpsc::channel(1);
+    let room = Arc::new(Semaphore::new(INBOX_BYTES));
+    let mut channels =
+        Channels { further, inboxes: HashMap::new(), tasks: JoinSet::new(), last: 0, room, messages };
+    channels.open(0, Box::pin(ready(Ok(first))));
+    let flow = watch::Sender::new(Flow::default());
+    let (sender, receiver) = socket.split();
+    let write = async {
+        write(sender, outgoing, &flow).await;
+        // The last messages of the page can still arrive.
+        pending().await
+    };
+    let ended = tokio::select! {
+        ended = channels.read(receiver, &flow) => ended,
+        never = write => never,
+    };
+    channels.inboxes.clear();
+    while channels.tasks.join_next().await.is_some() {}
+    ended
+}
+
+/// Sends messages until the socket fails.
+async fn write(
+    mut sender: SplitSink<&mut WebSocket, Message>,
+    mut outgoing: mpsc::Receiver<Vec<u8>>,
+    flow: &watch::Sender<Flow>,
+) -> Option<()> {
+    let mut pings = interval(PING);
+    pings.reset();
+    let mut changed = flow.subscribe();
+    let confirmation = || {
+        let mut bytes = 0;
+        flow.send_modify(|flow| bytes = std::mem::take(&mut flow.received));
+        Message::Binary(encode(bytes as u64, Kind::Confirmation, &[]).into())
+    };
+    loop {
+        let (is_open, received) = {
+            let flow = changed.borrow_and_update();
+            (flow.window.is_open(), flow.received)
+        };
+        if received >= CONFIRM {
+            sender.send(confirmation()).await.ok()?;
+        }
+        tokio::select! {
+            message = outgoing.recv(), if is_open => {
+                let message = message?;
+                flow.send_modify(|flow| flow.window.sent(message.len()));
+                sender.send(Message::Binary(message.into())).await.ok()?;
+            }
+            _ = changed.changed() => {}
+            _ = pings.tick() => {
+                // A script cannot see a ping.
+                sender.feed(confirmation()).await.ok()?;
+                sender.send(Message::Ping(Bytes::new())).await.ok()?;
+            }
+        }
+    }
+}
+
+impl Channels {
+    /// Passes messages to their documents. Returns the reason of the end, unless the page is gone.
+    async fn read(
+        &mut self,
+        mut receiver: SplitStream<&mut WebSocket>,
+        flow: &watch::Sender<Flow>,
+    ) -> Option<Refusal> {
+        #[expect(clippy::disallowed_methods, reason = "the window follows the speed of a real socket")]
+        let begun = Instant::now();
+        let mut idle = pin!(sleep(FAREWELL));
+        loop {
+            let message = tokio::select! {
+                message = timeout(SILENCE, receiver.next()) => message.ok()??.ok()?,
+                Some(ended) = self.tasks.join_next() => {
+                    self.inboxes.remove(&ended.ok()?);
+                    idle.set(sleep(FAREWELL));
+                    continue;
+                }
+                () = &mut idle, if self.tasks.is_empty() => {
+                    return Some(Refusal::new(close_code::NORMAL, "the socket has no document"));
+                }
+            };
+            let message = match message {
+                Message::Binary(message) => message,
+                Message::Close(_) => return None,
+                _ => continue,
+            };
+            let Some((number, kind, body)) = decode(&message) else {
+                return Some(Refusal::new(4400, "a message must begin with its channel"));
+            };
+            if kind == Kind::Confirmation {
+                let bytes = usize::try_from(number).unwrap_or(usize::MAX);
+                flow.send_modify(|flow| flow.window.confirmed(bytes, begun.elapsed()));
+                continue;
+            }
+            flow.send_modify(|flow| flow.received += message.len());
+            if let Err(refusal) = self.pass(number, kind, body).await {
+                return Some(refusal);
+            }
+        }
+    }
+
+    /// Opens a channel, or passes a message to it. Waits while its document is busy.
+    async fn pass(&mut self, channel: u64, kind: Kind, body: Bytes) -> Result<(), Refusal> {
+        if channel > self.last && kind == Kind::Control {
+            self.last = channel;
+            let further =
+                self.further.as_ref().ok_or_else(|| Refusal::new(4400, "this socket has one document"))?;
+            if self.tasks.len() >= 2 * MAX_CHANNELS {
+                return Err(Refusal::new(4429, "the page does not read its refusals"));
+            }
+            let greeting = match self.tasks.len() < MAX_CHANNELS {
+                true => read_greeting(&body),
+                false => {
+                    Err(Refusal::new(4429, format!("a page may have {MAX_CHANNELS} documents of one host")))
+                }
+            };
+            let opening =
+                greeting.map_or_else(|refusal| Box::pin(ready(Err(refusal))) as Opening, &further.admit);
+            self.open(channel, opening);
+            return Ok(());
+        }
+        let Some(inbox) = self.inboxes.get(&channel) else { return Ok(()) };
+        let passed = async {
+            let bytes = u32::try_from(body.len()).ok()?;
+            let room = self.room.clone().acquire_many_owned(bytes).await.ok()?;
+            inbox.send(Received { kind, body, room }).await.ok()
+        };
+        let too_much = |_| Refusal::new(4400, "the page has too many incomplete messages");
+        timeout(SILENCE, passed).await.map(drop).map_err(too_much)
+    }
+
+    fn open(&mut self, channel: u64, opening: Opening) {
+        let (inbox, received) = mpsc::channel(INBOX_MESSAGES);
+        let outbox = Outbox { channel, messages: self.messages.clone() };
+        self.inboxes.insert(channel, inbox);
+        self.tasks.spawn(async move {
+            document::serve(opening, received, outbox).await;
+            channel
+        });
+    }
+}
+
+fn encode(channel: u64, kind: Kind, body: &[u8]) -> Vec<u8> {
+    let mut message = Vec::with_capacity(body.len() + 4);
+    let mut number = channel << 2 | kind as u64;
+    while number >= 0x80 {
+        message.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    message.push(number as u8);
+    message.extend_from_slice(body);
+    message
+}
+
+fn decode(message: &Bytes) -> Option<(u64, Kind, Bytes)> {
+    let last = message.iter().take(7).position(|byte| *byte < 0x80)?;
+    let number = message[..=last].iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f));
+    let kind = [Kind::Last, Kind::Piece, Kind::Control, Kind::Confirmation][number as usize % 4];
+    Some((number >> 2, kind, message.slice(last + 1..)))
+}
