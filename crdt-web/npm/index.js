@@ -70,5 +70,5 @@ export async function create(value, options = {}) {
 /** Makes a document without a server from the bytes of `save`. */
 export const load = (bytes, options = {}) => local(options, (document) => document.import(bytes));
 
-/** Deletes the local copy of a document, for example when a user signs out. Close the document first. */
+/** Closes a document in all tabs, and deletes its local copies, for example when a user signs out. */
 export const forget = (url) => deleteStorage(storageName(url));

@@ -1,5 +1,6 @@
 // The copy of a document in JavaScript, and the observers of its places.
 
+import { call } from "./listeners.js";
 import { Successors, find, locate } from "./pin.js";
 import { Round } from "./tree.js";
 import { isEqual } from "./values.js";
@@ -168,18 +169,4 @@ function patchesFor(observer, root, all) {
   }
   const { from, to, prefix } = part.changed;
   return all.slice(from, to).map((patch) => ({ ...patch, at: patch.at.slice(prefix) }));
-}
-
-/**
- * Calls a listener of the application. Its error is reported, and stops no other listener.
- * @template T
- * @param {((argument: T) => void) | undefined} listener
- * @param {T} argument
- */
-export function call(listener, argument) {
-  try {
-    listener?.(argument);
-  } catch (error) {
-    (globalThis.reportError ?? console.error)(error);
-  }
 }

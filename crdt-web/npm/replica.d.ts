@@ -4,7 +4,7 @@
  */
 export type Address = string | URL | readonly (string | URL)[];
 
-/** Settings of `open`. */
+/** Settings of `open`. An unknown one is a `TypeError`. */
 export interface Options {
   /** The token for the server, or a function that returns one. The function is called for each connection. */
   token?: string | (() => string | Promise<string>);
@@ -18,41 +18,100 @@ export interface Options {
   module?: string | URL | Response | BufferSource | WebAssembly.Module;
   /** The class for connections, if the global one is missing or unsuitable. */
   WebSocket?: typeof WebSocket;
+  /** Ends the wait of `open`, which then rejects with the reason of the signal. It has no effect on an open document. */
+  signal?: AbortSignal;
+  /** Gets each new status, also while `open` waits. */
+  onStatus?: (status: Status) => void;
+}
+
+/** Settings of `saved`. */
+export interface SavedOptions {
+  /** Default: `device` if the browser stores a copy, and otherwise `server`. */
+  on?: "device" | "server";
+  /** Ends the wait. The edits stay. */
+  signal?: AbortSignal;
+}
+
+/** The presence of another page. */
+export interface Other<P = any> {
+  /** It stays the same as long as that page has the document open. */
+  readonly id: string;
+  /** The name of the user. The server takes it from the token. */
+  readonly user: string;
+  /** That page has chosen this value, so check it like any input. */
+  readonly value: P;
+}
+
+/** The values that the pages of a document show to each other. No store gets them, and each ends with the link of its page. */
+export interface Presence<P = any> {
+  readonly value: P | undefined;
+  /** Replaces the value of this page. It is JSON of at most 16,000 bytes. With `undefined`, others no longer see this page. */
+  set(value: P | undefined): void;
+  /** Replaces these fields of the value, and keeps the others. */
+  update(fields: Partial<P>): void;
+  /** The other pages with a value, on all hosts. It is empty without a link, and the same array until it changes. */
+  readonly others: readonly Other<P>[];
+  /** Calls `listener` after each change of `value` or `others`. Returns a function that ends this. */
+  subscribe(listener: () => void): () => void;
 }
 
 /** The state of a document in this page. */
 export interface Status {
   /**
    * `offline` means that the next attempt to connect follows after a pause. `deleted` means that the document was deleted
-   * on the server. Its last value stays readable until `forget`, and edits throw an error.
+   * on the server. Its last value stays readable until `forget`, and edits throw an error. `local` is a document without
+   * a server.
    */
-  readonly state: "connecting" | "online" | "offline" | "deleted" | "closed";
+  readonly state: "local" | "connecting" | "online" | "offline" | "deleted" | "closed";
   /** Whether the server accepts changes, or `undefined` before the first connection. */
   readonly access?: "read" | "write";
   /** The number of changes that the server lacks, or `undefined` without a connection. */
   readonly unsent?: number;
   /** Whether the browser has stored everything. */
   readonly stored: boolean;
-  /** The last problem, or `null`. */
-  readonly error: Error | null;
+  /** The present problem, or `null`. A refusal has a `code` from 4400 to 4499, such as 4401 for a wrong token. */
+  readonly error: (Error & { readonly code?: number }) | null;
 }
 
 /** A document of any type. `Core` is a class that the Rust macro `crdt_web::replica!` has exported. */
 export declare class Replica<Core = any> {
-  constructor(core: new (cluster: string, seed: Uint8Array, store: [string, Uint8Array][]) => Core, url: Address, options: Options);
+  /** Without an address, the document is local. For a later `connect`, a Rust type of your own needs the option `cluster` here. */
+  constructor(
+    core: new (cluster: string, seed: Uint8Array, store: [string, Uint8Array][]) => Core,
+    url: Address | undefined,
+    options?: Options,
+  );
   /** The promise of `open`. */
   readonly opened: Promise<void>;
   /** The object of the Rust class. Change it only in `edit`. */
   readonly core: Core;
   /** The number of times that the document may have changed. */
   readonly version: number;
+  /** It is the same object until one of its fields changes. */
   readonly status: Status;
-  /** Calls `edit` with the Rust object, and then stores and sends the change. */
+  readonly presence: Presence;
+  /** Calls `edit` with the Rust object. A microtask then stores and sends the change. */
   edit<R>(edit: (core: Core) => R): R;
   /** Calls `listener` after each change of the document or its status. Returns a function that ends this. */
   subscribe(listener: (replica: this) => void): () => void;
   /** Ends the link, and waits until the local store has everything. */
   close(): Promise<void>;
+  /** Gives a local document a server, and waits as `open` does. If the server refuses it, the document stays local. */
+  connect(url: Address, options?: Options): Promise<void>;
+  /**
+   * Waits until the device or the server has stored the edits so far. It waits for a server that is unreachable. It rejects
+   * after a refusal, a deletion or an error of the local store, and if the document is closed first.
+   */
+  saved(options?: SavedOptions): Promise<void>;
+  /**
+   * Drops the edits that the server refuses, in all tabs, and shows the document of the server. It waits for the server. It
+   * keeps edits that the server accepts.
+   */
+  discard(): Promise<void>;
+  /** Runs after each call of the Rust object that may have changed the document and was no `edit`. */
+  protected merged(): void;
+  /** Runs after `core` became another object. With `keeps`, it moves the content of `previous` over, which is freed afterwards. */
+  protected replaced(previous: Core | undefined, keeps: boolean): void;
 }
 
 /** Opens a document of any type. */

@@ -1,20 +1,33 @@
 // A document in this page: its link to a server, its local store, and its subscribers.
 
+import { Listeners, call } from "./listeners.js";
+import { addresses, checkOptions, socketClass } from "./options.js";
+import { createPresence } from "./presence.js";
+import { Channel } from "./socket.js";
 import { openStorage } from "./storage.js";
 
-/** The pause before the second attempt to connect, and the longest one, in milliseconds. */
-const [FIRST_PAUSE, LONGEST_PAUSE] = [500, 30_000];
-/** A link without any message for this time is dead. Servers answer a question about every 15 seconds. */
-const SILENCE = 50_000;
-/** The link gets no more messages while it has this many bytes to send. */
-const BACKLOG = 1 << 20;
+/** The pauses between attempts to connect, in milliseconds: the first, the longest, and the one after a refusal. */
+const [FIRST_PAUSE, LONGEST_PAUSE, REFUSED_PAUSE] = [500, 2_000, 32_000];
+/** Pages that a server has lost together do not return together. The documents of one page do, so they need one socket. */
+const PHASE = Math.random() * REFUSED_PAUSE;
+/** The milliseconds in which a server confirms the changes that it has from an earlier link. */
+const CONFIRMATION = 500;
 /** Close codes from 4400 to 4499 are refusals, and their reason is for people. */
 const isRefusal = (code) => code >= 4400 && code < 4500;
-/** The close code for a copy of a deleted document. */
-const DELETED = 4410;
+/** The close codes for a busy server, for a copy that the server cannot take, and for a copy of a deleted document. */
+const [AGAIN, CONFLICT, DELETED] = [1013, 4409, 4410];
+/** After these events, the network may work again. */
+const HINTS = ["online", "pageshow", "visibilitychange"];
 
 /** The key of the cluster's name in the local store. All other keys belong to the Rust object. */
 const CLUSTER = "cluster";
+
+const seed = () => crypto.getRandomValues(new Uint8Array(32));
+const content = (entries) => [...entries].filter(([key]) => key !== CLUSTER);
+const clusterOf = (entries) => {
+  const entry = [...entries].find(([key]) => key === CLUSTER);
+  return entry && new TextDecoder().decode(entry[1]);
+};
 
 /** Opens a document. `Core` is a class that the Rust macro `replica!` has exported. */
 export async function openReplica(Core, url, options = {}) {
@@ -35,47 +48,62 @@ export async function opened(replica) {
 export class Replica {
   #Core;
   #core;
+  /** Whether the core is that of a document without a server. */
+  #isLocal = false;
   /** The addresses of the document. The first one is in use. */
   #urls;
-  #name;
   #options;
-  #socket;
+  #channel;
   #storage;
-  #subscribers = new Set();
+  #presence = createPresence();
+  #subscribers = new Listeners();
   #state = "connecting";
   #access;
-  #error = null;
+  /** The present problems by their source. Each goes when its source works again. */
+  #errors = { link: null, edits: null, tabs: null, presence: null };
   #status = {};
+  /** The status that the subscribers know. */
+  #told;
   #attempts = 0;
   #timers = {};
-  #writing;
+  /** The time at which the timer of the Rust object fires. */
+  #due = Infinity;
   #isChanged = false;
+  /** Whether there are edits since the last flush. */
+  #isEdited = false;
   #isNotifying = false;
   #isClosed = false;
+  #closing;
+  /** Whether the server had everything at the end of the last link, and there is no edit since. */
+  #isConfirmed = false;
+  /** The callers of `saved`. */
+  #waiters = new Set();
+  /** Whether other tabs may lack edits of this one. */
+  #isUnshared = false;
+  /** The areas of other tabs that have new edits. */
+  #changedAreas = new Set();
+  #discarding;
   /** The server's mark for the deletions of the name, from the last link that has accepted this copy. */
   #deletions = "";
   /** The mark of the present link, until its first message. */
   #offered;
+  /** Settles `opened`, as long as that is pending. */
   #settle;
   /** The session token that the server must reach, until this page has the state of the server. */
   #after;
 
-  #isFlushing = false;
-
   constructor(Core, url, options = {}) {
     this.#Core = Core;
-    if (url === undefined) {
-      this.#core = new Core("local", crypto.getRandomValues(new Uint8Array(32)), []);
-      this.#state = "local";
-      this.opened = Promise.resolve();
+    if (url !== undefined) {
+      this.#begin(url, options);
       return;
     }
-    this.#urls = [url].flat().map(String);
-    this.#name = storageName(url);
+    checkOptions(options);
     this.#options = options;
-    this.#after = options.after;
-    this.opened = new Promise((resolve, reject) => (this.#settle = { resolve, reject }));
-    this.#start().catch((error) => this.#fail(error));
+    this.#core = new Core(options.cluster ?? "local", seed(), []);
+    this.#isLocal = true;
+    this.#state = "local";
+    this.opened = Promise.resolve();
   }
 
   /** The number of times that the document may have changed. */
@@ -86,11 +114,26 @@ export class Replica {
     return this.#core;
   }
 
-  get status() {
-    return this.#look();
+  get presence() {
+    return this.#presence.presence;
   }
 
-  /** Calls `edit` with the Rust object, and then stores and sends the change. */
+  get status() {
+    const { link, edits, tabs, presence } = this.#errors;
+    const status = {
+      state: this.#state,
+      access: this.#access,
+      unsent: this.#state === "online" ? this.#core.unsent() : undefined,
+      stored: Boolean(this.#core && !this.#isLocal && !this.#isEdited && this.#storage?.isStored),
+      error: link ?? edits ?? this.#storage?.error ?? tabs ?? presence,
+    };
+    if (Object.keys(status).some((key) => status[key] !== this.#status[key])) {
+      this.#status = status;
+    }
+    return this.#status;
+  }
+
+  /** Calls `edit` with the Rust object. A microtask then stores and sends the change. */
   edit(edit) {
     if (this.#isClosed) {
       throw new Error("the document is closed");
@@ -105,8 +148,8 @@ export class Replica {
       return edit(this.#core);
     } finally {
       this.#changed();
-      if (!this.#isFlushing) {
-        this.#isFlushing = true;
+      if (!this.#isEdited) {
+        this.#isEdited = true;
         queueMicrotask(this.#flush);
       }
     }
@@ -115,199 +158,359 @@ export class Replica {
   /** Runs after each call of the Rust object that may have changed the document and was no `edit`. */
   merged() {}
 
-  /** Runs after `core` became another object. With `keeps`, a subclass moves the content of `previous` over. */
-  replaced(previous, keeps) {}
+  /** Runs after `core` became another object. With `keeps`, it moves the content of the local document `previous` over. */
+  replaced(previous, keeps) {
+    if (keeps) {
+      const entries = new Map();
+      for (let changes; (changes = previous.nextChanges()); previous.stored(true)) {
+        changes.filter(([, value]) => typeof value !== "string").forEach(([key, value]) => entries.set(key, value));
+      }
+      this.#core.merge(seed(), [...entries]);
+    }
+  }
 
   /** Calls `listener` after each change of the document or its status. Returns a function that ends this. */
   subscribe(listener) {
-    const subscriber = { listener };
-    this.#subscribers.add(subscriber);
-    return () => this.#subscribers.delete(subscriber);
+    this.#told ??= this.status;
+    return this.#subscribers.add(listener);
+  }
+
+  /** Gives a local document a server. If the server refuses it, the document stays local. */
+  async connect(url, options = {}) {
+    if (this.#state !== "local") {
+      throw new Error(this.#isClosed ? "the document is closed" : "the document has a server already");
+    }
+    if (options.initial !== undefined || options.kinds !== undefined) {
+      throw new TypeError("`initial` and `kinds` are set when the document is created");
+    }
+    this.#begin(url, options);
+    this.#tell("connecting");
+    try {
+      await this.opened;
+    } catch (error) {
+      if (this.#isLocal && !this.#isClosed) {
+        await this.#stop();
+        [this.#storage, this.#errors.link] = [undefined, null];
+        this.#tell(this.#isClosed ? "closed" : "local");
+      }
+      throw error;
+    }
+  }
+
+  /** Waits until the device or the server has stored the edits so far. */
+  async saved({ on = this.#storage ? "device" : "server", signal, ...unknown } = {}) {
+    if ((on !== "device" && on !== "server") || Object.keys(unknown).length > 0) {
+      throw new TypeError('the options of `saved` are `on`, which is "device" or "server", and `signal`');
+    }
+    signal?.throwIfAborted();
+    this.#flush();
+    if (on === "device") {
+      // After an error, this is a new attempt.
+      this.#storage?.flush(true);
+    }
+    const waiter = { on, given: this.#storage?.given, error: this.#storage?.error };
+    const abort = () => waiter.reject(signal.reason);
+    try {
+      await new Promise((resolve, reject) => {
+        this.#waiters.add(Object.assign(waiter, { resolve, reject }));
+        signal?.addEventListener("abort", abort);
+        this.#answer();
+      });
+    } finally {
+      this.#waiters.delete(waiter);
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+
+  /** Replaces a copy that the server refuses with the document of the server. */
+  async discard() {
+    if (await this.#discard()) {
+      this.#storage?.tabs.post({ discard: true });
+    }
   }
 
   /** Ends the link, and waits until the local store has everything. */
-  async close() {
+  close() {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #close() {
     this.#flush();
     this.#isClosed = true;
-    Object.values(this.#timers).forEach(clearTimeout);
-    globalThis.removeEventListener?.("online", this.#hurry);
-    this.#socket?.close(1000);
-    this.#disconnected();
-    await this.#write();
-    this.#storage?.close();
+    this.#settle?.(new Error("the document is closed"));
+    this.#discarding?.fresh.close();
+    await this.#stop();
     this.#tell("closed");
   }
 
-  async #start() {
-    // The hooks of a subclass need its fields.
-    await undefined;
-    if (this.#options.storage !== false) {
-      this.#storage = await openStorage(this.#name);
+  /** Ends the link and the timers, and closes the local store. */
+  async #stop() {
+    this.#urls = undefined;
+    Object.values(this.#timers).forEach(clearTimeout);
+    HINTS.forEach((type) => globalThis.removeEventListener?.(type, this.#hurry));
+    this.#disconnect();
+    if (this.#state === "online") {
+      this.#state = "offline";
     }
-    const areas = this.#storage ? [this.#storage.entries, ...this.#storage.others.map(({ entries }) => entries)] : [];
-    const cluster = areas.flat().find(([key]) => key === CLUSTER);
-    if (cluster || this.#options.cluster) {
-      this.#open(cluster ? new TextDecoder().decode(cluster[1]) : this.#options.cluster);
+    await this.#storage?.close();
+  }
+
+  /** Starts to open the document at a server. */
+  #begin(url, options) {
+    checkOptions(options);
+    socketClass(options);
+    const { signal } = options;
+    signal?.throwIfAborted();
+    const urls = (this.#urls = addresses(url));
+    this.#options = { ...options, onStatus: options.onStatus ?? this.#options?.onStatus };
+    this.#after = options.after;
+    this.opened = new Promise((resolve, reject) => {
+      const abort = () => this.#settle(signal.reason);
+      signal?.addEventListener("abort", abort);
+      this.#settle = (...error) => {
+        this.#settle = undefined;
+        signal?.removeEventListener("abort", abort);
+        (error.length > 0 ? reject : resolve)(...error);
+      };
+    });
+    // A caller of the constructor need not wait.
+    this.opened.catch(() => {});
+    this.#start(storageName(url), urls).catch((error) => {
+      this.#errors.link = error;
+      this.#settle?.(error);
+    });
+  }
+
+  async #start(name, urls) {
+    const failed = (error) => void (this.#errors.tabs = error);
+    // The hooks of a subclass need its fields, so this waits in each case.
+    const storage = await (this.#options.storage === false ? undefined : openStorage(name, this.#stored, this.#fromTab).catch(failed));
+    if (this.#urls !== urls) {
+      await storage?.close();
+      return;
+    }
+    this.#storage = storage;
+    const areas = storage ? [storage, ...storage.others] : [];
+    const isDeleted = storage?.notes.isDeleted;
+    if (isDeleted && this.#isLocal) {
+      throw new Error("this browser has a copy of a deleted document at this address; call `forget` first");
+    }
+    // The oldest mark gets the strictest check.
+    this.#deletions = areas.map(({ notes }) => notes.deletions).filter(Boolean).sort()[0] ?? "";
+    const cluster = areas.map(({ entries }) => clusterOf(entries)).find(Boolean) ?? this.#options.cluster;
+    if (cluster) {
+      this.#open(cluster);
       // The page can show the local copy at once.
-      if (!this.#after) {
-        this.#settle.resolve();
+      if (!this.#after || isDeleted) {
+        this.#settle?.();
       }
     }
-    if (this.#storage?.notes.isDeleted) {
-      this.#settle.resolve();
+    if (isDeleted) {
       this.#tell("deleted");
       return;
     }
-    // The oldest mark gets the strictest check.
-    const marks = this.#storage ? [this.#storage, ...this.#storage.others].map(({ notes }) => notes.deletions) : [];
-    this.#deletions = marks.filter(Boolean).sort()[0] ?? "";
-    globalThis.addEventListener?.("online", this.#hurry);
+    HINTS.forEach((type) => globalThis.addEventListener?.(type, this.#hurry));
     this.#connect();
   }
 
   /** Creates the Rust object with the content of the local store. */
   #open(cluster) {
-    const seed = () => crypto.getRandomValues(new Uint8Array(32));
-    const content = (entries) => entries.filter(([key]) => key !== CLUSTER);
-    this.#core = new this.#Core(cluster, seed(), content(this.#storage?.entries ?? []));
-    this.cluster = cluster;
-    this.#storage?.write([[CLUSTER, new TextEncoder().encode(cluster)]]).catch((error) => this.#tell(this.#state, error));
-    for (const other of this.#storage?.others ?? []) {
-      try {
-        this.#core.merge(seed(), content(other.entries));
-      } catch (error) {
-        // This area stays for a later attempt.
-        this.#storage.keep(other);
-        this.#error = error;
-      }
-    }
-    this.#changed();
-    this.replaced(undefined, false);
+    const storage = this.#storage;
+    const core = new this.#Core(cluster, seed(), content(storage?.entries ?? []));
+    // An area that cannot be added stays for a later attempt.
+    const kept = storage?.others.filter(({ entries }) => !this.#mergeArea(core, entries));
+    this.#replace(core, cluster, this.#isLocal);
+    storage?.adopt(kept);
     this.#flush();
+  }
+
+  /** Returns whether the core has the content of the area now. */
+  #mergeArea(core, entries) {
+    try {
+      core.merge(seed(), content(entries));
+      return true;
+    } catch (error) {
+      this.#errors.tabs = error;
+      return false;
+    }
+  }
+
+  #replace(core, cluster, keeps) {
+    const previous = this.#core;
+    this.#core = core;
+    this.#changed();
+    try {
+      this.replaced(previous, keeps);
+    } catch (error) {
+      this.#core = previous;
+      this.#settle?.(error);
+      throw error;
+    }
+    previous?.free();
+    [this.cluster, this.#isLocal] = [cluster, false];
+    this.#isEdited ||= keeps;
+    if (this.#storage && !this.#storage.entries.has(CLUSTER)) {
+      this.#storage.add([[CLUSTER, new TextEncoder().encode(cluster)]]);
+    }
+    this.#noteDeletions();
+  }
+
+  #noteDeletions() {
+    if (this.#deletions) {
+      this.#storage?.note("deletions", this.#deletions);
+    }
   }
 
   #connect = () => {
     clearTimeout(this.#timers.connect);
-    if (this.#isClosed || this.#socket || this.#state === "deleted") {
+    if (!this.#urls || this.#channel || this.#state === "deleted") {
       return;
     }
     this.#tell("connecting");
-    const WebSocket = this.#options.WebSocket ?? globalThis.WebSocket;
-    const after = this.#after ? `${this.#urls[0].includes("?") ? "&" : "?"}after=${encodeURIComponent(this.#after)}` : "";
-    const socket = (this.#socket = new WebSocket(this.#urls[0] + after));
-    socket.binaryType = "arraybuffer";
-    socket.onclose = ({ code, reason }) => this.#closed(socket, code, reason);
-    socket.onerror = () => {};
-    socket.onmessage = ({ data }) => socket === this.#socket && this.#receive(data);
-    socket.onopen = () => this.#greet(socket).catch((error) => socket === this.#socket && this.#drop(error));
-    this.#listen();
+    this.#channel = new Channel(socketClass(this.#options), this.#urls[0], this.#after, {
+      greeting: async () => {
+        const { token } = this.#options;
+        return { token: (typeof token === "function" ? await token() : token) ?? "", deletions: this.#deletions };
+      },
+      welcome: (welcome) => this.#onLink(() => this.#welcome(welcome)),
+      receive: (message) => this.#onLink(() => this.#receive(message)),
+      control: (message) => this.#control(message),
+      next: () => (this.#state === "online" ? this.#core.nextMessage() : undefined),
+      closed: (end) => this.#closed(end),
+    });
   };
 
-  async #greet(socket) {
-    const { token } = this.#options;
-    const secret = (typeof token === "function" ? await token() : token) ?? "";
-    socket.send(JSON.stringify({ token: secret, deletions: this.#deletions }));
-  }
-
-  #hurry = () => {
-    this.#attempts = 0;
-    this.#connect();
+  #hurry = ({ type }) => {
+    // A refusal needs more than a look at the page.
+    if (type === "online" || !isRefusal(this.#errors.link?.code)) {
+      this.#attempts = 0;
+      this.#connect();
+    }
   };
 
-  #receive(data) {
-    this.#listen();
+  /** Runs a step of the link. An error ends the link. */
+  #onLink(step) {
     try {
-      if (typeof data === "string") {
-        this.#welcome(JSON.parse(data));
-      } else {
-        this.#accepted();
-        if (this.#core.receive(new Uint8Array(data))) {
-          this.#changed();
-          this.merged();
-        }
-      }
+      step();
     } catch (error) {
-      this.#drop(error);
-      return;
+      this.#closed({ error });
     }
     this.#flush();
-    if (this.#core.isCurrent()) {
-      this.#after = undefined;
-      this.#settle.resolve();
-    }
   }
 
   /** The server has accepted the token. */
-  #welcome({ cluster, node, deletions }) {
+  #welcome({ cluster, node, deletions, channels }) {
+    const channel = this.#channel;
     this.#offered = deletions;
-    if (!this.#core) {
+    if (!this.#core || this.#isLocal) {
       this.#open(cluster);
     } else if (cluster !== this.cluster) {
-      throw new Error(`the local copy belongs to the cluster "${this.cluster}", and the server to "${cluster}"`);
+      const reason = `the local copy belongs to the cluster "${this.cluster}", and the server to "${cluster}"`;
+      this.#closed({ code: CONFLICT, reason });
+    }
+    if (this.#channel !== channel) {
+      return;
     }
     this.#core.connected(node);
-    this.#attempts = 0;
-    this.#tell("online", null);
+    this.#errors.link = null;
+    this.#tell("online");
+    if (channels) {
+      this.#presence.link((message) => {
+        this.#errors.presence = null;
+        this.#notify();
+        channel.control(message);
+      });
+    }
   }
 
-  /** The server sends its first binary message when it has accepted the local copy. */
-  #accepted() {
+  #receive(message) {
+    // The server sends its first message of the protocol when it has accepted the local copy.
     if (this.#offered) {
       [this.#deletions, this.#offered] = [this.#offered, undefined];
-      this.#note("deletions", this.#deletions);
+      this.#noteDeletions();
+    }
+    const core = this.#core;
+    const isChanged = core.receive(message);
+    const mayWrite = core.mayWrite();
+    this.#access = mayWrite === undefined ? this.#access : mayWrite ? "write" : "read";
+    if ((this.#settle || this.#attempts > 0 || this.#after) && core.isCurrent()) {
+      [this.#after, this.#attempts] = [undefined, 0];
+      this.#settle?.();
+    }
+    if (this.#access === "read" && core.unsent() > 0) {
+      this.#timers.refusal ??= setTimeout(this.#refuseEdits, CONFIRMATION);
+    } else if (mayWrite !== undefined) {
+      this.#cancel("refusal");
+      this.#errors.edits = null;
+    }
+    if (isChanged) {
+      this.#merged();
     }
   }
 
-  #note(key, value) {
-    this.#storage?.note(key, value).catch((error) => this.#tell(this.#state, error));
+  #refuseEdits = () => {
+    const text = "this token may only read the document, so the server refuses the edits of this copy; `discard` drops them";
+    this.#errors.edits ??= Object.assign(new Error(text), { code: 4403 });
+    this.#notify();
+  };
+
+  #control(message) {
+    if (message.other) {
+      this.#presence.receive(message);
+    } else if (message.problem) {
+      this.#errors.presence = new Error(message.problem);
+      this.#notify();
+    }
   }
 
-  #closed(socket, code, reason) {
-    if (socket !== this.#socket) {
+  /** The link has ended, or cannot continue. */
+  #closed({ code, reason, error }) {
+    this.#disconnect();
+    if (code === DELETED && this.#core && !this.#isLocal) {
+      this.#storage?.note("isDeleted", true);
+      this.#storage?.flush(true);
+      this.#errors.link = null;
+      this.#settle?.();
+      this.#tell("deleted");
       return;
     }
-    this.#disconnected();
-    if (code === DELETED && this.#core) {
-      this.#note("isDeleted", true);
-      this.#settle.resolve();
-      this.#tell("deleted", null);
-      return;
+    if (isRefusal(code) || code === AGAIN) {
+      error ??= Object.assign(new Error(reason || `refused with code ${code}`), { code });
     }
-    if (!isRefusal(code)) {
-      this.#retry(this.#error);
-      return;
+    if (error && error.message !== this.#errors.link?.message) {
+      this.#errors.link = error;
     }
-    const error = new Error(reason || `refused with code ${code}`);
-    this.#settle.reject(error);
-    // A new attempt needs another token or another setting of the server, so it can wait.
-    this.#attempts = Infinity;
-    this.#retry(error);
-  }
-
-  /** Ends a link that cannot continue. */
-  #drop(error) {
-    const socket = this.#socket;
-    this.#disconnected();
-    socket?.close(4000);
-    this.#retry(error);
-  }
-
-  #disconnected() {
-    this.#socket = undefined;
-    clearTimeout(this.#timers.silence);
-    this.#core?.disconnected();
-  }
-
-  #retry(error) {
-    if (this.#isClosed) {
+    if (isRefusal(code)) {
+      this.#settle?.(error);
+    }
+    if (!this.#urls) {
       return;
     }
     this.#urls.push(this.#urls.shift());
-    const pause = Math.min(FIRST_PAUSE * 2 ** this.#attempts, LONGEST_PAUSE);
+    // After a refusal, a new attempt needs another token or another setting of the server, so it can wait.
+    const pause = isRefusal(code) ? REFUSED_PAUSE : Math.min(FIRST_PAUSE * 2 ** this.#attempts, LONGEST_PAUSE);
     this.#attempts += 1;
-    // Pages that a server has lost together do not return together.
-    this.#timers.connect = setTimeout(this.#connect, pause * (0.5 + Math.random()));
-    this.#tell("offline", error);
+    this.#timers.connect = setTimeout(this.#connect, 1.25 * pause - ((performance.now() + PHASE + pause / 4) % pause));
+    this.#tell("offline");
+    this.#share();
+    this.#timers.tabs ??= setTimeout(this.#mergeTabs);
+  }
+
+  #disconnect() {
+    const channel = this.#channel;
+    this.#channel = undefined;
+    channel?.close();
+    this.#cancel("refusal");
+    this.#presence.link(undefined);
+    if (this.#state === "online") {
+      this.#isConfirmed = this.#core.unsent() === 0;
+      this.#core.disconnected();
+    }
+  }
+
+  #cancel(timer) {
+    clearTimeout(this.#timers[timer]);
+    this.#timers[timer] = undefined;
   }
 
   #changed() {
@@ -315,100 +518,179 @@ export class Replica {
     this.#isChanged = true;
   }
 
-  #listen() {
-    clearTimeout(this.#timers.silence);
-    this.#timers.silence = setTimeout(() => this.#drop(new Error("the server does not answer")), SILENCE);
+  #merged() {
+    this.#changed();
+    call(() => this.merged());
   }
 
   /** Sends and stores all news, and sets the timer of the Rust object. */
   #flush = () => {
-    this.#isFlushing = false;
-    clearTimeout(this.#timers.flush);
-    if (this.#isClosed || !this.#core) {
+    const [core, storage, isEdited] = [this.#core, this.#storage, this.#isEdited];
+    this.#isEdited = false;
+    this.#notify();
+    if (this.#isClosed || !core || this.#isLocal) {
       return;
     }
-    const socket = this.#socket;
-    if (socket?.readyState === 1) {
-      let message;
-      while (socket.bufferedAmount < BACKLOG && (message = this.#core.nextMessage())) {
-        socket.send(message);
-      }
-      if (socket.bufferedAmount >= BACKLOG) {
-        this.#timers.flush = setTimeout(this.#flush, 50);
-      }
+    if (isEdited) {
+      [this.#isConfirmed, this.#isUnshared] = [false, true];
     }
-    clearTimeout(this.#timers.core);
-    const due = this.#core.dueIn();
-    if (due !== undefined && this.#urls) {
-      this.#timers.core = setTimeout(this.#timeout, Math.ceil(due));
+    // The store repeats failed writes by itself, so the Rust object need not wait.
+    for (let changes; storage && (changes = core.nextChanges()); core.stored(true)) {
+      storage.add(changes);
     }
-    this.#write();
-    this.#notify();
+    storage?.flush(isEdited);
+    this.#channel?.wake();
+    const wait = Math.ceil(core.dueIn() ?? Infinity);
+    const due = performance.now() + wait;
+    if (due < this.#due - 1) {
+      this.#due = due;
+      clearTimeout(this.#timers.core);
+      this.#timers.core = setTimeout(this.#timeout, wait);
+    }
   };
 
   #timeout = () => {
-    try {
-      this.#core.timeout();
-    } catch (error) {
-      this.#drop(error);
-    }
-    this.#flush();
+    this.#due = Infinity;
+    this.#onLink(() => this.#core.timeout());
   };
 
-  /** Writes changes to the local store until it has everything. Changes during a write go into the next one. */
-  #write() {
-    if (this.#storage && this.#core) {
-      this.#writing ??= this.#writeAll().finally(() => (this.#writing = undefined));
-    }
-    return this.#writing;
-  }
-
-  async #writeAll() {
-    let changes;
-    try {
-      while ((changes = this.#core.nextChanges())) {
-        await this.#storage.write(changes);
-        this.#core.stored(true);
-      }
-      if (this.#core.isStored()) {
-        await this.#storage.forgetOthers();
-      }
-      this.#notify();
-    } catch (error) {
-      if (changes) {
-        // The next attempt repeats these changes.
-        this.#core.stored(false);
-      }
-      if (!this.#isClosed) {
-        this.#timers.write = setTimeout(() => this.#write(), LONGEST_PAUSE);
-      }
-      this.#tell(this.#state, error);
-    }
-  }
-
-  #fail(error) {
-    this.#settle.reject(error);
-    this.#isClosed = true;
-    this.#tell("closed", error);
-  }
-
-  #tell(state, error = this.#error) {
-    [this.#state, this.#error] = [state, error];
+  /** A transaction of the local store has ended. */
+  #stored = () => {
+    this.#share();
     this.#notify();
+  };
+
+  /** Tells other tabs about stored edits, if the server cannot bring them there. */
+  #share() {
+    if (this.#isUnshared && this.#state !== "online" && this.#storage) {
+      this.#isUnshared = !this.#storage.isStored;
+      this.#storage.tabs.post({ changed: this.#storage.area });
+    }
   }
 
-  #look() {
-    const mayWrite = this.#core?.mayWrite();
-    if (mayWrite !== undefined) {
-      this.#access = mayWrite ? "write" : "read";
+  #fromTab = ({ changed, discard, forget }) => {
+    if (!this.#storage || this.#isClosed) {
+      return;
     }
-    return {
-      state: this.#state,
-      access: this.#access,
-      unsent: this.#core?.unsent(),
-      stored: Boolean(this.#storage && this.#core?.isStored()),
-      error: this.#error,
+    if (forget) {
+      this.#errors.link = new Error("the document was closed, because `forget` deletes its local copies");
+      this.close();
+    } else if (discard) {
+      // If this fails, the status of this tab shows the cause.
+      this.#discard().catch(() => {});
+    } else if (changed) {
+      this.#changedAreas.add(changed);
+      this.#timers.tabs ??= setTimeout(this.#mergeTabs);
+    }
+  };
+
+  /** Adds the edits of other tabs. A copy with a link takes none, because the server has not checked them against deletions. */
+  #mergeTabs = async () => {
+    const mayMerge = () => this.#urls && this.cluster && !this.#discarding && /^(offline|connecting)$/.test(this.#state);
+    const [area] = this.#changedAreas;
+    const begun = performance.now();
+    if (!area || !mayMerge()) {
+      this.#timers.tabs = undefined;
+      return;
+    }
+    this.#changedAreas.delete(area);
+    const other = await this.#storage.read(area).catch((error) => void (this.#errors.tabs = error));
+    if (other && mayMerge() && !other.notes.isDeleted && clusterOf(other.entries) === this.cluster) {
+      this.#deletions = [this.#deletions, other.notes.deletions].filter(Boolean).sort()[0] ?? "";
+      this.#noteDeletions();
+      [this.#errors.tabs, this.#isConfirmed] = [null, false];
+      this.#mergeArea(this.#core, other.entries);
+      this.#merged();
+    }
+    this.#flush();
+    // A merge reads the whole area, so it gets a fifth of the time.
+    this.#timers.tabs = setTimeout(this.#mergeTabs, 4 * (performance.now() - begun));
+  };
+
+  /** Returns whether the copy was replaced. */
+  async #discard() {
+    if (!this.#urls) {
+      throw new Error(this.#isClosed ? "the document is closed" : "the document has no server");
+    }
+    if (this.#state === "online" && this.#access === "write") {
+      return false;
+    }
+    if (!this.#discarding) {
+      const { token, WebSocket } = this.#options;
+      // The page shows the old copy until the new one is complete.
+      const fresh = new Replica(this.#Core, this.#urls, { token, WebSocket, storage: false });
+      const done = this.#take(fresh).finally(() => (this.#discarding = undefined));
+      this.#discarding = { fresh, done };
+    }
+    return this.#discarding.done;
+  }
+
+  async #take(fresh) {
+    await (await opened(fresh)).close();
+    const isRefused = fresh.#access === "read" || this.#state === "deleted" || this.#errors.link?.code === CONFLICT;
+    if (!isRefused || this.#isClosed) {
+      return false;
+    }
+    this.#disconnect();
+    this.#waiters.forEach(({ reject }) => reject(new Error("the edits were discarded")));
+    this.#changedAreas.clear();
+    [this.#state, this.#access, this.#deletions] = ["offline", fresh.#access, fresh.#deletions];
+    [this.#errors.link, this.#errors.edits, this.#isUnshared, this.#isConfirmed] = [null, null, false, true];
+    this.#storage?.clear();
+    this.#replace(fresh.#core, fresh.cluster, false);
+    this.#flush();
+    this.#connect();
+    await (this.#storage && this.saved({ on: "device" }));
+    return true;
+  }
+
+  /** Settles the calls of `saved` that have a result. */
+  #answer() {
+    const waiters = [...this.#waiters];
+    const settle = (waiter, result) => {
+      if (result) {
+        this.#waiters.delete(waiter);
+        result === true ? waiter.resolve() : waiter.reject(result);
+      }
     };
+    waiters.forEach((waiter) => settle(waiter, waiter.on === "device" ? this.#onDevice(waiter) : this.#onServer(waiter)));
+    // The Rust object has one checkpoint. Later callers get the next one.
+    const open = waiters.filter((waiter) => waiter.on === "server" && this.#waiters.has(waiter));
+    if (open.length > 0 && this.#core?.checkpoint && !open.some(({ core }) => core === this.#core)) {
+      this.#core.checkpoint();
+      open.forEach((waiter) => (waiter.core = this.#core));
+    }
+  }
+
+  /** Returns true if the device has the edits of a waiter, an error if it will not get them, and otherwise nothing. */
+  #onDevice(waiter) {
+    const storage = this.#storage;
+    if (!storage || this.#isLocal) {
+      return this.#errors.tabs ?? new Error("this device keeps no copy of the document");
+    }
+    if (storage.saved >= waiter.given && storage.isIntact) {
+      return true;
+    }
+    const hasFailed = storage.error !== waiter.error || this.#state === "closed";
+    return hasFailed && (storage.error ?? (this.#state === "closed" && new Error("the document is closed")));
+  }
+
+  /** The same for the server. */
+  #onServer(waiter) {
+    const { link, edits } = this.#errors;
+    if (this.#state === "local" || this.#state === "deleted") {
+      return new Error(this.#state === "local" ? "the document has no server" : "the document was deleted");
+    }
+    const isOnline = this.#state === "online";
+    if (isOnline ? this.#core.unsent() === 0 || (waiter.core === this.#core && this.#core.isCheckpointSaved()) : this.#isConfirmed) {
+      return true;
+    }
+    return this.#isClosed ? new Error("the document was closed before the server had all edits") : isRefusal(link?.code) ? link : edits;
+  }
+
+  #tell(state) {
+    this.#state = state;
+    this.#notify();
   }
 
   /** Calls the subscribers once after all changes of this moment. */
@@ -419,11 +701,18 @@ export class Replica {
     this.#isNotifying = true;
     queueMicrotask(() => {
       this.#isNotifying = false;
-      const status = this.#look();
-      const isNews = this.#isChanged || Object.keys(status).some((key) => status[key] !== this.#status[key]);
-      [this.#status, this.#isChanged] = [status, false];
-      if (isNews) {
-        [...this.#subscribers].forEach(({ listener }) => listener(this));
+      const { onStatus } = this.#options;
+      const [isChanged, told] = [this.#isChanged, this.#told];
+      const status = onStatus || this.#subscribers.size > 0 ? this.status : undefined;
+      [this.#told, this.#isChanged] = [status, false];
+      if (this.#waiters.size > 0) {
+        this.#answer();
+      }
+      if (onStatus && status !== told) {
+        call(onStatus, status);
+      }
+      if (isChanged || status !== told) {
+        this.#subscribers.call(this);
       }
     });
   }

@@ -2,161 +2,277 @@
 //
 // Each open tab has an area of its own, protected by a lock of the browser. A tab takes over the area of a closed tab,
 // and adds the content of all others. So two tabs never write to one area, and no edit of a closed tab is lost.
+//
+// A transaction does not wait for the result of the previous one, because the user may leave the page. So each must be
+// harmless after a failed one. It either replaces the whole area, or appends records. A reader stops at a gap in them.
 
-const DATABASE = "crdt-web";
-const ENTRIES = "entries";
+import { onLoss, visit } from "./database.js";
+import { closeTabs, joinTabs, lockArea, stillOpen } from "./tabs.js";
 
-/** Opens the store of a document. Returns `undefined` if the browser has none, for example on a page without HTTPS. */
-export async function openStorage(name) {
-  if (!globalThis.indexedDB || !globalThis.navigator?.locks) {
-    return undefined;
-  }
-  const storage = new Storage(await openDatabase(), name);
-  for (const area of new Set((await storage.read()).map(([area]) => area))) {
-    const release = await lock(name, area);
-    if (release && !storage.area) {
-      Object.assign(storage, { area, release });
-    } else {
-      storage.others.push({ area, release, entries: [] });
+/** The prefixes and keys of `crdt-web/src/key_value.rs`. */
+const [RECORD, STATE] = ["record/", "state"];
+/** Beyond this many running transactions, edits wait for one of them, or for the end of the page. */
+const MAX_RUNNING = 64;
+/** The pause after the first failed transaction, and the longest one, in milliseconds. */
+const [FIRST_PAUSE, LONGEST_PAUSE] = [250, 30_000];
+
+/** Version 0.1.1 refuses unknown keys among the entries, so notes have their own name. No address has this ending. */
+const notesName = (name) => `${name}#notes`;
+const below = (...prefix) => IDBKeyRange.bound(prefix, [...prefix, []]);
+const hasStore = () => Boolean(globalThis.indexedDB && globalThis.navigator?.locks);
+/** The user has blocked the data of this site. */
+const isBlocked = (error) => error?.name === "SecurityError";
+
+/**
+ * Opens the store of a document. Returns `undefined` if the browser has none, for example on a page without HTTPS.
+ * `changed` runs after each transaction, and `receive` gets the messages of other tabs.
+ */
+export async function openStorage(name, changed, receive) {
+  const storage = new Storage(name, changed);
+  try {
+    return hasStore() ? await storage.open(receive) : undefined;
+  } catch (error) {
+    storage.release();
+    if (!isBlocked(error)) {
+      throw error;
     }
   }
-  if (!storage.area) {
-    storage.area = crypto.randomUUID();
-    storage.release = await lock(name, storage.area);
-  }
-  // A tab can write until its lock is free, so the content is read after that.
-  const areas = new Map([storage, ...storage.others].map((other) => [other.area, other.entries]));
-  (await storage.read()).forEach(([area, ...entry]) => areas.get(area)?.push(entry));
-  const notes = await storage.read(storage.notesName);
-  for (const other of [storage, ...storage.others]) {
-    other.notes = Object.fromEntries(notes.filter(([area]) => area === other.area).map(([, ...note]) => note));
-  }
-  await storage.dropDeleted();
-  return storage;
 }
 
 class Storage {
-  /** The content of the area of this tab. */
-  entries = [];
-  /** The areas of other tabs. `release` is set if the tab is closed. */
-  others = [];
-  /** The notes about the content: `deletions` from the last link, and `isDeleted`. Other areas have them too. */
+  /** The content of the area of this tab, with all changes so far. */
+  entries = new Map();
+  /** The notes about the content: `deletions` from the last link, and `isDeleted`. */
   notes = {};
+  /** The areas of other tabs at the start, each with `entries` and `notes`. `release` is set if the tab is closed. */
+  others = [];
+  /** The number of changes so far, and the number of those that the database has. */
+  given = 0;
+  saved = 0;
+  /** The error of the last transaction, until the database has the whole area again. */
+  error = null;
+  /** False while the database lacks an earlier transaction. */
+  isIntact = true;
+  #name;
+  #changed;
+  #releases = [];
+  /** The records that are in no transaction yet. */
+  #records = [];
+  /** The areas whose content this one has. The next whole write deletes them. */
+  #adopted = [];
+  #needsWhole = false;
+  #hasNotes = false;
+  #running = new Set();
+  #failures = 0;
+  #timer;
+  #isClosed = false;
 
-  constructor(database, name) {
-    this.database = database;
-    this.name = name;
-    // Version 0.1.1 refuses unknown keys among the entries. No address has this ending.
-    this.notesName = `${name}#notes`;
+  constructor(name, changed) {
+    this.#name = name;
+    this.#changed = changed;
   }
 
-  /** Returns all entries of the document, each with its area, its key and its value. */
-  async read(name = this.name) {
-    const range = IDBKeyRange.bound([name], [name, []]);
-    let keys, values;
-    await visit(this.database, "readonly", (entries) => {
-      [keys, values] = [entries.getAllKeys(range), entries.getAll(range)];
-    });
-    return keys.result.map(([, area, key], index) => [area, key, values.result[index]]);
-  }
-
-  /** Applies changes in one transaction: `[key, value]` sets a value, and `[from, until]` removes a range of keys. */
-  write(changes) {
-    const key = (name) => [this.name, this.area, name];
-    return visit(this.database, "readwrite", (entries) => {
-      for (const [name, value] of changes) {
-        if (typeof value === "string") {
-          entries.delete(IDBKeyRange.bound(key(name), key(value), false, true));
-        } else {
-          entries.put(value, key(name));
-        }
+  async open(receive) {
+    const name = this.#name;
+    this.tabs = await joinTabs(name, receive);
+    this.#releases.push(this.tabs.leave);
+    const locks = new Map();
+    for (const area of await areasOf(name)) {
+      locks.set(area, await lockArea(name, area));
+      this.#releases.push(locks.get(area));
+    }
+    this.area = [...locks].find(([, release]) => release)?.[0];
+    if (!this.area) {
+      this.area = crypto.randomUUID();
+      this.#releases.push(await lockArea(name, this.area));
+    }
+    // A tab can write until its lock is free, so the content is read after that.
+    for (const [area, release] of locks) {
+      const { entries, notes, isCut } = await this.read(area);
+      if (area === this.area) {
+        [this.entries, this.notes, this.#needsWhole] = [new Map(entries), notes, isCut];
+      } else {
+        this.others.push({ area, release, entries, notes });
       }
-    });
+    }
+    this.#dropDeleted();
+    onLoss.add(this.#lost);
+    globalThis.addEventListener?.("pagehide", this.#write);
+    return this;
   }
 
-  /** Stores a note about the area of this tab. Later writes follow it. */
-  note(key, value) {
-    return visit(this.database, "readwrite", (entries) => entries.put(value, [this.notesName, this.area, key]));
+  /** Returns the entries and the notes of an area. `isCut` says that records behind a gap were left out. */
+  async read(area) {
+    let requests;
+    await visit("readonly", (store) => {
+      const ranges = [this.#name, notesName(this.#name)].map((name) => below(name, area));
+      requests = ranges.map((range) => [store.getAllKeys(range), store.getAll(range)]);
+    });
+    const [all, notes] = requests.map(([keys, values]) => keys.result.map(([, , key], at) => [key, values.result[at]]));
+    const index = ([key]) => Number(key.slice(RECORD.length));
+    const records = all.filter(([key]) => key.startsWith(RECORD));
+    const hasState = all.some(([key]) => key === STATE);
+    const lost = new Set(records.filter((record, at) => !hasState || index(record) !== index(records[0]) + at));
+    return { entries: all.filter((entry) => !lost.has(entry)), notes: Object.fromEntries(notes), isCut: lost.size > 0 };
   }
+
+  get isStored() {
+    return this.saved === this.given && this.isIntact;
+  }
+
+  /** Takes changes for the next `flush`: `[key, value]` sets a value, and `[from, until]` removes a range of keys. */
+  add(changes) {
+    // Beside new records, the Rust object only removes those of failed writes, and it never learns of one.
+    const isAppended = changes.every(([key]) => key.startsWith(RECORD));
+    for (const [key, value] of changes) {
+      if (typeof value !== "string") {
+        this.entries.set(key, value);
+        this.#records.push([key, value]);
+      } else if (!isAppended) {
+        [...this.entries.keys()].filter((old) => old >= key && old < value).forEach((old) => this.entries.delete(old));
+      }
+    }
+    this.#needsWhole ||= !isAppended;
+    this.given += 1;
+  }
+
+  /** Takes a note for the next `flush`. */
+  note(key, value) {
+    if (this.notes[key] !== value) {
+      this.notes[key] = value;
+      this.#hasNotes = true;
+      this.given += 1;
+    }
+  }
+
+  /** Empties the area at the next `flush`. */
+  clear() {
+    [this.entries, this.notes, this.#needsWhole] = [new Map(), {}, true];
+    this.given += 1;
+  }
+
+  /** Says that this area has the content of the others, except of `kept`. The next `flush` deletes those of closed tabs. */
+  adopt(kept) {
+    kept.forEach(({ release }) => release?.());
+    const closed = this.others.filter((other) => other.release && !kept.includes(other));
+    this.others = [];
+    if (closed.length > 0) {
+      this.#adopted = closed.map(({ area, release }) => ({ area, release }));
+      this.#needsWhole = true;
+      this.given += 1;
+    }
+  }
+
+  /** Starts a transaction. Without `hasEdits`, the changes wait for a running one, because the server has them too. */
+  flush(hasEdits) {
+    const mayStart = this.#running.size < (hasEdits && !this.error ? MAX_RUNNING : 1);
+    if (mayStart && (hasEdits || !this.#timer)) {
+      this.#write();
+    }
+  }
+
+  /** Writes the last changes, and frees the area. */
+  async close() {
+    this.#isClosed = true;
+    onLoss.delete(this.#lost);
+    globalThis.removeEventListener?.("pagehide", this.#write);
+    // The second attempt repairs a transaction that has failed meanwhile.
+    for (let attempt = 0; attempt < 2; attempt += 1) {
+      this.#write();
+      await Promise.all(this.#running);
+    }
+    this.entries = new Map();
+    this.release();
+  }
+
+  release() {
+    this.#releases.splice(0).forEach((release) => release?.());
+  }
+
+  #write = () => {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    const [name, area, given] = [this.#name, this.area, this.given];
+    if (!this.#needsWhole && !this.#hasNotes && this.#records.length === 0) {
+      return;
+    }
+    const isWhole = this.#needsWhole;
+    const adopted = isWhole ? this.#adopted : [];
+    const entries = isWhole ? [...this.entries] : this.#records;
+    const notes = isWhole || this.#hasNotes ? Object.entries(this.notes) : [];
+    [this.#records, this.#needsWhole, this.#hasNotes] = [[], false, false];
+    const written = visit("readwrite", (store) => {
+      for (const old of isWhole ? [{ area }, ...adopted] : []) {
+        [name, notesName(name)].forEach((name) => store.delete(below(name, old.area)));
+      }
+      entries.forEach(([key, value]) => store.put(value, [name, area, key]));
+      notes.forEach(([key, value]) => store.put(value, [notesName(name), area, key]));
+    });
+    const succeeded = () => {
+      adopted.splice(0).forEach(({ release }) => release());
+      if (isWhole || this.isIntact) {
+        [this.saved, this.isIntact, this.error, this.#failures] = [given, true, null, 0];
+      }
+    };
+    const ended = written.then(succeeded, this.#lost).then(() => {
+      this.#running.delete(ended);
+      if (!this.#isClosed) {
+        this.flush();
+      }
+      this.#changed();
+    });
+    this.#running.add(ended);
+  };
+
+  /** Writes the whole area again after a pause. */
+  #lost = (error = this.error) => {
+    [this.isIntact, this.#needsWhole, this.error] = [false, true, error];
+    if (!this.#isClosed && !this.#timer) {
+      this.#timer = setTimeout(this.#write, Math.min(FIRST_PAUSE * 2 ** this.#failures, LONGEST_PAUSE));
+      this.#failures += 1;
+    }
+    this.#changed();
+  };
 
   /** Keeps copies of a deleted document apart from other ones. They count only if this tab has no other copy. */
-  async dropDeleted() {
+  #dropDeleted() {
     const isLive = ({ entries, notes }) => entries.length > 0 && !notes.isDeleted;
     if (this.notes.isDeleted && this.others.some(isLive)) {
-      await visit(this.database, "readwrite", (entries) => this.#clear(entries, this.area));
-      [this.entries, this.notes] = [[], {}];
+      this.clear();
     }
     if (!this.notes.isDeleted) {
       this.others.filter(({ notes }) => notes.isDeleted).forEach((other) => Object.assign(other, { entries: [], notes: {} }));
     }
   }
-
-  #clear(entries, area) {
-    for (const name of [this.name, this.notesName]) {
-      entries.delete(IDBKeyRange.bound([name, area], [name, area, []]));
-    }
-  }
-
-  /** Excludes an area from the next deletion. */
-  keep(other) {
-    this.others = this.others.filter((area) => area !== other);
-    other.release?.();
-  }
-
-  /** Deletes the areas of closed tabs. Call it when this area has their content. */
-  async forgetOthers() {
-    const closed = this.others.filter(({ release }) => release);
-    this.others = [];
-    if (closed.length > 0) {
-      await visit(this.database, "readwrite", (entries) => closed.forEach(({ area }) => this.#clear(entries, area)));
-      closed.forEach(({ release }) => release());
-    }
-  }
-
-  close() {
-    this.others.forEach(({ release }) => release?.());
-    this.release();
-    this.database.close();
-  }
 }
 
-/** Deletes all local copies of a document, except those of open tabs. */
+async function areasOf(name) {
+  let keys;
+  await visit("readonly", (store) => (keys = store.getAllKeys(below(name))));
+  return new Set(keys.result.map(([, area]) => area));
+}
+
+/** Closes a document in all tabs, and deletes all its local copies. It fails if a tab keeps its copy. */
 export async function deleteStorage(name) {
-  const storage = await openStorage(name);
-  if (storage) {
-    storage.others.push({ area: storage.area, release: storage.release });
-    await storage.forgetOthers();
-    storage.close();
+  const releases = [];
+  try {
+    if (!hasStore()) {
+      return;
+    }
+    releases.push(await closeTabs(name));
+    // A tab of version 0.1.1 has only the lock of its area.
+    for (const area of await areasOf(name)) {
+      releases.push(await lockArea(name, area));
+    }
+    if (releases.includes(undefined)) {
+      throw stillOpen();
+    }
+    await visit("readwrite", (store) => [name, notesName(name)].forEach((name) => store.delete(below(name))));
+  } catch (error) {
+    if (!isBlocked(error)) {
+      throw error;
+    }
+  } finally {
+    releases.forEach((release) => release?.());
   }
-}
-
-/** Takes the lock of an area until the returned function is called. Returns `undefined` if another tab has it. */
-function lock(name, area) {
-  return new Promise((resolve, reject) => {
-    const hold = (lock) => lock && new Promise((release) => resolve(release));
-    const held = navigator.locks.request(`${DATABASE}/${name}/${area}`, { ifAvailable: true }, hold);
-    held.then(() => resolve(undefined), reject);
-  });
-}
-
-function openDatabase() {
-  return new Promise((resolve, reject) => {
-    const request = indexedDB.open(DATABASE, 1);
-    request.onupgradeneeded = () => request.result.createObjectStore(ENTRIES);
-    request.onsuccess = () => {
-      // Another version of this package can then change the database.
-      request.result.onversionchange = () => request.result.close();
-      resolve(request.result);
-    };
-    request.onerror = () => reject(request.error);
-  });
-}
-
-function visit(database, mode, use) {
-  return new Promise((resolve, reject) => {
-    const transaction = database.transaction(ENTRIES, mode, { durability: "relaxed" });
-    transaction.oncomplete = () => resolve();
-    transaction.onabort = () => reject(transaction.error);
-    use(transaction.objectStore(ENTRIES));
-  });
 }

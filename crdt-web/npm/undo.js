@@ -1,7 +1,7 @@
 // Undo and redo of the changes that were made in this page.
 
 import { Handle } from "./handle.js";
-import { call } from "./mirror.js";
+import { call } from "./listeners.js";
 import { known } from "./values.js";
 import { History } from "./wasm/crdt_web.js";
 

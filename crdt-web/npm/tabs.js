@@ -1,0 +1,71 @@
+// Locks and messages between the tabs that have one document.
+
+import { DATABASE } from "./database.js";
+
+/** The milliseconds in which other tabs must close a document for `forget`, and between two requests to do so. */
+const [PATIENCE, REPEAT] = [5_000, 200];
+
+/** @typedef {{ changed?: string, discard?: boolean, forget?: boolean }} TabMessage `changed` names an area */
+
+/**
+ * Takes a lock until the returned function is called. Returns `undefined` if `ifAvailable` is set and another tab has it.
+ * @param {string} name
+ * @param {LockOptions} options
+ * @returns {Promise<(() => void) | undefined>}
+ */
+function lock(name, options) {
+  return new Promise((resolve, reject) => {
+    const hold = (/** @type {Lock | null} */ lock) => lock && new Promise((release) => resolve(() => release(undefined)));
+    navigator.locks.request(`${DATABASE}/${name}`, options, hold).then(() => resolve(undefined), reject);
+  });
+}
+
+/**
+ * Takes the lock of an area, unless an open tab has it.
+ * @param {string} name
+ * @param {string} area
+ */
+export const lockArea = (name, area) => lock(`${name}/${area}`, { ifAvailable: true });
+
+/**
+ * Joins the tabs of a document. It waits while one of them deletes the local copies.
+ * @param {string} name
+ * @param {(message: TabMessage) => void} receive
+ */
+export async function joinTabs(name, receive) {
+  const release = await lock(`${name}#tabs`, { mode: "shared" });
+  const channel = new BroadcastChannel(`${DATABASE}/${name}`);
+  channel.onmessage = ({ data }) => receive(data);
+  let isOpen = true;
+  return {
+    post: (/** @type {TabMessage} */ message) => isOpen && channel.postMessage(message),
+    leave() {
+      isOpen = false;
+      channel.close();
+      release?.();
+    },
+  };
+}
+
+/**
+ * Lets all tabs close a document. None opens it until the returned function is called.
+ * @param {string} name
+ */
+export async function closeTabs(name) {
+  const channel = new BroadcastChannel(`${DATABASE}/${name}`);
+  const ask = () => channel.postMessage({ forget: true });
+  // A tab that is opening the document can miss the first request.
+  const timer = setInterval(ask, REPEAT);
+  const signal = AbortSignal.timeout(PATIENCE);
+  try {
+    ask();
+    return await lock(`${name}#tabs`, { signal });
+  } catch (error) {
+    throw signal.aborted ? stillOpen() : error;
+  } finally {
+    clearInterval(timer);
+    channel.close();
+  }
+}
+
+export const stillOpen = () => new Error("another tab keeps the document open; close that tab, and call `forget` again");

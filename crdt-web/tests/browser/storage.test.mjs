@@ -1,0 +1,182 @@
+// The local store and the tabs of one browser.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { chromium } from "playwright-core";
+import { startHost, until } from "../host.mjs";
+
+const host = await startHost({ after }, { users: { ann: "*=write", bob: "*=read" } });
+const { ann, bob } = host.tokens;
+const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  args: ["--disable-gpu", "--no-first-run", "--disable-background-networking"],
+});
+after(() => browser.close());
+
+async function visitor(t) {
+  const context = await browser.newContext();
+  t.after(() => context.close());
+  return context;
+}
+
+/** Loads the page, and opens a document as `doc`. With `isOffline`, the token never arrives. */
+async function load(page, name, { token = ann, isOffline = false } = {}) {
+  await page.goto(host.http);
+  await page.waitForFunction(() => globalThis.crdt);
+  const open = async ([name, secret, isOffline]) => {
+    const token = isOffline ? () => Promise.reject(new Error("offline")) : secret;
+    globalThis.doc = await globalThis.crdt.open(globalThis.url(name), { token });
+  };
+  await page.evaluate(open, [name, token, isOffline]);
+  return page;
+}
+
+/** Opens a new tab with a stored copy. */
+async function tab(context, name, options) {
+  const page = await load(await context.newPage(), name, options);
+  await page.evaluate("doc.saved()");
+  return page;
+}
+
+/** Returns the number of entries in the database, and their bytes. */
+const size = (page) =>
+  page.evaluate(async () => {
+    const result = (request) => new Promise((resolve) => (request.onsuccess = () => resolve(request.result)));
+    const database = await result(indexedDB.open("crdt-web"));
+    const all = await result(database.transaction("entries").objectStore("entries").getAll());
+    database.close();
+    return [all.length, all.reduce((sum, value) => sum + value.length, 0)];
+  });
+
+/** Lets the next `window.failures` writing transactions fail, as with a full disk. */
+const failWrites = (page, failures) =>
+  page.evaluate((failures) => {
+    const { commit } = IDBTransaction.prototype;
+    window.failures = failures;
+    IDBTransaction.prototype.commit = function () {
+      return this.mode === "readwrite" && window.failures-- > 0 ? this.abort() : commit.call(this);
+    };
+  }, failures);
+
+test("offline edits survive if the page is left at once", async (t) => {
+  const page = await tab(await visitor(t), "left");
+  for (const [round, edits] of [1, 3, 15, 200].entries()) {
+    await load(page, "left", { isOffline: true });
+    const left = page.waitForURL(/\?left/);
+    await page.evaluate(`(async () => {
+      for (let edit = 0; edit < ${edits}; edit += 1) await doc.add("/${round}", 1);
+      location.href = "/?left";
+    })()`);
+    await left;
+  }
+  await load(page, "left", { isOffline: true });
+  assert.deepEqual(await page.evaluate("doc.value"), { 0: 1, 1: 3, 2: 15, 3: 200 });
+});
+
+test("an edit of a subscriber is stored before close returns", async (t) => {
+  const page = await load(await tab(await visitor(t), "subscriber"), "subscriber", { isOffline: true });
+  await page.evaluate(`new Promise((resolve) => {
+    doc.set("/first", 1);
+    const stop = doc.subscribe(() => doc.status.stored && (stop(), doc.set("/second", 2), resolve(doc.close())));
+  })`);
+  await load(page, "subscriber", { isOffline: true });
+  assert.deepEqual(await page.evaluate("doc.value"), { first: 1, second: 2 });
+});
+
+test("a failed write is reported and repeated, and a cleared database gets the whole document", async (t) => {
+  const page = await tab(await visitor(t), "full");
+  await failWrites(page, 1e9);
+  await assert.rejects(page.evaluate(`doc.set("/a", 1), doc.saved()`), /cancelled a transaction/);
+  assert.deepEqual(await page.evaluate("[doc.status.stored, Boolean(doc.status.error)]"), [false, true]);
+  await page.evaluate("failures = 0");
+  await page.waitForFunction("doc.status.stored && !doc.status.error");
+
+  const browserTools = await page.context().newCDPSession(page);
+  await browserTools.send("Storage.clearDataForOrigin", { origin: host.http, storageTypes: "indexeddb" });
+  await page.evaluate(`doc.set("/b", 2)`);
+  await until(async () => (await page.evaluate("indexedDB.databases()")).length > 0 && page.evaluate("doc.status.stored"));
+  await load(page, "full", { isOffline: true });
+  assert.deepEqual(await page.evaluate("doc.value"), { a: 1, b: 2 });
+});
+
+test("a write that follows a failed one does not damage the copy", async (t) => {
+  const page = await tab(await visitor(t), "gap");
+  await page.evaluate(`doc.set("/a", 1), doc.saved().then(() => (doc.set("/a", 2), doc.saved()))`);
+  await load(page, "gap", { isOffline: true });
+  await failWrites(page, 1);
+  await page.evaluate(`(async () => { await doc.set("/b", 1); await doc.set("/c", 1); failures = 1e9; await doc.close(); })()`);
+  await load(page, "gap", { isOffline: true });
+  assert.deepEqual(await page.evaluate("doc.value"), { a: 2 });
+});
+
+test("a page without a store works", async (t) => {
+  const blocked = `IDBFactory.prototype.open = () => { throw new DOMException("denied", "SecurityError"); }`;
+  for (const script of [blocked, "delete Navigator.prototype.locks"]) {
+    const page = await (await visitor(t)).newPage();
+    await page.addInitScript(script);
+    await load(page, "blocked");
+    await page.evaluate(`doc.add("/visits", 1), doc.saved()`);
+    assert.deepEqual(await page.evaluate("[doc.status.stored, doc.status.error]"), [false, null]);
+    await page.evaluate(`doc.close().then(() => crdt.forget(url("blocked")))`);
+  }
+  assert.deepEqual(await host.read("blocked", ann), { visits: 2 });
+});
+
+test("offline tabs see each other, and forget closes all of them", async (t) => {
+  const context = await visitor(t);
+  const tabs = [await load(await tab(context, "tabs"), "tabs", { isOffline: true })];
+  tabs.push(await tab(context, "tabs", { isOffline: true }), await tab(context, "tabs", { isOffline: true }));
+  await Promise.all(tabs.map((page, index) => page.evaluate(`doc.add("/sum", ${10 ** index})`)));
+  await Promise.all(tabs.map((page) => page.waitForFunction(`doc.get("/sum") === 111`, null, { polling: 20 })));
+
+  await tabs[0].evaluate(`crdt.forget(url("tabs"))`);
+  for (const page of tabs) {
+    assert.equal(await page.evaluate("doc.status.state"), "closed");
+  }
+  assert.deepEqual(await size(tabs[0]), [0, 0]);
+});
+
+test("forget fails while a tab of version 0.1.1 has the document", async (t) => {
+  const page = await tab(await visitor(t), "kept");
+  await page.evaluate(async () => {
+    const { held } = await navigator.locks.query();
+    await globalThis.doc.close();
+    const { name } = held.find(({ mode }) => mode === "exclusive");
+    await new Promise((resolve) => navigator.locks.request(name, () => new Promise(() => resolve())));
+  });
+  await assert.rejects(page.evaluate(`crdt.forget(url("kept"))`), /another tab keeps the document open/);
+});
+
+test("the edits of a reader are reported, and discard drops them in all tabs", async (t) => {
+  await host.ask("PUT", "read", { title: "true" }, ann);
+  const context = await visitor(t);
+  const page = await load(await tab(context, "read", { token: bob }), "read", { isOffline: true });
+  await page.evaluate(`doc.set("/title", "mine"), doc.saved()`);
+  await load(page, "read", { token: bob });
+  const other = await tab(context, "read", { token: bob });
+  await assert.rejects(page.evaluate(`doc.saved({ on: "server" })`), /may only read/);
+  assert.equal(await page.evaluate("doc.status.error.code"), 4403);
+
+  await page.evaluate("doc.discard()");
+  assert.deepEqual(await page.evaluate("[doc.value, doc.status.error]"), [{ title: "true" }, null]);
+  await other.waitForFunction(`doc.get("/title") === "true" && doc.status.stored`);
+  await host.ask("PATCH", "read", { news: 1 }, ann);
+  await until(() => page.evaluate(`doc.get("/news") && doc.status.stored`));
+  await load(page, "read", { isOffline: true });
+  assert.deepEqual(await page.evaluate("doc.value"), { news: 1, title: "true" });
+});
+
+test("50,000 keys leave about one state in the database", async (t) => {
+  const page = await tab(await visitor(t), "typed");
+  await page.evaluate(`(async () => {
+    for (let at = 0; at < 50000; at += 1) {
+      doc.splice("/t", at, 0, "abcdefg "[at % 8]);
+      if (at % 500 === 0) await doc.saved();
+    }
+    await doc.close();
+  })()`);
+  const [, bytes] = await size(page);
+  assert.ok(bytes < 250_000, `${bytes} bytes`);
+  await load(page, "typed", { isOffline: true });
+  assert.ok((await page.evaluate(`doc.get("/t")`)) === "abcdefg ".repeat(6250));
+});
