@@ -21,6 +21,16 @@ export class Part {
    * @type {any}
    */
   #view;
+  /**
+   * The values of the items of a list, and the items that have changed since.
+   * @type {{ values: unknown[], changed: Set<Part> } | undefined}
+   */
+  #known;
+  /**
+   * A text as its parts before and after the last edit.
+   * @type {[string, string] | undefined}
+   */
+  #halves;
   /** @type {import("./handle.js").Handle | undefined} */
   handle;
   /** @type {import("./handle.js").Handle[] | undefined} */
@@ -49,7 +59,7 @@ export class Part {
   /** @returns {any} */
   get value() {
     if (this.kind === "list") {
-      return (this.#view ??= this.items.map((item) => item.#view ?? item.value));
+      return (this.#view ??= this.#itemValues().slice());
     }
     if (this.kind === "map" && !this.#view) {
       this.#view = {};
@@ -60,6 +70,33 @@ export class Part {
       this.#view ??= JSON.parse(JSON.stringify(this.data));
     }
     return this.#view ?? this.data;
+  }
+
+  #itemValues() {
+    const { values, changed } = this.#known ?? {};
+    if (values && changed && changed.size <= 16) {
+      changed.forEach((item) => (values[this.items.indexOf(item)] = item.value));
+      changed.clear();
+      return values;
+    }
+    this.#known = { values: this.items.map((item) => item.value), changed: new Set() };
+    return this.#known.values;
+  }
+
+  /**
+   * Edits a text. An edit behind the last one copies nothing, because JavaScript joins strings only when they are read.
+   * @type {(index: number, removed: number, inserted: string) => void}
+   */
+  splice(index, removed, inserted) {
+    const [head, tail] = this.#halves && this.#halves[0].length <= index ? this.#halves : ["", this.data];
+    const kept = index - head.length;
+    this.#halves = [head + tail.slice(0, kept) + inserted, tail.slice(kept + removed)];
+    this.data = this.#halves[0] + this.#halves[1];
+  }
+
+  /** Notes that items have come, gone or moved. */
+  reordered() {
+    this.handles = this.#known = undefined;
   }
 
   /**
@@ -80,13 +117,17 @@ export class Part {
   become(other) {
     ({ kind: this.kind, data: this.data, children: this.children, items: this.items } = other);
     this.children.forEach((child) => (child.parent = this));
-    this.handles = undefined;
+    this.#halves = undefined;
+    this.reordered();
     this.outdate();
   }
 
   outdate() {
     for (let part = /** @type {Part | undefined} */ (this); part; part = part.parent) {
       part.#view = undefined;
+      if (part.parent) {
+        part.parent.#known?.changed.add(part);
+      }
     }
   }
 

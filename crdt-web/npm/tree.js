@@ -126,18 +126,15 @@ export class Round {
    * @type {(part: Part, node: any[], at: string) => boolean}
    */
   #updateText(part, node, at) {
-    let [result, taken] = ["", 0];
+    let length = part.data.length;
     for (let next = 2; next < node.length; next += 3) {
-      const kept = node[next] - result.length;
-      result += part.data.slice(taken, taken + kept) + node[next + 2];
-      taken += kept + node[next + 1];
+      length += node[next + 2].length - node[next + 1];
     }
-    result += part.data.slice(taken);
-    if (result.length !== node[1]) {
+    if (length !== node[1]) {
       return false;
     }
-    part.data = result;
     for (let next = 2; next < node.length; next += 3) {
+      part.splice(node[next], node[next + 1], node[next + 2]);
       this.#splice(at, node[next], node[next + 1], node[next + 2]);
     }
     return true;
@@ -206,7 +203,7 @@ export class Round {
       }
     }
     if (this.patches.length > from) {
-      part.handles = undefined;
+      part.reordered();
     }
     old.forEach(({ index, node: item }) => this.update(part.items[index], item, `${at}/${index}`));
     return true;
