@@ -97,7 +97,8 @@ impl<T: Wire> Client<T> {
         let mut other = Engine::<T>::recover(self.engine.config().clone(), seed, now, &stored)?;
         let link = self.new_link();
         self.engine.connected(link, "store", now);
-        other.connected(link, "document", now);
+        // As a reader, this replica sends nothing to the other one, which is dropped afterwards.
+        other.connected_guest(link, "document", false, now);
         let merged = exchange(&mut self.engine, &mut other, link, &mut now);
         self.engine.disconnected(link, now);
         (self.ahead, self.now) = (self.ahead + now.mono.saturating_sub(self.now), now.mono);
