@@ -297,7 +297,8 @@ async fn a_peer_that_drops_its_connection_is_not_said_to_have_stopped() {
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let mallory = Member::dial(&ca.issue("mallory").unwrap(), a.local_addr()).await;
     until("linked", || a.status().unwrap().links.len() == 1).await;
-    drop(mallory);
+    // The last drop does this. But the drop before it ends the stream, and that packet can leave first.
+    mallory.connection.close(0_u8.into(), b"");
     until("it is gone", || a.status().unwrap().links.is_empty()).await;
     let error = known(&a, "mallory").unwrap().last_error;
     assert!(matches!(error, Some(LinkError::Lost { .. })), "{error:?}");
