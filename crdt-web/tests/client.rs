@@ -263,3 +263,21 @@ fn a_damaged_store_is_refused() {
     let opened = Client::<Set>::open("other", [9; 32], world.now, tab.store.entries());
     assert!(opened.unwrap_err().to_string().contains("another cluster"));
 }
+
+#[test]
+fn an_imported_copy_reaches_the_server_and_counts_once() {
+    let mut world = World::new();
+    let (mut tab, mut apart) = (world.open(Store::default()), world.open(Store::default()));
+    tab.add(world.now, "removed");
+    apart.client.import(world.now, tab.client.doc().to_delta()).unwrap();
+    apart.client.update(world.now, |set| set.remove("removed")).unwrap();
+    apart.add(world.now, "added");
+    world.connect(&mut tab, true);
+    world.run(&mut [&mut tab]);
+
+    tab.client.import(world.now, apart.client.doc().to_delta()).unwrap();
+    world.run(&mut [&mut tab]);
+    assert_eq!(world.server.doc().iter().collect::<Vec<_>>(), ["added"]);
+    tab.client.import(world.now, apart.client.doc().to_delta()).unwrap();
+    assert_eq!((tab.client.unsent(), tab.client.is_stored()), (Some(0), true));
+}

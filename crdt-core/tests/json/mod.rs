@@ -3,6 +3,7 @@
 
 mod editing;
 mod items;
+mod journal;
 mod kinds;
 mod merging;
 mod numbers;
