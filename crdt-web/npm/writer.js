@@ -24,8 +24,11 @@ class Transaction {
 }
 
 export class Writer {
+  /** @type {(edit: (core: Core) => void) => void} */
   #edit;
+  /** @type {{ core: Core }} */
   #replica;
+  /** @type {import("./mirror.js").Mirror} */
   #mirror;
   /** @type {Transaction | undefined} */
   #transaction;
