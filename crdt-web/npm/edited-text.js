@@ -1,7 +1,7 @@
 // A text of a document as an editor shows it. Text fields and CodeMirror share this part.
 
 import { applied, difference, rebased } from "./edits.js";
-import { call } from "./mirror.js";
+import { call } from "./listeners.js";
 
 /** @import { Document, Handle, UndoManager } from "./index.js" */
 /** @import { Edit } from "./edits.js" */
