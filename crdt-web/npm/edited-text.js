@@ -26,6 +26,11 @@ export class EditedText {
   #stored;
   /** Whether `shown` has an own edit whose change event has not arrived. */
   #isAhead = false;
+  /**
+   * The version of the document at which it agrees with `shown`, after an own edit.
+   * @type {number | undefined}
+   */
+  #expected;
   #lineBreak;
   #options;
   #listener;
@@ -46,7 +51,7 @@ export class EditedText {
     this.#listener = listener;
     this.#stored = stringOf(handle.value);
     this.shown = this.#normalized(this.#stored);
-    this.#stopObserving = handle.observe(({ patches }) => this.#receive(patches));
+    this.#stopObserving = handle.observe((change) => this.#receive(change));
   }
 
   /**
@@ -55,12 +60,21 @@ export class EditedText {
    * @param {"typing" | "step" | "continuation"} kind A step is undone alone, and a continuation with the edit before it.
    */
   write(edits, kind) {
+    const { document } = this.handle;
     let stored = stringOf(this.handle.value);
     // Inside a change or a listener, the document can be ahead of the last event.
     const missed = stored === this.#stored ? undefined : difference(this.shown, this.#normalized(stored));
     const backwards = edits.flatMap((edit) => (missed ? rebased(edit, [missed]) : edit)).reverse();
     this.shown = edits.reduceRight(applied, this.shown);
     this.#isAhead = true;
+    this.#expected = missed || edits.some(({ insert }) => insert.includes("\r")) ? undefined : document.version + 1;
+    const splice = () => {
+      for (const shownEdit of backwards) {
+        const edit = storedEdit(stored, shownEdit);
+        this.handle.splice("", edit.from, edit.to - edit.from, edit.insert);
+        stored = applied(stored, edit);
+      }
+    };
     try {
       const history = this.#undoManager();
       if (kind === "step") {
@@ -68,13 +82,7 @@ export class EditedText {
       } else if (kind === "continuation") {
         history?.continueStep();
       }
-      this.handle.document.change(() => {
-        for (const shownEdit of backwards) {
-          const edit = storedEdit(stored, shownEdit);
-          this.handle.splice("", edit.from, edit.to - edit.from, edit.insert);
-          stored = applied(stored, edit);
-        }
-      });
+      document.change(splice, { origin: this });
       if (kind === "step") {
         history?.endStep();
       }
@@ -127,10 +135,17 @@ export class EditedText {
 
   /**
    * The patches give the exact places. The value decides, because a listener before this one can have edited it again.
-   * @param {readonly import("./index.js").Patch[]} patches
+   * @param {import("./index.js").Change} change
    */
-  #receive(patches) {
+  #receive({ patches, origin }) {
     const stored = stringOf(this.handle.value);
+    if (origin === this && this.#expected === this.handle.document.version) {
+      // A comparison would copy the text. Without a CR LF, both can even be one string.
+      this.shown = stored.length === this.shown.length ? this.#normalized(stored) : this.shown;
+      this.#stored = stored;
+      this.#isAhead = false;
+      return;
+    }
     /** @type {Edit[]} */
     const edits = [];
     if (!this.#isAhead && stored !== this.#stored) {
@@ -228,7 +243,8 @@ const stringOf = (value) => (typeof value === "string" ? value : "");
  * @returns {Edit}
  */
 function storedEdit(stored, edit) {
-  const [from, to] = [storedIndex(stored, edit.from), storedIndex(stored, edit.to)];
+  const from = storedIndex(stored, edit.from);
+  const to = from + storedIndex(stored.slice(from, from + 2 * (edit.to - edit.from)), edit.to - edit.from);
   // A CR and a following LF would become one line break, and the editor shows two.
   const joins = stored[from - 1] === "\r" && (edit.insert[0] ?? stored[to]) === "\n";
   return { from, to, insert: joins ? `\n${edit.insert}` : edit.insert };

@@ -13,7 +13,8 @@ export function bindText(place, path, field, options = {}) {
   if (typeof field?.value !== "string") {
     throw new TypeError(`bindText needs a <textarea> or an <input>, but got ${field}`);
   }
-  const binding = new FieldBinding(/** @type {Place} */ (place).at(/** @type {string} */ (path)), field, known(options, ["undo", "onError"]));
+  const handle = /** @type {Place} */ (place).at(/** @type {string} */ (path));
+  const binding = new FieldBinding(handle, field, known(options, ["undo", "onError"]));
   return () => binding.close();
 }
 
@@ -134,7 +135,7 @@ class FieldBinding {
   #write(kind) {
     const { value, selectionEnd } = this.#field;
     const caret = selectionEnd ?? value.length;
-    const edit = replacement(this.#base, value, caret, this.#selected) ?? difference(this.#base, value, caret);
+    const edit = editAtSelection(this.#base, value, caret, this.#selected) ?? difference(this.#base, value, caret);
     if (!edit) {
       this.#show();
       return;
@@ -197,20 +198,21 @@ class FieldBinding {
 }
 
 /**
- * Returns the edit that replaced the selection, if that explains the new value. A comparison would keep the equal
- * characters of both, and a concurrent removal of the old word would then take them from the new one.
+ * Returns the edit at the selection, if that explains the new value. A comparison would keep the equal characters of a
+ * replaced word, and a concurrent removal of the old word would then take them from the new one.
  * @param {string} before
  * @param {string} after
  * @param {number} caret
- * @param {[number, number]} [selected]
+ * @param {[number, number] | undefined} selected
  * @returns {Edit | undefined}
  */
-function replacement(before, after, caret, [from, to] = [0, 0]) {
-  const fits = from < to && from <= caret && before !== after;
-  if (fits && before.slice(to) === after.slice(caret) && before.slice(0, from) === after.slice(0, from)) {
-    return { from, to, insert: after.slice(from, caret) };
+function editAtSelection(before, after, caret, selected) {
+  if (!selected || before === after) {
+    return undefined;
   }
-  return undefined;
+  const [from, to] = [Math.min(selected[0], caret), selected[1]];
+  const fits = before.slice(to) === after.slice(caret) && before.slice(0, from) === after.slice(0, from);
+  return fits ? { from, to, insert: after.slice(from, caret) } : undefined;
 }
 
 /**
