@@ -1,0 +1,173 @@
+"use client";
+// React hooks for documents.
+
+// The name of the package selects the entry for Node.js or for browsers.
+import { bindText, open } from "crdt-web";
+import { useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
+import { raise } from "./edited-text.js";
+
+/** @import { Place, UndoManager } from "./index.js" */
+/** @import * as Types from "./react.js" */
+
+/** @type {never[]} */
+const NONE = [];
+const OPENING = { document: undefined, error: undefined };
+const ignore = () => {};
+
+/** @type {typeof Types.useDocument} */
+export function useDocument(address, options = {}) {
+  const { token } = options;
+  const key = address === undefined ? undefined : JSON.stringify([address, typeof token === "function" || token]);
+  const latest = useLatest({ address, options });
+  const [opened, setOpened] = useState(/** @type {{ key: string, result: Types.Opened<any> } | undefined} */ (undefined));
+
+  useEffect(() => {
+    const { address, options } = latest.current;
+    if (address === undefined || key === undefined) {
+      return undefined;
+    }
+    const ending = new AbortController();
+    /** @param {Types.Opened<any>} result */
+    const settle = (result) => ending.signal.aborted || setOpened({ key, result });
+    // StrictMode ends the first effect at once, so that one opens nothing.
+    const opening = Promise.resolve().then(() => {
+      ending.signal.throwIfAborted();
+      return open(address, {
+        ...options,
+        signal: options.signal ? AbortSignal.any([options.signal, ending.signal]) : ending.signal,
+        onStatus: (status) => ending.signal.aborted || latest.current.options.onStatus?.(status),
+        ...(typeof options.token === "function" && { token: newestToken(options.token, latest, ending.signal) }),
+      });
+    });
+    opening.then(
+      (document) => settle({ document, error: undefined }),
+      (error) => settle({ document: undefined, error }),
+    );
+    return () => {
+      ending.abort();
+      setOpened(undefined);
+      opening.then((document) => document.close(), ignore);
+    };
+  }, [key]);
+
+  return opened && opened.key === key ? opened.result : OPENING;
+}
+
+/**
+ * Returns a function that calls the token function of the last render. A document that closes keeps its own function.
+ * @param {() => string | Promise<string>} first
+ * @param {{ current: { options: { token?: unknown } } }} latest
+ * @param {AbortSignal} ended
+ */
+const newestToken = (first, latest, ended) => () => {
+  const { token } = latest.current.options;
+  return typeof token === "function" && !ended.aborted ? token() : first();
+};
+
+/** @type {typeof Types.useValue} */
+export function useValue(place, /** @type {string} */ path = "") {
+  return useRead(place, (place) => place?.at(path).value);
+}
+
+/** @type {typeof Types.useItems} */
+export function useItems(place, /** @type {string} */ path = "") {
+  return useRead(place, (place) => place?.items(path) ?? NONE);
+}
+
+/** @type {typeof Types.useStatus} */
+export function useStatus(document) {
+  return useStore(document, () => document?.status);
+}
+
+/** @type {typeof Types.usePresence} */
+export function usePresence(document, fields) {
+  const json = JSON.stringify(fields);
+  useEffect(() => {
+    if (!document || json === undefined) {
+      return undefined;
+    }
+    const { presence } = document;
+    const own = JSON.parse(json);
+    presence.update(own);
+    return () => {
+      const rest = Object.entries(presence.value ?? {}).filter(([name]) => !Object.hasOwn(own, name));
+      presence.set(rest.length > 0 ? Object.fromEntries(rest) : undefined);
+    };
+  }, [document, json]);
+  return useStore(document?.presence, () => document?.presence.others ?? NONE);
+}
+
+/** @type {typeof Types.useUndo} */
+export function useUndo(document, options = {}) {
+  const key = JSON.stringify({ ...options, paths: options.paths?.map((path) => (typeof path === "string" ? path : [path.id])) });
+  const latest = useLatest(options);
+  const [made, setMade] = useState(/** @type {{ document: unknown, manager: UndoManager } | undefined} */ (undefined));
+  useEffect(() => {
+    if (!document) {
+      return undefined;
+    }
+    const manager = document.undoManager(latest.current);
+    setMade({ document, manager });
+    return () => manager.close();
+  }, [document, key]);
+
+  const manager = made && made.document === document ? made.manager : undefined;
+  const canUndo = useStore(manager, () => manager?.canUndo ?? false);
+  const canRedo = useStore(manager, () => manager?.canRedo ?? false);
+  const undo = useCallback(() => manager?.undo() ?? false, [manager]);
+  const redo = useCallback(() => manager?.redo() ?? false, [manager]);
+  return useMemo(() => ({ undo, redo, canUndo, canRedo, manager }), [undo, redo, canUndo, canRedo, manager]);
+}
+
+/** @type {typeof Types.useText} */
+export function useText(/** @type {Place | undefined} */ place, /** @type {string} */ path = "", options = {}) {
+  const latest = useLatest(options);
+  const stop = useRef(ignore);
+  // A new binding would end a composition, so only another place makes one. Two handles can name the same place.
+  const handle = place?.at(path);
+  return useCallback(
+    (field) => {
+      stop.current();
+      /** @param {Error} error */
+      const onError = (error) => (latest.current.onError ?? raise)(error);
+      stop.current = field && handle ? bindText(handle, "", field, { ...options, onError }) : ignore;
+    },
+    [handle?.document, handle?.id, options.undo],
+  );
+}
+
+/**
+ * Reads from a place after each of its changes. `observe` is synchronous, which a controlled input needs for its caret.
+ * @template T
+ * @param {unknown} typed A document, a handle or `undefined`.
+ * @param {(place: Place | undefined) => T} readFrom
+ */
+function useRead(typed, readFrom) {
+  const place = /** @type {Place | undefined} */ (typed);
+  const read = () => readFrom(place);
+  const subscribe = useCallback((/** @type {() => void} */ listener) => place?.observe(listener) ?? ignore, [place]);
+  return useSyncExternalStore(subscribe, read, read);
+}
+
+/**
+ * @template T
+ * @param {{ subscribe(listener: () => void): () => void } | undefined} store
+ * @param {() => T} read
+ */
+function useStore(store, read) {
+  const subscribe = useCallback((/** @type {() => void} */ listener) => store?.subscribe(listener) ?? ignore, [store]);
+  return useSyncExternalStore(subscribe, read, read);
+}
+
+/**
+ * Returns a ref with the value of the last committed render.
+ * @template T
+ * @param {T} value
+ */
+function useLatest(value) {
+  const latest = useRef(value);
+  useEffect(() => {
+    latest.current = value;
+  });
+  return latest;
+}
