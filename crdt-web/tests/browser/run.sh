@@ -75,10 +75,10 @@ if [[ -z "${PROGRAMS:-}" ]]; then
     cargo build --locked --quiet -p crdt-examples-servers -p crdt-host --bin gossip-demo-web --bin crdt-host
     PROGRAMS="$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')/debug"
 fi
-"$PROGRAMS/gossip-demo-web" --listen 127.0.0.1:0 >"$scratch/demo" &
+"$PROGRAMS/gossip-demo-web" --listen 127.0.0.1:0 --package "$work/node_modules/crdt-web" >"$scratch/demo" &
 demo=$!
 for _ in {1..100}; do
-    page="$(grep -o 'http://[^ ]*' "$scratch/demo")" && break
+    page="$(grep -so 'http://[^ ]*' "$scratch/demo")" && break
     kill -0 "$demo" 2>/dev/null || break
     sleep 0.1
 done
