@@ -18,12 +18,18 @@ const histories = new WeakMap();
  * two. The line breaks of the document stay as they are.
  */
 export class EditedText {
-  /** The content that the editor should have. It is empty if the place has no string. */
-  shown;
   /** @type {Handle} */
   handle;
   /** The text in the document, as of the last change event. */
-  #stored;
+  #stored = "";
+  #shown = "";
+  /**
+   * The successive own edits that `#shown` still lacks. Applying one copies the text, and a key rarely needs that.
+   * @type {Edit[]}
+   */
+  #written = [];
+  /** Whether the editor shows the stored text as it is. */
+  #isVerbatim = true;
   /** Whether `shown` has an own edit whose change event has not arrived. */
   #isAhead = false;
   /**
@@ -49,9 +55,14 @@ export class EditedText {
     this.#options = options;
     this.#lineBreak = lineBreak;
     this.#listener = listener;
-    this.#stored = stringOf(handle.value);
-    this.shown = this.#normalized(this.#stored);
+    this.#read();
     this.#stopObserving = handle.observe((change) => this.#receive(change));
+  }
+
+  /** The content that the editor should have. It is empty if the place has no string. */
+  get shown() {
+    this.#shown = this.#written.splice(0).reduce(applied, this.#shown);
+    return this.#shown;
   }
 
   /**
@@ -63,16 +74,18 @@ export class EditedText {
     const { document } = this.handle;
     let stored = stringOf(this.handle.value);
     // Inside a change or a listener, the document can be ahead of the last event.
-    const missed = stored === this.#stored ? undefined : difference(this.shown, this.#normalized(stored));
+    const isCurrent = stored === this.#stored && !this.#isAhead;
+    const missed = isCurrent ? undefined : difference(this.shown, this.#normalized(stored));
     const backwards = edits.flatMap((edit) => (missed ? rebased(edit, [missed]) : edit)).reverse();
-    this.shown = edits.reduceRight(applied, this.shown);
+    const isVerbatim = isCurrent && this.#isVerbatim;
+    this.#written = this.#written.concat([...edits].reverse());
     this.#isAhead = true;
-    this.#expected = missed || edits.some(({ insert }) => insert.includes("\r")) ? undefined : document.version + 1;
+    this.#expected = isCurrent && edits.every(({ insert }) => !insert.includes("\r")) ? document.version + 1 : undefined;
     const splice = () => {
       for (const shownEdit of backwards) {
-        const edit = storedEdit(stored, shownEdit);
+        const edit = isVerbatim ? shownEdit : storedEdit(stored, shownEdit);
         this.handle.splice("", edit.from, edit.to - edit.from, edit.insert);
-        stored = applied(stored, edit);
+        stored = isVerbatim ? stored : applied(stored, edit);
       }
     };
     try {
@@ -111,7 +124,7 @@ export class EditedText {
    * @param {"before" | "after"} side
    */
   anchor(index, side) {
-    return this.handle.anchor("", storedIndex(this.#stored, index), side);
+    return this.handle.anchor("", this.#isVerbatim ? index : storedIndex(this.#stored, index), side);
   }
 
   /**
@@ -120,7 +133,10 @@ export class EditedText {
    */
   resolve(anchor) {
     const place = typeof anchor === "string" ? this.handle.document.resolve(anchor) : undefined;
-    return place && place.path === this.handle.path ? shownIndex(this.#stored, place.index) : undefined;
+    if (!place || place.path !== this.handle.path) {
+      return undefined;
+    }
+    return this.#isVerbatim ? place.index : shownIndex(this.#stored, place.index);
   }
 
   close() {
@@ -140,8 +156,8 @@ export class EditedText {
   #receive({ patches, origin }) {
     const stored = stringOf(this.handle.value);
     if (origin === this && this.#expected === this.handle.document.version) {
-      // A comparison would copy the text. Without a CR LF, both can even be one string.
-      this.shown = stored.length === this.shown.length ? this.#normalized(stored) : this.shown;
+      this.#shown = this.#isVerbatim ? stored : this.shown;
+      this.#written = [];
       this.#stored = stored;
       this.#isAhead = false;
       return;
@@ -156,7 +172,7 @@ export class EditedText {
           this.#stored = applied(this.#stored, edit);
         }
       }
-      this.shown = this.#normalized(this.#stored);
+      this.#shown = this.#normalized(this.#stored);
     }
     this.#settle(edits);
   }
@@ -166,12 +182,17 @@ export class EditedText {
    * @param {Edit[]} edits The edits of `shown` that the listener has not got yet.
    */
   #settle(edits = []) {
-    this.#stored = stringOf(this.handle.value);
-    const shown = this.#normalized(this.#stored);
-    const rest = difference(this.shown, shown);
-    this.shown = shown;
-    this.#isAhead = false;
+    const before = this.shown;
+    this.#read();
+    const rest = difference(before, this.#shown);
     this.#listener(rest ? [...edits, rest] : edits);
+  }
+
+  #read() {
+    this.#stored = stringOf(this.handle.value);
+    this.#shown = this.#normalized(this.#stored);
+    this.#isVerbatim = this.#shown === this.#stored;
+    this.#isAhead = false;
   }
 
   /**

@@ -146,7 +146,13 @@ class FieldBinding {
     this.#isBusy = true;
     this.#text.write(edits, kind);
     this.#isBusy = false;
-    this.#show(end === undefined ? undefined : mapped(end, this.#unshown, "left"));
+    if (end === undefined && this.#unshown.length === 0) {
+      // The field has the text already, and a comparison would copy it.
+      this.#base = value;
+      this.#selected = undefined;
+    } else {
+      this.#show(end === undefined ? undefined : mapped(end, this.#unshown, "left"));
+    }
   }
 
   /**
