@@ -69,7 +69,7 @@ impl JsonReplica {
     /// If the change cannot be written. The step then stays.
     pub fn turn(&mut self, history: &mut History, is_undo: bool) -> Result<Option<Step>, JsError> {
         let mut made = None;
-        let write: &mut dyn FnMut(&mut Client<Json>, &dyn Fn(JsonEditor<'_>)) -> _ = &mut |client, edit| {
+        let write = |client: &mut Client<Json>, edit: &dyn Fn(JsonEditor<'_>)| {
             let step = client.update_as_step(crate::now(), true, &mut |doc| {
                 edit(doc);
                 true
