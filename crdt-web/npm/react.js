@@ -1,4 +1,3 @@
-"use client";
 // React hooks for documents.
 
 // The name of the package selects the entry for Node.js or for browsers.

@@ -37,6 +37,8 @@ class FieldBinding {
   #isComposing = false;
   /** Whether the running method shows all edits at its end. */
   #isBusy = false;
+  /** The number of `input` events so far. */
+  #inputs = 0;
   #hasUndo;
   #closing = new AbortController();
 
@@ -85,6 +87,7 @@ class FieldBinding {
 
   /** @param {InputEvent} event */
   #input(event) {
+    this.#inputs += 1;
     // Some ways to end a composition send no `compositionend`.
     if (this.#isComposing && event.isTrusted && !event.isComposing && !/Composition/.test(event.inputType)) {
       this.#isComposing = false;
@@ -185,21 +188,46 @@ class FieldBinding {
     if (this.#isComposing || this.#isBusy || this.#closing.signal.aborted) {
       return;
     }
-    const [field, { shown }] = [this.#field, this.#text];
-    if (field.value !== shown || this.#unshown.length > 0) {
-      const { selectionStart, selectionEnd, selectionDirection, scrollTop, scrollLeft } = field;
-      field.value = shown;
-      // Some types of `<input>` have no selection.
-      if (selectionStart !== null && selectionEnd !== null) {
-        const end = caret ?? mapped(selectionEnd, this.#unshown, "left");
-        const start = caret ?? Math.min(end, mapped(selectionStart, this.#unshown, "right"));
-        field.setSelectionRange(start, end, selectionDirection ?? undefined);
-      }
-      Object.assign(field, { scrollTop, scrollLeft });
+    const { shown } = this.#text;
+    if (this.#field.value !== shown || this.#unshown.length > 0) {
+      this.#replaceValue(shown, caret);
     }
-    this.#base = field.value;
+    this.#base = this.#field.value;
     this.#unshown = hidden(this.#base, shown);
     this.#selected = undefined;
+  }
+
+  /**
+   * @param {string} text
+   * @param {number} [caret]
+   */
+  #replaceValue(text, caret) {
+    const field = this.#field;
+    const { selectionStart, selectionEnd, selectionDirection, scrollTop, scrollLeft } = field;
+    // Some types of `<input>` have no selection.
+    if (selectionStart === null || selectionEnd === null) {
+      field.value = text;
+      return;
+    }
+    const edit = difference(field.value, text);
+    if (edit) {
+      field.setRangeText(edit.insert, edit.from, edit.to, "preserve");
+    }
+    const end = caret ?? mapped(selectionEnd, this.#unshown, "left");
+    const start = caret ?? Math.min(end, mapped(selectionStart, this.#unshown, "right"));
+    const hasTurned = start < end && field.selectionDirection !== selectionDirection;
+    const scrollBack = () => {
+      if (field.scrollTop !== scrollTop || field.scrollLeft !== scrollLeft) {
+        Object.assign(field, { scrollTop, scrollLeft });
+      }
+    };
+    if (field.selectionStart !== start || field.selectionEnd !== end || hasTurned) {
+      field.setSelectionRange(start, end, selectionDirection ?? undefined);
+      // Firefox scrolls to a new selection before the next frame. That is right only after an edit of the user.
+      const inputs = this.#inputs;
+      globalThis.requestAnimationFrame?.(() => caret === undefined && inputs === this.#inputs && scrollBack());
+    }
+    scrollBack();
   }
 }
 

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import puppeteer from "puppeteer-core";
 import { build, createServer } from "vite";
 import { freePort, startHost, until } from "../host.mjs";
-import { inputMethod, openPage, startChromium } from "./bundled.mjs";
+import { bundle, inputMethod, openPage, startChromium } from "./bundled.mjs";
 
 // The copy finds the packages of the tests.
 const root = join(import.meta.dirname, "board");
@@ -99,7 +99,7 @@ test("two users share a board through a composition, an offline phase and a relo
   }
 });
 
-test("Firefox shares a board with Chromium", async (t) => {
+test("Firefox shares a board with Chromium, and its fields keep their scroll position", async (t) => {
   await reset();
   const firefox = await puppeteer.launch({ browser: "firefox", executablePath: process.env.FIREFOX, timeout: 120_000 });
   t.after(() => firefox.close());
@@ -126,6 +126,21 @@ test("Firefox shares a board with Chromium", async (t) => {
   await ann.reload();
   await ann.waitForSelector(".cm-content");
   await until(async () => (await note(ann)) === "From Firefox");
+
+  // Unlike Chromium, Firefox scrolls to a selection that a script sets.
+  await ann.goto(await bundle(host, "editors"));
+  const places = await ann.evaluate(async () => {
+    const frames = () => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)));
+    await window.start("textarea", "line\n".repeat(200));
+    const { editor, remote } = window;
+    editor.select(7, 4);
+    await frames();
+    editor.element.scrollTop = 500;
+    remote("splice", "/note", 0, 0, "Bob");
+    await frames();
+    return [editor.element.scrollTop, editor.selection()];
+  });
+  assert.deepEqual(places, [500, [10, 7]]);
   assert.deepEqual(errors, []);
 });
 
