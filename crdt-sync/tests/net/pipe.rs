@@ -120,3 +120,28 @@ async fn pipes_end_with_their_node() {
     assert_eq!(tokio::time::timeout(LIMIT, wait).await.unwrap().unwrap(), PipeError::Stopped);
     assert_eq!(node.attach("late").map(|_| ()), Err(NodeError::Stopped));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_state_transfer_outlasts_its_timeout_while_the_transport_reports_progress() {
+    let node = cluster(&["a"]).await.remove(0);
+    for index in 0..10 {
+        add(&node, &index.to_string().repeat(10_000));
+    }
+    // A new guest must not see a removed value, so it gets the state.
+    node.update(|set| set.remove(&"0".repeat(10_000))).unwrap();
+    let (pipe, link, now) = (node.attach("ann").unwrap(), PeerId(0), Now::default());
+    let mut guest = Engine::<Set>::new(Config::new(node.cluster()), [1; 32], now).unwrap();
+    guest.connected(link, node.name(), now);
+    while !guest.covers(&node.token().unwrap()) {
+        while let Some(message) = guest.poll_message(link, 1_200, now) {
+            pipe.take(&message).await.unwrap();
+        }
+        for _ in 0..3 {
+            tokio::time::sleep(Duration::from_secs(4)).await;
+            pipe.note_progress();
+        }
+        guest.handle_message(link, &pipe.next().await.unwrap(), now).unwrap();
+        assert!(guest.status().counters.frames_in < 40, "the transfer has stopped");
+    }
+    assert_eq!((guest.doc().len(), guest.status().counters.walks_in), (9, 1));
+}

@@ -19,6 +19,7 @@ use std::collections::HashMap;
 use std::future::{pending, ready};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::ws::{Message, WebSocket, close_code};
@@ -32,7 +33,7 @@ use super::window::Window;
 use super::{FAREWELL, Further, Link, Opening, PING, Refusal, SILENCE, document, read_greeting};
 
 /// The largest part of a message of the protocol in one message of the socket.
-const PIECE: usize = 8 << 10;
+pub(super) const PIECE: usize = 8 << 10;
 /// The received bytes after which a side confirms them.
 const CONFIRM: usize = 8 << 10;
 /// The received bytes that the documents of a socket may hold, in incomplete or waiting messages.
@@ -40,6 +41,8 @@ const INBOX_BYTES: usize = 16 << 20;
 /// The messages that wait for one document.
 const INBOX_MESSAGES: usize = 16;
 const MAX_CHANNELS: usize = 16_384;
+/// The shortest time between two signals of progress.
+const PROGRESS: Duration = Duration::from_secs(2);
 
 /// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,9 +69,15 @@ pub(super) struct Received {
 pub(super) struct Outbox {
     channel: u64,
     messages: mpsc::Sender<Vec<u8>>,
+    progress: watch::Receiver<Duration>,
 }
 
 impl Outbox {
+    /// Returns the signal that the socket has moved pieces in either direction.
+    pub(super) fn progress(&self) -> watch::Receiver<Duration> {
+        self.progress.clone()
+    }
+
     pub(super) async fn data(&self, message: &[u8]) {
         let mut pieces = message.chunks(PIECE).peekable();
         while let Some(piece) = pieces.next() {
@@ -102,6 +111,8 @@ struct Channels {
     tasks: JoinSet<u64>,
     last: u64,
     room: Arc<Semaphore>,
+    /// The age of the socket at its last signal of progress.
+    progress: watch::Sender<Duration>,
     messages: mpsc::Sender<Vec<u8>>,
 }
 
@@ -120,8 +131,15 @@ pub(super) async fn exchange(
 
     let (messages, outgoing) = mpsc::channel(1);
     let room = Arc::new(Semaphore::new(INBOX_BYTES));
-    let mut channels =
-        Channels { further, inboxes: HashMap::new(), tasks: JoinSet::new(), last: 0, room, messages };
+    let mut channels = Channels {
+        further,
+        inboxes: HashMap::new(),
+        tasks: JoinSet::new(),
+        last: 0,
+        room,
+        progress: watch::Sender::default(),
+        messages,
+    };
     channels.open(0, Box::pin(ready(Ok(first))));
     let flow = watch::Sender::new(Flow::default());
     let (sender, receiver) = socket.split();
@@ -207,9 +225,13 @@ impl Channels {
             let Some((number, kind, body)) = decode(&message) else {
                 return Some(Refusal::new(4400, "a message must begin with its channel"));
             };
+            let age = begun.elapsed();
+            if matches!(kind, Kind::Confirmation | Kind::Piece) && age >= *self.progress.borrow() + PROGRESS {
+                self.progress.send_replace(age);
+            }
             if kind == Kind::Confirmation {
                 let bytes = usize::try_from(number).unwrap_or(usize::MAX);
-                flow.send_modify(|flow| flow.window.confirmed(bytes, begun.elapsed()));
+                flow.send_modify(|flow| flow.window.confirmed(bytes, age));
                 continue;
             }
             flow.send_modify(|flow| flow.received += message.len());
@@ -251,7 +273,7 @@ impl Channels {
 
     fn open(&mut self, channel: u64, opening: Opening) {
         let (inbox, received) = mpsc::channel(INBOX_MESSAGES);
-        let outbox = Outbox { channel, messages: self.messages.clone() };
+        let outbox = Outbox { channel, messages: self.messages.clone(), progress: self.progress.subscribe() };
         self.inboxes.insert(channel, inbox);
         self.tasks.spawn(async move {
             document::serve(opening, received, outbox).await;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crdt_sync::{Pipe, Presence};
 use serde_json::{Value, json};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::sleep;
 
-use super::channels::{Kind, Outbox, Received};
+use super::channels::{Kind, Outbox, PIECE, Received};
 use super::{Link, MAX_MESSAGE, Opening, Refusal, ended};
 
 /// The pause after the presence of others. Of several values in this time, the page gets the last one.
@@ -38,17 +38,33 @@ async fn exchange(opening: Opening, mut inbox: mpsc::Receiver<Received>, outbox:
         outbox.control(&welcome).await;
     }
     let problem = watch::Sender::new(String::new());
+    let large = Notify::new();
     tokio::select! {
-        end = send(&pipe, outbox) => end,
+        end = send(&pipe, outbox, &large) => end,
+        end = note_progress(&pipe, outbox, &large) => end,
         end = send_presence(&presence, problem.subscribe(), outbox) => end,
-        end = receive(&pipe, &presence, inbox, &problem) => end,
+        end = receive(&pipe, &presence, inbox, &problem, &large) => end,
         refusal = until => Err(Some(refusal)),
     }
 }
 
-async fn send(pipe: &Pipe, outbox: &Outbox) -> End {
+async fn send(pipe: &Pipe, outbox: &Outbox, large: &Notify) -> End {
     loop {
-        outbox.data(&pipe.next().await.map_err(ended)?).await;
+        let message = pipe.next().await.map_err(ended)?;
+        if message.len() > PIECE {
+            large.notify_one();
+        }
+        outbox.data(&message).await;
+    }
+}
+
+/// Keeps state transfers alive while they share a slow socket. A document without a `large` message needs none of that.
+async fn note_progress(pipe: &Pipe, outbox: &Outbox, large: &Notify) -> End {
+    large.notified().await;
+    let mut progress = outbox.progress();
+    loop {
+        progress.changed().await.map_err(|_| None)?;
+        pipe.note_progress();
     }
 }
 
@@ -76,6 +92,7 @@ async fn receive(
     presence: &Presence,
     mut inbox: mpsc::Receiver<Received>,
     problem: &watch::Sender<String>,
+    large: &Notify,
 ) -> End {
     let mut message = Vec::new();
     let mut held: Option<OwnedSemaphorePermit> = None;
@@ -96,6 +113,8 @@ async fn receive(
         if kind == Kind::Last {
             pipe.take(&std::mem::take(&mut message)).await.map_err(ended)?;
             held = None;
+        } else {
+            large.notify_one();
         }
     }
 }

@@ -215,6 +215,14 @@ impl Pipe {
         Ok(())
     }
 
+    /// Reports that the transport moves data, although messages of this pipe may wait behind others.
+    ///
+    /// A state transfer starts again after [`Config::walk_timeout`](crate::proto::Config::walk_timeout) without a message or
+    /// this call. Call it every few seconds if several pipes share a slow transport.
+    pub fn note_progress(&self) {
+        self.document.input(&self.hub, |engine, now| engine.extend_transfers(self.peer, now));
+    }
+
     /// Returns the largest message in either direction, in bytes. Configure the transport to refuse larger ones.
     #[must_use]
     pub fn max_message_bytes(&self) -> usize {

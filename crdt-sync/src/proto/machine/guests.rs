@@ -26,6 +26,13 @@ impl Machine {
         self.poll_transmit(peer, budget, now).or_else(|| self.poll_datagram(peer, now))
     }
 
+    /// Counts this moment as progress of the state transfers with a peer.
+    pub(crate) fn extend_transfers(&mut self, peer: PeerId, now: Now) {
+        let deadline = now.mono + self.config.walk_timeout;
+        self.receiver.extend(peer, deadline);
+        self.state.extend_outgoing(peer, deadline);
+    }
+
     pub(crate) fn may_write_at(&self, peer: PeerId) -> Option<bool> {
         self.peers.get(&peer).filter(|peer| peer.is_live()).map(|peer| peer.takes_updates)
     }

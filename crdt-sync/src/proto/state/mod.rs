@@ -364,6 +364,13 @@ impl State {
         self.outgoing_transfers.iter().find(|(to, _)| *to == peer).map(|(_, outgoing)| outgoing)
     }
 
+    /// Sets a later deadline for a state transfer to this peer.
+    pub(super) fn extend_outgoing(&mut self, peer: PeerId, deadline: Duration) {
+        if let Some((_, outgoing)) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer) {
+            outgoing.deadline = deadline;
+        }
+    }
+
     /// Returns the next frame of the state transfer to this peer.
     pub(super) fn next_piece(
         &mut self,

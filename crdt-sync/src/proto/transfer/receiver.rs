@@ -101,6 +101,13 @@ impl Receiver {
         self.transfer.as_ref().map(|transfer| transfer.deadline)
     }
 
+    /// Sets a later deadline for a transfer from this peer.
+    pub(in crate::proto) fn extend(&mut self, peer: PeerId, deadline: Duration) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.peer == peer) {
+            transfer.deadline = deadline;
+        }
+    }
+
     /// Returns the time of the next action that needs no input.
     pub(in crate::proto) fn due(&self, wanted: impl FnOnce() -> bool) -> Option<Duration> {
         self.deadline().or_else(|| wanted().then_some(self.not_before))
