@@ -24,8 +24,9 @@ pub struct Documents {
     host: Host,
     /// The maximum number of documents that requests can create.
     most: usize,
-    /// One document is created at a time, so that concurrent requests cannot exceed the limit.
-    creating: tokio::sync::Mutex<()>,
+    /// One document is created at a time, so that concurrent requests cannot exceed the limit. The value is the number of
+    /// unlisted documents at their last count, plus the drafts since then.
+    creating: tokio::sync::Mutex<usize>,
     created: Notify,
     /// The time of the last warning about the limit.
     warned: Mutex<Option<Instant>>,
@@ -62,7 +63,7 @@ impl Documents {
         Self {
             host,
             most,
-            creating: tokio::sync::Mutex::new(()),
+            creating: tokio::sync::Mutex::new(0),
             created: Notify::new(),
             warned: Mutex::new(None),
         }
@@ -89,13 +90,19 @@ impl Documents {
         if self.host.is_listed(name) {
             return self.host.open_draft(name).await.map_err(Refused::Host);
         }
-        let _creating = self.creating.lock().await;
-        let unlisted = self.host.unlisted();
-        let is_new = !unlisted.iter().any(|open| open == name) && !self.host.is_listed(name);
-        if is_new && self.host.document_count() + unlisted.len() >= self.most {
-            self.warn_of_limit();
-            return Err(Refused::Full(self.most));
+        let mut estimate = self.creating.lock().await;
+        let listed = self.host.document_count();
+        // The count reads all drafts, and one page can have thousands. Far below the limit, the estimate is enough.
+        if listed + *estimate >= self.most / 2 {
+            let unlisted = self.host.unlisted();
+            *estimate = unlisted.len();
+            let is_new = !unlisted.iter().any(|open| open == name) && !self.host.is_listed(name);
+            if is_new && self.host.document_count() + unlisted.len() >= self.most {
+                self.warn_of_limit();
+                return Err(Refused::Full(self.most));
+            }
         }
+        *estimate += 1;
         self.host.open_draft(name).await.map_err(Refused::Host)
     }
 

@@ -5,19 +5,20 @@ import * as web from "./index.js";
 
 export * from "./index.js";
 
-let bytes;
+let reading;
 
 async function withModule(options) {
   if (options?.module) {
     return options;
   }
   try {
-    bytes ??= await readFile(new URL("./wasm/crdt_web_bg.wasm", import.meta.url));
+    reading ??= readFile(new URL("./wasm/crdt_web_bg.wasm", import.meta.url));
+    return { ...options, module: await reading };
   } catch (cause) {
+    reading = undefined;
     const remedy = "mark crdt-web as external in your bundler, or pass the bytes of wasm/crdt_web_bg.wasm as the option `module`";
     throw new Error(`the WebAssembly module cannot be read (${cause.message}); ${remedy}`, { cause });
   }
-  return { ...options, module: bytes };
 }
 
 export const open = async (url, options) => web.open(url, await withModule(options));
