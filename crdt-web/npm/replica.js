@@ -3,6 +3,7 @@
 import { Listeners, call } from "./listeners.js";
 import { addresses, checkOptions, socketClass } from "./options.js";
 import { createPresence } from "./presence.js";
+import { Waiters } from "./saved.js";
 import { Channel } from "./socket.js";
 import { openStorage } from "./storage.js";
 
@@ -76,8 +77,13 @@ export class Replica {
   #closing;
   /** Whether the server had everything at the end of the last link, and there is no edit since. */
   #isConfirmed = false;
-  /** The callers of `saved`. */
-  #waiters = new Set();
+  #waiters = new Waiters(() => ({
+    state: this.#state,
+    core: this.#core,
+    storage: this.#isLocal ? undefined : this.#storage,
+    isConfirmed: this.#isConfirmed,
+    refusal: isRefusal(this.#errors.link?.code) ? this.#errors.link : this.#errors.edits,
+  }));
   /** Whether other tabs may lack edits of this one. */
   #isUnshared = false;
   /** The areas of other tabs that have new edits. */
@@ -198,28 +204,11 @@ export class Replica {
   }
 
   /** Waits until the device or the server has stored the edits so far. */
-  async saved({ on = this.#storage ? "device" : "server", signal, ...unknown } = {}) {
-    if ((on !== "device" && on !== "server") || Object.keys(unknown).length > 0) {
-      throw new TypeError('the options of `saved` are `on`, which is "device" or "server", and `signal`');
-    }
-    signal?.throwIfAborted();
+  async saved(options = {}) {
     this.#flush();
-    if (on === "device") {
-      // After an error, this is a new attempt.
-      this.#storage?.flush(true);
-    }
-    const waiter = { on, given: this.#storage?.given, error: this.#storage?.error };
-    const abort = () => waiter.reject(signal.reason);
-    try {
-      await new Promise((resolve, reject) => {
-        this.#waiters.add(Object.assign(waiter, { resolve, reject }));
-        signal?.addEventListener("abort", abort);
-        this.#answer();
-      });
-    } finally {
-      this.#waiters.delete(waiter);
-      signal?.removeEventListener("abort", abort);
-    }
+    // After an error of the store, this is a new attempt.
+    this.#storage?.flush(true);
+    await this.#waiters.wait(options);
   }
 
   /** Replaces a copy that the server refuses with the document of the server. */
@@ -246,7 +235,7 @@ export class Replica {
   /** Ends the link and the timers, and closes the local store. */
   async #stop() {
     this.#urls = undefined;
-    Object.values(this.#timers).forEach(clearTimeout);
+    Object.keys(this.#timers).forEach((timer) => this.#cancel(timer));
     HINTS.forEach((type) => globalThis.removeEventListener?.(type, this.#hurry));
     this.#disconnect();
     if (this.#state === "online") {
@@ -632,7 +621,7 @@ export class Replica {
       return false;
     }
     this.#disconnect();
-    this.#waiters.forEach(({ reject }) => reject(new Error("the edits were discarded")));
+    this.#waiters.reject(new Error("the edits were discarded"));
     this.#changedAreas.clear();
     [this.#state, this.#access, this.#deletions] = ["offline", fresh.#access, fresh.#deletions];
     [this.#errors.link, this.#errors.edits, this.#isUnshared, this.#isConfirmed] = [null, null, false, true];
@@ -642,50 +631,6 @@ export class Replica {
     this.#connect();
     await (this.#storage && this.saved({ on: "device" }));
     return true;
-  }
-
-  /** Settles the calls of `saved` that have a result. */
-  #answer() {
-    const waiters = [...this.#waiters];
-    const settle = (waiter, result) => {
-      if (result) {
-        this.#waiters.delete(waiter);
-        result === true ? waiter.resolve() : waiter.reject(result);
-      }
-    };
-    waiters.forEach((waiter) => settle(waiter, waiter.on === "device" ? this.#onDevice(waiter) : this.#onServer(waiter)));
-    // The Rust object has one checkpoint. Later callers get the next one.
-    const open = waiters.filter((waiter) => waiter.on === "server" && this.#waiters.has(waiter));
-    if (open.length > 0 && this.#core?.checkpoint && !open.some(({ core }) => core === this.#core)) {
-      this.#core.checkpoint();
-      open.forEach((waiter) => (waiter.core = this.#core));
-    }
-  }
-
-  /** Returns true if the device has the edits of a waiter, an error if it will not get them, and otherwise nothing. */
-  #onDevice(waiter) {
-    const storage = this.#storage;
-    if (!storage || this.#isLocal) {
-      return this.#errors.tabs ?? new Error("this device keeps no copy of the document");
-    }
-    if (storage.saved >= waiter.given && storage.isIntact) {
-      return true;
-    }
-    const hasFailed = storage.error !== waiter.error || this.#state === "closed";
-    return hasFailed && (storage.error ?? (this.#state === "closed" && new Error("the document is closed")));
-  }
-
-  /** The same for the server. */
-  #onServer(waiter) {
-    const { link, edits } = this.#errors;
-    if (this.#state === "local" || this.#state === "deleted") {
-      return new Error(this.#state === "local" ? "the document has no server" : "the document was deleted");
-    }
-    const isOnline = this.#state === "online";
-    if (isOnline ? this.#core.unsent() === 0 || (waiter.core === this.#core && this.#core.isCheckpointSaved()) : this.#isConfirmed) {
-      return true;
-    }
-    return this.#isClosed ? new Error("the document was closed before the server had all edits") : isRefusal(link?.code) ? link : edits;
   }
 
   #tell(state) {
@@ -705,9 +650,7 @@ export class Replica {
       const [isChanged, told] = [this.#isChanged, this.#told];
       const status = onStatus || this.#subscribers.size > 0 ? this.status : undefined;
       [this.#told, this.#isChanged] = [status, false];
-      if (this.#waiters.size > 0) {
-        this.#answer();
-      }
+      this.#waiters.answer();
       if (onStatus && status !== told) {
         call(onStatus, status);
       }

@@ -166,7 +166,7 @@ class Storage {
   /** Starts a transaction. Without `hasEdits`, the changes wait for a running one, because the server has them too. */
   flush(hasEdits) {
     const mayStart = this.#running.size < (hasEdits && !this.error ? MAX_RUNNING : 1);
-    if (mayStart && (hasEdits || !this.#timer)) {
+    if (mayStart && !this.#isClosed && (hasEdits || !this.#timer)) {
       this.#write();
     }
   }
@@ -216,9 +216,7 @@ class Storage {
     };
     const ended = written.then(succeeded, this.#lost).then(() => {
       this.#running.delete(ended);
-      if (!this.#isClosed) {
-        this.flush();
-      }
+      this.flush();
       this.#changed();
     });
     this.#running.add(ended);
