@@ -14,6 +14,7 @@ use crdt_sync::{Node, certs::Ca};
 use crdt_web::Client;
 use crdt_web::server::{Guest, Refusal, serve};
 use futures_util::{SinkExt, StreamExt};
+use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
@@ -119,4 +120,62 @@ async fn a_refused_page_learns_the_reason() {
         "{reason}"
     );
     assert!(node.status().unwrap().engine.guests.is_empty());
+}
+
+async fn with_channels(address: SocketAddr, token: &str) -> Socket {
+    let mut socket = connect(address, &json!({ "token": token, "channels": true }).to_string()).await;
+    let welcome = socket.next().await.unwrap().unwrap();
+    assert_eq!(welcome, Message::Text(r#"{"channels":true,"cluster":"shop","node":"tokyo"}"#.into()));
+    socket
+}
+
+/// Sends a control message on channel 0.
+async fn tell(socket: &mut Socket, message: Value) {
+    socket.send(Message::binary([&[2], message.to_string().as_bytes()].concat())).await.unwrap();
+}
+
+/// Returns the next control message on channel 0.
+async fn told(socket: &mut Socket) -> Value {
+    loop {
+        if let [2, json @ ..] = &*timeout(LIMIT, socket.next()).await.unwrap().unwrap().unwrap().into_data() {
+            return serde_json::from_slice(json).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_presence_has_the_name_of_its_guest_and_a_limit() {
+    let (_node, address) = start().await;
+    let (mut alice, mut bob) = (with_channels(address, "alice").await, with_channels(address, "bob").await);
+    tell(&mut bob, json!({ "of a later version": 1 })).await;
+    tell(&mut bob, json!({ "presence": "line 7", "user": "alice" })).await;
+    let other = told(&mut alice).await;
+    assert_eq!([&other["user"], &other["presence"]], ["bob", "line 7"]);
+    tell(&mut bob, json!({ "presence": "x".repeat(20_000) })).await;
+    assert_eq!(told(&mut bob).await, json!({ "problem": "a presence may have 16384 bytes" }));
+    drop(bob);
+    assert_eq!(told(&mut alice).await, json!({ "other": other["other"], "user": "bob", "presence": null }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_messages_end_their_channel_or_their_socket() {
+    let (_node, address) = start().await;
+    for (message, reason) in [
+        (&b""[..], "a message must begin with its channel"),
+        (&[0x80; 9], "a message must begin with its channel"),
+        (b"\x06{}", "this socket has one document"),
+    ] {
+        let mut socket = with_channels(address, "bob").await;
+        socket.send(Message::binary(message.to_vec())).await.unwrap();
+        assert_eq!(closed(&mut socket).await, (4400, reason.to_owned()));
+    }
+    let mut socket = with_channels(address, "bob").await;
+    for _ in 0..5 {
+        socket.send(Message::binary(vec![1; 1 << 20])).await.unwrap();
+    }
+    assert_eq!(
+        told(&mut socket).await,
+        json!({ "close": 4400, "reason": "a message may have 4194304 bytes" })
+    );
+    assert_eq!(closed(&mut socket).await.0, 1000);
 }
