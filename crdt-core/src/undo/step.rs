@@ -75,10 +75,13 @@ impl<T: Crdt> UndoStep<T> {
 
     /// Adds a later change. Entries that this one added and the later one removed drop out.
     pub(super) fn join(&mut self, later: Self) {
-        let (mine, gone) = (self.added.live(), later.removed.live());
-        self.added = without(mem::take(&mut self.added), &gone);
+        // A typed key removes nothing, and then costs no pass over the earlier ones.
+        if !later.removed.is_empty() {
+            let (mine, gone) = (self.added.live(), later.removed.live());
+            self.added = without(mem::take(&mut self.added), &gone);
+            self.removed.merge(without(later.removed, &mine));
+        }
         self.added.merge(later.added);
-        self.removed.merge(without(later.removed, &mine));
         self.firsts.union_with(&later.firsts);
         // The later change may have removed the containers of earlier entries.
         let least = later.standings.iter().map(|(standing, _)| *standing).reduce(Standing::least);
