@@ -14,8 +14,9 @@ let loading;
 
 /** Only the first call loads the module, unless it fails. */
 function loadModule(module) {
-  // Bundlers recognise this form of its address.
-  loading ??= init({ module_or_path: module ?? new URL("./wasm/crdt_web_bg.wasm", import.meta.url) }).catch((cause) => {
+  // Bundlers recognise this form of its address. The development server of Vite 7 moves the scripts, but not the module.
+  const address = () => new URL("./wasm/crdt_web_bg.wasm", import.meta.url).href.replace("/.vite/deps/wasm/", "/crdt-web/wasm/");
+  loading ??= init({ module_or_path: module ?? address() }).catch((cause) => {
     loading = undefined;
     const remedy = "serve wasm/crdt_web_bg.wasm of the package beside its scripts, or pass it as the option `module`";
     throw new Error(`the WebAssembly module cannot be loaded (${cause.message}); ${remedy}`, { cause });
