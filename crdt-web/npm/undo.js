@@ -2,7 +2,7 @@
 
 import { Handle } from "./handle.js";
 import { call } from "./listeners.js";
-import { known } from "./values.js";
+import { escape, known } from "./values.js";
 import { History } from "./wasm/crdt_web.js";
 
 /** A step has at most this many edits, so that an undo never takes back minutes of typing. */
@@ -49,9 +49,8 @@ export class UndoManager {
     if (!cause.step || (cause.isUndo && cause.origin === this) || cause === last?.cause) {
       return;
     }
-    const isTyped = (/** @type {import("./index.js").Patch} */ patch) =>
-      patch.at === patches[0].at && (patch.op === "text" || (patch.op === "set" && typeof patch.value === "string"));
-    const at = !cause.isUndo && patches.every(isTyped) ? patches[0]?.at : undefined;
+    const [first, ...rest] = patches.map(typedPlace);
+    const at = !cause.isUndo && rest.every((place) => place === first) ? first : undefined;
     const time = performance.now();
     const joins = at !== undefined && at === last?.at && this.#continues(last, time);
     this.#last = { cause, at, time, edits: joins ? last.edits + 1 : 1 };
@@ -129,4 +128,17 @@ export class UndoManager {
       queueMicrotask(() => [...this.#subscribers].forEach(({ listener }) => call(listener, undefined)));
     }
   }
+}
+
+/**
+ * Returns the place of the one string that a patch changes. A first key can also create the maps above it.
+ * @param {import("./index.js").Patch} patch
+ */
+function typedPlace(patch) {
+  let [at, value] = [patch.at, /** @type {unknown} */ (patch.op === "set" ? patch.value : undefined)];
+  while (value && typeof value === "object" && Object.keys(value).length === 1) {
+    const [[key, child]] = Object.entries(value);
+    [at, value] = [`${at}/${escape(key)}`, child];
+  }
+  return patch.op === "text" || typeof value === "string" ? at : undefined;
 }

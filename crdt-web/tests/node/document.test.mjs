@@ -206,6 +206,13 @@ test("undo takes back own changes below its paths, and joins typing", async () =
   assert.throws(() => ann.undoManager({ path: "/note" }), /no option "path"/);
 });
 
+test("the first word of an empty document is one step", async () => {
+  const doc = await create();
+  const undo = doc.undoManager({ pause: Infinity });
+  [..."word"].forEach((key, at) => doc.splice("/notes/first", at, 0, key));
+  assert.deepEqual([undo.undo(), doc.get("/notes/first"), undo.canUndo], [true, undefined, false]);
+});
+
 test("two undo managers of one text do not bring a removal back twice", async () => {
   const doc = await create({ note: text("abc") });
   const [field, page] = [doc.undoManager({ paths: ["/note"] }), doc.undoManager()];
