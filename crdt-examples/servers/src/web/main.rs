@@ -13,15 +13,16 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{Path as Part, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 use axum::{Json, Router};
 use crdt_core::ReplicaId;
 use crdt_examples::cli;
 use crdt_web::server::{Guest, Refusal, serve};
 use lexopt::{Parser, ValueExt};
+use serde::Deserialize;
 use tokio::net::TcpListener;
 
-use self::regions::{LinkOrder, Regions};
+use self::regions::Regions;
 
 const HELP: &str = "\
 gossip-demo-web: the server behind gossip-demo --web
@@ -106,10 +107,13 @@ fn routes(demo: Arc<Demo>) -> Router {
         .route("/", page("text/html; charset=utf-8", include_str!("index.html")))
         .route("/style.css", page("text/css; charset=utf-8", include_str!("style.css")))
         .route("/page.js", page(SCRIPT, include_str!("page.js")))
+        .route("/cards.js", page(SCRIPT, include_str!("cards.js")))
+        .route("/document.js", page(SCRIPT, include_str!("document.js")))
+        .route("/elements.js", page(SCRIPT, include_str!("elements.js")))
+        .route("/note.js", page(SCRIPT, include_str!("note.js")))
         .route("/crdt-web/{*name}", get(package))
-        .route("/regions/{name}", get(replica))
+        .route("/regions/{name}", get(replica).post(switch))
         .route("/status", get(status))
-        .route("/links", post(link))
         .with_state(demo)
 }
 
@@ -158,14 +162,26 @@ async fn status(State(demo): State<Arc<Demo>>, headers: HeaderMap) -> Response {
     }
 }
 
-async fn link(State(demo): State<Arc<Demo>>, headers: HeaderMap, Json(order): Json<LinkOrder>) -> Response {
+/// A click on the switch of a region.
+#[derive(Deserialize)]
+struct Switch {
+    is_offline: bool,
+}
+
+async fn switch(
+    State(demo): State<Arc<Demo>>,
+    Part(name): Part<String>,
+    headers: HeaderMap,
+    Json(switch): Json<Switch>,
+) -> Response {
     if let Err(refused) = demo.check(&headers) {
         return refused;
     }
-    match demo.regions.link(&order) {
-        true => Json(demo.regions.status()).into_response(),
-        false => (StatusCode::NOT_FOUND, "there is no such link").into_response(),
-    }
+    let Some(node) = demo.regions.node(&name) else {
+        return (StatusCode::NOT_FOUND, "there is no such region").into_response();
+    };
+    demo.regions.set_offline(&node, switch.is_offline);
+    Json(demo.regions.status()).into_response()
 }
 
 impl Demo {

@@ -1,13 +1,30 @@
-// Three replicas of one document in one page. Everything that a user wrote is shown as text, never as HTML.
+// Three replicas of one document in one page. Each is linked to the node of its region.
 
-import { bindText, open } from "/crdt-web/index.js";
+import { Cards } from "./cards.js";
+import { open } from "./crdt-web/index.js";
+import { REGIONS, lostMoves } from "./document.js";
+import { announce, count, create, find, highlight, write } from "./elements.js";
+import { showNote } from "./note.js";
 
-const COLUMNS = ["to do", "doing", "done"];
+/** @import { Shared } from "./document.js" */
+/** @typedef {{ name: string, is_offline: boolean, behind: number, sent: number }} Status */
+
+/** The milliseconds between two looks at the servers and the panels. */
+const INTERVAL = 300;
 const token = location.hash.slice(1);
-const find = (selector, within = document) => within.querySelector(selector);
-const create = (template) => find(`#${template}`).content.firstElementChild.cloneNode(true);
+/** The number of the latest request. An earlier answer would set a switch back. */
+let requests = 0;
+/** The number of orders to the servers that have no answer yet. */
+let orders = 0;
+/** Whether the panels differed at the last look. */
+let wasDifferent = false;
 
-/** Asks the server of the demo. */
+/**
+ * Asks the server of the demo for the status of the regions.
+ * @param {string} path
+ * @param {object} [order]
+ * @returns {Promise<Status[]>}
+ */
 async function ask(path, order) {
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
   const answer = await fetch(path, order ? { method: "POST", headers, body: JSON.stringify(order) } : { headers });
@@ -17,165 +34,145 @@ async function ask(path, order) {
   return answer.json();
 }
 
-/** Shows one region. */
-async function show(name) {
+/** @type {(state: string, title: string, detail: string) => void} */
+function showVerdict(state, title, detail) {
+  find("#verdict").dataset.state = state;
+  write(find("#verdict strong"), title);
+  write(find("#verdict span"), detail);
+}
+
+/** @param {unknown} error */
+const showError = (error) => showVerdict("error", "The demo does not work", error instanceof Error ? error.message : String(error));
+
+/** Opens the replica of a region, and returns its panel. @param {[string, string]} region its id and its name */
+async function openRegion([id, name]) {
+  /** @type {Shared} */
+  const shared = await open(`/regions/${id}`, { token, storage: false });
+  // The first content comes from one node, so another node can be empty at its first start.
+  await new Promise((resolve) => (shared.value ? resolve(undefined) : shared.observe(resolve)));
   const section = create("region");
-  section.dataset.region = name;
+  section.dataset.region = id;
+  section.ariaLabel = name;
   find("h2", section).textContent = name;
-  find("#regions").append(section);
-  const url = new URL(`/regions/${name}`, location);
-  url.protocol = location.protocol.replace("http", "ws");
-  const board = await open(url, { token, storage: false });
 
-  bindText(board, "/note", find("textarea", section));
-  const lists = COLUMNS.map((title) => {
-    const column = create("column");
-    find("h3", column).textContent = title;
-    find(".board", section).append(column);
-    return find("ul", column);
-  });
-  find(".add", section).addEventListener("submit", (event) => {
-    event.preventDefault();
-    const { title } = event.target.elements;
-    board.insert("/cards", { id: crypto.getRandomValues(new Uint32Array(2)).join("-"), title: title.value, column: 0 });
-    title.value = "";
-  });
-  find(".sell", section).addEventListener("click", () => board.add("/stock", -1));
+  const undo = shared.undoManager();
+  showNote(find(".sheet", section), shared, { region: id, undo, onError: showError });
+  new Cards(find(".cards", section), shared, name);
+  showStock(section, shared);
+  showUndo(section, undo);
+  shared.subscribe(() => drawConflicts(find(".conflicts", section), lostMoves(shared)));
 
+  /** @type {HTMLInputElement} */
+  const offline = find(".offline input", section);
+  offline.ariaLabel = `${name} offline`;
+  offline.addEventListener("change", async () => {
+    requests += 1;
+    orders += 1;
+    await ask(`/regions/${id}`, { is_offline: offline.checked }).catch(showError);
+    orders -= 1;
+  });
+  drawConflicts(find(".conflicts", section), lostMoves(shared));
+  return { id, name, section, shared, offline };
+}
+
+/** @type {(section: HTMLElement, shared: Shared) => void} */
+function showStock(section, shared) {
+  const output = find("output", section);
+  output.textContent = String(shared.value.stock);
+  shared.observe("/stock", ({ isLocal }) => {
+    output.textContent = String(shared.value.stock);
+    if (isLocal) {
+      announce(`${shared.value.stock} in stock`);
+    } else {
+      highlight(output);
+    }
+  });
+  find(".sell", section).addEventListener("click", () => shared.add("/stock", -1));
+}
+
+/** @type {(section: HTMLElement, undo: import("./crdt-web/index.js").UndoManager) => void} */
+function showUndo(section, undo) {
+  // A button with `disabled` would lose the focus.
   const draw = () => {
-    find("output", section).textContent = board.get("/stock") ?? 0;
-    drawCards(board, lists);
+    find(".undo", section).ariaDisabled = String(!undo.canUndo);
+    find(".redo", section).ariaDisabled = String(!undo.canRedo);
   };
-  board.subscribe(draw);
+  undo.subscribe(draw);
   draw();
-  return { name, section, board };
-}
-
-function drawCards(board, lists) {
-  const known = new Map(lists.flatMap((list) => [...list.children]).map((item) => [item.dataset.id, item]));
-  const focused = document.activeElement;
-  const cards = board.get("/cards") ?? [];
-  lists.forEach((list, column) => {
-    const items = cards.flatMap((card, index) => {
-      if (card?.column !== column) {
-        return [];
-      }
-      const item = known.get(card.id) ?? createCard(board, lists, card.id);
-      item.dataset.index = index;
-      item.textContent = card.title;
-      return [item];
-    });
-    if (items.some((item, index) => list.children[index] !== item) || list.children.length !== items.length) {
-      list.replaceChildren(...items);
-    }
-  });
-  if (focused?.isConnected && focused !== document.activeElement) {
-    focused.focus();
-  }
-}
-
-function createCard(board, lists, id) {
-  const item = create("card");
-  item.dataset.id = id;
-  item.addEventListener("keydown", (event) => {
-    const column = lists.indexOf(item.parentElement);
-    const place = [...item.parentElement.children].indexOf(item);
-    const moves = {
-      ArrowLeft: () => column > 0 && move(board, item, column - 1, lists[column - 1].children[place]),
-      ArrowRight: () => column < 2 && move(board, item, column + 1, lists[column + 1].children[place]),
-      ArrowUp: () => place > 0 && move(board, item, column, item.previousElementSibling),
-      ArrowDown: () => item.nextElementSibling && move(board, item, column, item.nextElementSibling.nextElementSibling),
-      Delete: () => board.remove(`/cards/${item.dataset.index}`),
-    };
-    if (moves[event.key]) {
+  find(".undo", section).addEventListener("click", () => undo.undo());
+  find(".redo", section).addEventListener("click", () => undo.redo());
+  section.addEventListener("keydown", (event) => {
+    // The note has these keys from `bindText`, and the field for a new card from the browser.
+    const isInField = /** @type {Element} */ (event.target).matches("textarea, .add input");
+    if ((event.ctrlKey || event.metaKey) && /^[yz]$/i.test(event.key) && !isInField) {
       event.preventDefault();
-      moves[event.key]();
-    }
-  });
-  item.addEventListener("pointerdown", (event) => drag(board, lists, item, event));
-  return item;
-}
-
-/** Moves a card to a column, before another card or to the end. */
-function move(board, item, column, before) {
-  const from = Number(item.dataset.index);
-  const last = board.get("/cards").length - 1;
-  const target = before ? Number(before.dataset.index) : last + 1;
-  const to = Math.min(target > from ? target - 1 : target, last);
-  board.change(() => {
-    board.set(`/cards/${from}/column`, column);
-    if (to !== from) {
-      board.move("/cards", from, to);
+      undo[event.shiftKey || event.key === "y" ? "redo" : "undo"]();
     }
   });
 }
 
-/** Follows the pointer. This works with a mouse, a pen and a finger. */
-function drag(board, lists, item, start) {
-  if (start.button !== 0) {
-    return;
+/** @type {(box: HTMLElement, conflicts: string[]) => void} */
+function drawConflicts(box, conflicts) {
+  const list = find("ul", box);
+  if (list.textContent !== conflicts.join("")) {
+    box.hidden = conflicts.length === 0;
+    find("h3", box).textContent = count(conflicts.length, "conflict");
+    list.replaceChildren(...conflicts.map((textContent) => Object.assign(document.createElement("li"), { textContent })));
+    announce(conflicts.join(" "));
   }
-  item.setPointerCapture(start.pointerId);
-  const follow = (event) => {
-    item.classList.add("dragged");
-    item.style.transform = `translate(${event.clientX - start.clientX}px, ${event.clientY - start.clientY}px)`;
-  };
-  const end = (event) => {
-    const under = document.elementFromPoint(event.clientX, event.clientY);
-    item.classList.remove("dragged");
-    item.style.transform = "";
-    ["pointermove", "pointerup", "pointercancel"].forEach((type) => item.removeEventListener(type, listeners[type]));
-    const column = lists.findIndex((list) => list.parentElement.contains(under));
-    if (event.type === "pointerup" && column >= 0 && under !== item) {
-      move(board, item, column, under.closest("li"));
+}
+
+/** @typedef {Awaited<ReturnType<typeof openRegion>>} Region */
+
+/** @type {(region: Region, status: Status) => void} */
+function drawStatus({ section, shared, offline }, { is_offline, behind, sent }) {
+  offline.checked = is_offline;
+  const size = sent < 1e6 ? `${Math.round(sent / 1000)} kB` : `${(sent / 1e6).toFixed(1)} MB`;
+  const figures = is_offline ? `${count(behind, "update")} behind` : `${size} sent`;
+  write(find(".figures", section), shared.status.state === "online" ? figures : "no link to its server");
+}
+
+/** Compares the values that the panels show. @param {Region[]} regions */
+function drawVerdict(regions) {
+  const offline = regions.filter(({ offline }) => offline.checked).map(({ name }) => name);
+  const subject = `${new Intl.ListFormat("en").format(offline)} ${offline.length > 1 ? "are" : "is"} offline`;
+  const values = regions.map(({ shared }) => JSON.stringify(shared.value, ["note", "stock", "cards", "title", "column"]));
+  const isDifferent = new Set(values).size > 1;
+  if (!isDifferent) {
+    showVerdict("same", "All regions agree", offline.length > 0 ? `${subject}. Edit something now.` : "Each edit reaches the others at once.");
+  } else if (offline.length > 0) {
+    showVerdict("different", "The regions differ", `${subject}. The changes merge when the links are back.`);
+  } else if (wasDifferent) {
+    // One look can fall between a key and its arrival.
+    showVerdict("different", "The regions differ", "Changes are on their way.");
+  }
+  wasDifferent = isDifferent;
+}
+
+/** @param {Region[]} regions */
+async function refresh(regions) {
+  const request = (requests += 1);
+  const isSettled = orders === 0;
+  const all = await ask("/status");
+  if (isSettled && request === requests) {
+    for (const region of regions) {
+      all.filter(({ name }) => name === region.id).forEach((status) => drawStatus(region, status));
     }
-  };
-  const listeners = { pointermove: follow, pointerup: end, pointercancel: end };
-  Object.entries(listeners).forEach(([type, listener]) => item.addEventListener(type, listener));
-}
-
-/** Shows a link between two regions. A click cuts or heals it. */
-function showLink(ends) {
-  const button = create("link");
-  find(".ends", button).textContent = ends.join(" – ");
-  button.addEventListener("click", async () => {
-    drawStatus(await ask("/links", { ends, is_up: button.getAttribute("aria-pressed") === "false" }));
-  });
-  find("#links").append(button);
-  return { ends, button };
-}
-
-const size = (bytes) => (bytes < 100_000 ? `${(bytes / 1000).toFixed(1)} kB` : `${(bytes / 1e6).toFixed(1)} MB`);
-
-function drawStatus({ regions: status, cuts }) {
-  for (const { name, section, board } of regions) {
-    const { behind, sent, conflicts } = status.find((region) => region.name === name);
-    const { state, unsent } = board.status;
-    find(".lag", section).textContent = state === "online" ? `${behind + (unsent ?? 0)} updates` : state;
-    find(".sent", section).textContent = size(sent);
-    find(".conflicts", section).textContent = conflicts;
-  }
-  for (const { ends, button } of links) {
-    const isUp = !cuts.some((cut) => cut.every((end) => ends.includes(end)));
-    button.setAttribute("aria-pressed", isUp);
-    find(".state", button).textContent = isUp ? "linked, click to cut" : "cut, click to heal";
-  }
-  const states = new Set(status.map((region) => region.fingerprint));
-  const text = states.size === 1 ? "All regions show the same." : "The regions differ.";
-  if (find("#verdict").textContent !== text) {
-    find("#verdict").textContent = text;
+    drawVerdict(regions);
   }
 }
 
-const first = await ask("/status");
-const names = first.regions.map((region) => region.name);
-const links = names.flatMap((one, index) => names.slice(index + 1).map((other) => showLink([one, other])));
-const regions = await Promise.all(names.map(show));
-drawStatus(first);
-setInterval(async () => {
-  try {
-    drawStatus(await ask("/status"));
-  } catch (error) {
-    find("#verdict").textContent = `The demo does not answer: ${error.message}`;
+async function run() {
+  // The answer has a clear reason if the address has no token.
+  await ask("/status");
+  const regions = await Promise.all([...REGIONS].map(openRegion));
+  find("#regions").append(...regions.map(({ section }) => section));
+  for (;;) {
+    await refresh(regions).catch(showError);
+    await new Promise((resolve) => setTimeout(resolve, INTERVAL));
   }
-}, 500);
+}
+
+// A new start of the demo prints an address that differs only in its token.
+addEventListener("hashchange", () => location.reload());
+run().catch(showError);

@@ -1,4 +1,4 @@
-//! The nodes of three regions, and the links between them.
+//! The nodes of three regions, each of which can go offline.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,38 +9,24 @@ use crdt_core::Json;
 use crdt_core::json::Value;
 use crdt_sync::certs::Ca;
 use crdt_sync::{NetConfig, Node, TryError};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 const NAMES: [&str; 3] = ["tokyo", "london", "sao-paulo"];
 
 pub(super) struct Regions {
     nodes: Vec<Node<Json>>,
-    /// The links that the visitor has cut, each with its ends in the order of `NAMES`.
-    cuts: Mutex<BTreeSet<[&'static str; 2]>>,
-}
-
-/// A click on a link.
-#[derive(Deserialize)]
-pub(super) struct LinkOrder {
-    ends: [String; 2],
-    is_up: bool,
+    /// The regions that have no link to the others. Their pages stay connected.
+    offline: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Serialize)]
 pub(super) struct Status {
-    regions: Vec<Region>,
-    cuts: BTreeSet<[&'static str; 2]>,
-}
-
-#[derive(Serialize)]
-struct Region {
     name: String,
+    is_offline: bool,
     /// Updates that another region has and this one lacks.
     behind: u64,
     /// Bytes sent to the other regions.
     sent: u64,
-    conflicts: u64,
-    fingerprint: String,
 }
 
 impl Regions {
@@ -58,73 +44,56 @@ impl Regions {
             nodes.push(node.net(net.clone()).start().await.map_err(text)?);
         }
         fill(&nodes[0]).map_err(text)?;
-        Ok(Self { nodes, cuts: Mutex::default() })
+        Ok(Self { nodes, offline: Mutex::default() })
     }
 
     pub(super) fn node(&self, name: &str) -> Option<Node<Json>> {
         self.nodes.iter().find(|node| node.name() == name).cloned()
     }
 
-    /// Cuts or heals a link. Returns `false` if there is no such link.
-    pub(super) fn link(&self, order: &LinkOrder) -> bool {
-        let ends: Vec<&'static str> =
-            NAMES.into_iter().filter(|name| order.ends.iter().any(|end| end == name)).collect();
-        let Ok(ends) = <[&str; 2]>::try_from(ends) else { return false };
-        let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
-        if order.is_up {
-            cuts.remove(&ends)
+    /// Cuts all links of a region, or allows them again.
+    pub(super) fn set_offline(&self, node: &Node<Json>, is_offline: bool) {
+        let mut offline = self.offline.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_offline {
+            offline.insert(node.name().to_owned());
+            node.cut(None);
         } else {
-            cuts.insert(ends)
-        };
-        // `heal` ends all cuts of a node, so the remaining ones are made again.
-        for node in self.nodes.iter().filter(|node| ends.contains(&node.name())) {
-            let others = cuts.iter().filter(|cut| cut.contains(&node.name())).flatten();
-            let others: Vec<_> = others.filter(|name| **name != node.name()).collect();
-            if order.is_up {
-                node.heal();
-            }
-            others.into_iter().for_each(|other| node.cut(Some(other)));
+            offline.remove(node.name());
+            node.heal();
         }
-        true
     }
 
-    pub(super) fn status(&self) -> Status {
-        let all: Vec<_> = self
-            .nodes
-            .iter()
-            .filter_map(|node| Some((node.status().ok()?, node.fingerprint().ok()?)))
-            .collect();
+    pub(super) fn status(&self) -> Vec<Status> {
+        let all: Vec<_> = self.nodes.iter().filter_map(|node| node.status().ok()).collect();
         let lag = |name: &str| {
-            let linked = all.iter().flat_map(|(status, _)| &status.engine.peers);
+            let linked = all.iter().flat_map(|status| &status.engine.peers);
             let linked = linked.filter(|peer| peer.name == name).filter_map(|peer| peer.lag_updates);
-            let absent = all.iter().flat_map(|(status, _)| &status.engine.absent);
+            let absent = all.iter().flat_map(|status| &status.engine.absent);
             linked.chain(absent.filter(|peer| peer.name == name).map(|peer| peer.lag_updates)).max()
         };
-        let regions = all.iter().map(|(status, fingerprint)| Region {
+        let offline = self.offline.lock().unwrap_or_else(PoisonError::into_inner);
+        let regions = all.iter().map(|status| Status {
             name: status.name.clone(),
+            is_offline: offline.contains(&status.name),
             behind: lag(&status.name).unwrap_or(0),
             sent: status.traffic.bytes_sent,
-            conflicts: status.engine.counters.conflicts,
-            fingerprint: format!("{fingerprint:032x}"),
         });
-        let cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Status { regions: regions.collect(), cuts }
+        regions.collect()
     }
 }
 
 /// Writes the first content.
 fn fill(node: &Node<Json>) -> Result<(), TryError<crdt_core::json::Error>> {
-    let card = |id: &str, title: &str, column: u8| {
-        Value::from([("id", Value::from(id)), ("title", title.into()), ("column", column.into())])
-    };
+    let card =
+        |title: &str, column: u8| Value::from([("title", Value::from(title)), ("column", column.into())]);
     let cards = vec![
-        card("1", "Cut the link between two regions", 0),
-        card("2", "Type in both notes", 0),
-        card("3", "Heal the link", 0),
-        card("4", "Start the demo", 2),
+        card("Print the posters", 0),
+        card("Order the cake", 0),
+        card("Book a band", 1),
+        card("Pick a date", 2),
     ];
     node.try_update(|demo| {
-        demo.entry("note")?.text()?.push_str("Everybody can type here at the same time.\n");
+        demo.entry("note")?.text()?.push_str("The party starts at eight.\nEverybody can type here.");
         demo.entry("stock")?.add(20)?;
         demo.entry("cards")?.set(cards)
     })?;
