@@ -1,0 +1,9 @@
+//! The Rust type of `docs/browsers.md`. It exists only in browsers, so this program does nothing.
+//!
+//! Check it with `cargo clippy -p crdt-web --examples --target wasm32-unknown-unknown`.
+
+/// The code of the guide.
+#[cfg(target_arch = "wasm32")]
+pub mod shop;
+
+fn main() {}
