@@ -56,10 +56,19 @@ impl Regions {
         let mut offline = self.offline.lock().unwrap_or_else(PoisonError::into_inner);
         if is_offline {
             offline.insert(node.name().to_owned());
-            node.cut(None);
         } else {
             offline.remove(node.name());
+        }
+        for node in &self.nodes {
+            if offline.contains(node.name()) {
+                node.cut(None);
+                continue;
+            }
+            // Without a cut of its own, this node would dial in vain, and count that as sent bytes.
             node.heal();
+            for name in offline.iter() {
+                node.cut(Some(name));
+            }
         }
     }
 
