@@ -21,7 +21,8 @@ const README = { viewport: { width: 1200, height: 720 } };
 
 let browser;
 before(async () => {
-  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-background-networking"] });
+  const args = ["--disable-gpu", "--disable-background-networking", "--disable-lcd-text"];
+  browser = await chromium.launch({ executablePath: CHROMIUM, args });
 });
 after(() => browser?.close());
 
@@ -155,7 +156,9 @@ test("an offline region differs, and its changes merge and stand out afterwards 
   await verdict("All regions agree");
   assert.deepEqual(await Promise.all(all.map(({ marked }) => marked(".merged"))), [" sharp", "garden ", "garden  sharp"]);
   const highlighted = ({ panel }) =>
-    panel.locator(".card").evaluateAll((cards) => cards.filter((card) => card.getAnimations().length).map((card) => card.firstElementChild.textContent));
+    panel.locator(".title").evaluateAll((titles) => {
+      return titles.filter((title) => title.parentElement.getAnimations().length > 0).map((title) => title.textContent);
+    });
   assert.deepEqual(await Promise.all(all.map(highlighted)), [["Book a band"], [], ["Book a band"]]);
   await becomes(() => tokyo.marked(".selection"), "Everybody");
   assert.deepEqual(errors, []);
