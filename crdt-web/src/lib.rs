@@ -18,6 +18,9 @@ pub mod server;
 
 pub use client::{Client, OpenError};
 #[cfg(target_arch = "wasm32")]
+#[doc(hidden)]
+pub use js_sys;
+#[cfg(target_arch = "wasm32")]
 pub use json::{History, JsonReplica, Step, TextCopy};
 pub use key_value::{Change, DamagedStore, Entry};
 #[cfg(target_arch = "wasm32")]

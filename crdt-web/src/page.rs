@@ -105,11 +105,11 @@ macro_rules! replica {
         #[expect(missing_docs, reason = "`Client` documents these methods")]
         impl $name {
             #[wasm_bindgen(constructor)]
-            pub fn new(cluster: &str, seed: &[u8], store: &js_sys::Array) -> Result<Self, wasm_bindgen::JsError> {
+            pub fn new(cluster: &str, seed: &[u8], store: &$crate::js_sys::Array) -> Result<Self, wasm_bindgen::JsError> {
                 Ok(Self { page: $crate::Page::open(cluster, seed, store)? })
             }
 
-            pub fn merge(&mut self, seed: &[u8], store: &js_sys::Array) -> Result<(), wasm_bindgen::JsError> {
+            pub fn merge(&mut self, seed: &[u8], store: &$crate::js_sys::Array) -> Result<(), wasm_bindgen::JsError> {
                 self.page.merge(seed, store)
             }
 
@@ -140,7 +140,7 @@ macro_rules! replica {
             }
 
             #[wasm_bindgen(js_name = nextChanges)]
-            pub fn next_changes(&mut self) -> Option<js_sys::Array> {
+            pub fn next_changes(&mut self) -> Option<$crate::js_sys::Array> {
                 self.page.next_changes()
             }
 
