@@ -12,7 +12,7 @@ let opening;
 export const onLoss = new Set();
 
 /**
- * Runs one transaction. If the database is open, the transaction is committed before this call returns. Transactions run in the
+ * Runs one transaction. If the database is open, a write is committed before this call returns. Transactions run in the
  * order of the calls.
  * @param {IDBTransactionMode} mode
  * @param {(entries: IDBObjectStore) => void} use
@@ -32,8 +32,11 @@ export function visit(mode, use) {
       transaction.oncomplete = () => resolve();
       transaction.onabort = () => reject(transaction?.error ?? new Error("the browser has cancelled a transaction"));
       use(transaction.objectStore(ENTRIES));
-      // Otherwise the browser waits for this page, which may be gone by then.
-      transaction.commit?.();
+      // Otherwise the browser waits for this page, which may be gone by then. A read must not do this: Chromium would report
+      // its end before large values have arrived.
+      if (mode === "readwrite") {
+        transaction.commit?.();
+      }
     } catch (error) {
       reject(error);
       if (transaction) {

@@ -7,10 +7,8 @@ import { startHost, until } from "../host.mjs";
 
 const host = await startHost({ after }, { users: { ann: "*=write", bob: "*=read" } });
 const { ann, bob } = host.tokens;
-const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM,
-  args: ["--disable-gpu", "--no-first-run", "--disable-background-networking"],
-});
+const launch = { executablePath: process.env.CHROMIUM, args: ["--disable-gpu", "--no-first-run", "--disable-background-networking"] };
+const browser = await chromium.launch(launch);
 after(() => browser.close());
 
 async function visitor(t) {
@@ -71,6 +69,19 @@ test("offline edits survive if the page is left at once", async (t) => {
   }
   await load(page, "left", { isOffline: true });
   assert.deepEqual(await page.evaluate("doc.value"), { 0: 1, 1: 3, 2: 15, 3: 200 });
+});
+
+test("a copy with large entries opens from the disk", async (t) => {
+  // Without a folder, the profile is a temporary one. Unlike a context, it is on the disk.
+  const context = await chromium.launchPersistentContext("", launch);
+  t.after(() => context.close());
+  const page = await tab(context, "large");
+  const large = await page.evaluate(`doc.set("/a", Array.from({ length: 40000 }, Math.random).join()), doc.get("/a")`);
+  for (let round = 0; round < 3; round += 1) {
+    await page.evaluate("doc.close()");
+    await page.evaluate(`crdt.open(url("large"), { token: "wrong" }).then((opened) => void (window.doc = opened))`);
+    assert.ok((await page.evaluate(`doc.get("/a")`)) === large);
+  }
 });
 
 test("an edit of a subscriber is stored before close returns", async (t) => {
