@@ -220,7 +220,7 @@ impl Crdt for Child {
     }
 
     fn take_back(editor: &JsonEditor<'_>, change: &Change<'_, Self>) {
-        Json::take_back(editor, &change.part(|of| Some(&of.json)));
+        Json::take_back(editor, &change.part(|of| Some(&of.json)).as_new_item(change.is_new_item()));
     }
 
     fn standing(view: Option<&Self>, ChildEntry(entry): &ChildEntry, dot: Dot) -> Standing {

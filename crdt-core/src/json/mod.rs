@@ -23,6 +23,7 @@ mod parts;
 mod patch;
 mod path;
 mod pointer;
+mod records;
 mod repeats;
 mod routes;
 mod ser;

@@ -1,12 +1,18 @@
 //! Changes of a JSON node that an undo takes back.
 
 use super::atom::Atom;
+use super::lazy::Lazy;
+use super::records::{self, Record};
 use super::{Json, JsonEditor, JsonEntry, Kind};
 use crate::dot::Dot;
-use crate::view::{Change, Crdt, Presence, Standing};
+use crate::map::OrMap;
+use crate::view::{Change, Crdt, Presence, Reset, Standing};
 
 /// Takes back the change of a node. A container that the change created stays if others have written into it.
 pub(super) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
+    if node.depth() == 0 && records::is_move_overtaken(node, change) {
+        return;
+    }
     let created = match converted(change) {
         // The integer comes back, and the additions of others count on top of it.
         Some((Atom::Number(_), _)) => None,
@@ -20,8 +26,16 @@ pub(super) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
         }
         _ => created(node, change),
     };
+    let record = if created == Some(Kind::Map) { records::compare(node, change) } else { None };
+    if record == Some(Record::Edited) {
+        return;
+    }
     if let Some(kind) = created {
         take_back_part(node, change, kind);
+    }
+    if record == Some(Record::Equal) && node.has(Kind::Map) {
+        // Others have written the same values again.
+        Lazy::<OrMap<_, _>>::reset(&node.map);
     }
     let kept = created.filter(|kind| node.has(*kind));
     // The replaced value would hide the content of the others.

@@ -39,8 +39,9 @@ impl<V: Crdt> ListEditor<'_, V> {
             let content = change.of(part.map(value));
             let was_removed = part[1].is_some_and(|removed| removed.inserted.is_some());
             if let Some(at) = self.index_of(item) {
-                V::take_back(&self.item(item), &content);
-                if !is_created(part, change) {
+                let is_created = is_created(part, change);
+                V::take_back(&self.item(item), &content.as_new_item(is_created));
+                if !is_created {
                     returns.extend(self.return_of(item, part, change));
                 } else if V::reads_empty(&self.item(item)) {
                     self.withdraw(at);

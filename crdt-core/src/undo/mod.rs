@@ -32,6 +32,8 @@ const STEPS: usize = 100;
 /// | element, key or item removed | comes back with its content | inserted it again: theirs stays |
 /// | part of a key or item removed or replaced | comes back | removed the key or item: it stays removed |
 /// | map, list, text or counter of a `Json` created | the old value comes back | written to it: it stays, with their part |
+/// | map of a `Json` inserted into a list, or written with several keys | removes it | edited it: all of it stays |
+/// | such a list item removed, and an equal one inserted elsewhere | moves it back | edited or removed the copy: nothing happens |
 /// | item inserted into a `List` | removes it | written to it: it stays, with their part |
 /// | item moved | moves it back | moved it: it stays there; removed it: it stays removed |
 /// | counter changed | adds the opposite | removed the counter: nothing happens |

@@ -23,6 +23,8 @@ pub struct Change<'a, T> {
     withheld: Option<&'a T>,
     /// Whether the entries that began a struct stay, because others have written to the struct.
     keeps_firsts: bool,
+    /// Whether the value is a list item that the change inserted.
+    is_new_item: bool,
     names: &'a Names<'a>,
 }
 
@@ -128,7 +130,7 @@ impl<T> fmt::Debug for Change<'_, T> {
 impl<'a, T> Change<'a, T> {
     pub(crate) fn new(views: [&'a T; 4], names: &'a Names<'a>) -> Self {
         let [added, removed, waiting, withheld] = views.map(Some);
-        Self { added, removed, waiting, withheld, keeps_firsts: false, names }
+        Self { added, removed, waiting, withheld, keeps_firsts: false, is_new_item: false, names }
     }
 
     /// Returns the change of a part of the value, such as a field or the value of a key.
@@ -169,7 +171,18 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns a change of an item that consists of these [views](Self::views).
     pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
-        Change { added, removed, waiting, withheld, keeps_firsts: self.keeps_firsts, names: self.names }
+        let (keeps_firsts, names) = (self.keeps_firsts, self.names);
+        Change { added, removed, waiting, withheld, keeps_firsts, is_new_item: false, names }
+    }
+
+    /// Tells whether the value is a list item that the change inserted. Its parts do not inherit this.
+    pub(crate) fn as_new_item(&self, is_new_item: bool) -> Self {
+        Self { is_new_item, ..*self }
+    }
+
+    #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` asks"))]
+    pub(crate) fn is_new_item(&self) -> bool {
+        self.is_new_item
     }
 
     /// Returns the added, removed, waiting and withheld entries.

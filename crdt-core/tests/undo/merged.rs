@@ -169,6 +169,57 @@ fn a_container_that_replaced_a_value_stays_for_the_content_of_others() {
     assert!(ann.doc.get("map").unwrap().others().is_empty());
 }
 
+/// Ann makes a change, Bob edits the result, and Ann undoes. Returns the value, if the undo has had an effect.
+fn undone_after_an_edit(
+    start: serde_json::Value,
+    change: impl FnOnce(JsonEditor<'_>) -> Result<(), Error>,
+    edit: impl FnOnce(&mut User<Json>),
+) -> Option<serde_json::Value> {
+    let (mut ann, mut bob) = users::<Json>();
+    bob.set("", start);
+    sync(&mut ann, &mut bob);
+    ann.change(change);
+    sync(&mut ann, &mut bob);
+    edit(&mut bob);
+    sync(&mut ann, &mut bob);
+    ann.undo().then(|| ann.shown())
+}
+
+#[test]
+fn a_new_record_stays_whole_for_the_edits_of_others_or_goes_whole() {
+    let task = || Value::from([("title", Value::from("milk")), ("done", false.into())]);
+    let push = |root: JsonEditor<'_>| root.at("/tasks/-")?.set(task());
+    let empty = || json!({"tasks": []});
+    for place in ["/tasks/0/done", "/tasks/0/new"] {
+        assert_eq!(undone_after_an_edit(empty(), push, |bob| bob.set(place, json!(true))), None);
+    }
+    let toggle = |bob: &mut User<Json>| {
+        [true, false].into_iter().for_each(|done| bob.set("/tasks/0/done", json!(done)))
+    };
+    assert_eq!(undone_after_an_edit(empty(), push, toggle), Some(empty()));
+
+    let write = |root: JsonEditor<'_>| root.at("/task")?.set(task());
+    assert_eq!(undone_after_an_edit(json!({}), write, |bob| bob.set("/task/done", json!(true))), None);
+    let beside = undone_after_an_edit(json!({}), write, |bob| bob.set("/task/bob", json!(1)));
+    assert_eq!(beside, Some(json!({"task": {"bob": 1}})));
+}
+
+#[test]
+fn a_record_goes_back_to_its_old_list_only_if_others_have_left_its_copy() {
+    let start = || json!({"todo": [{"title": "milk", "n": 1}], "done": []});
+    let carry = |root: JsonEditor<'_>| {
+        root.at("/done/-")?.set(root.at("/todo/0")?.value())?;
+        root.remove_at("/todo/0")
+    };
+    let back = undone_after_an_edit(start(), carry, |bob| bob.set("/done/-", json!(7)));
+    assert_eq!(back, Some(json!({"todo": [{"title": "milk", "n": 1}], "done": [7]})));
+    assert_eq!(undone_after_an_edit(start(), carry, |bob| bob.set("/done/0/n", json!(2))), None);
+    assert_eq!(
+        undone_after_an_edit(start(), carry, |bob| bob.change(|root| root.remove_at("/done/0"))),
+        None
+    );
+}
+
 #[test]
 fn a_map_that_two_created_goes_with_the_second_undo() {
     let (mut ann, mut bob) = users::<Json>();
