@@ -48,6 +48,12 @@ pub(super) async fn check(State(app): State<Arc<App>>, request: Request, next: N
         Ok(allowed) => allowed,
         Err(text) => return forbidden(&app, &mut parts, text).await,
     };
+    // A page would take the HTTP error for an outage, and wait.
+    if parts.uri.path().strip_prefix("/replicas/").is_none_or(str::is_empty)
+        && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await
+    {
+        return refuse(upgrade, Refusal::new(4400, "the address of a document ends with /replicas/NAME"));
+    }
     let request = Request::from_parts(parts, body);
     let Some(origin) = allowed else { return next.run(request).await };
     let is_preflight = request.method() == Method::OPTIONS;
