@@ -49,6 +49,20 @@ export function addresses(url) {
 }
 
 /**
+ * Whether two addresses without a query differ only in their spelling.
+ * @param {string} one
+ * @param {string} other
+ */
+export function isSameDocument(one, other) {
+  try {
+    const [first, second] = addresses([one, other]).map(({ origin, pathname }) => origin + decodeURIComponent(pathname));
+    return first === second;
+  } catch {
+    return false;
+  }
+}
+
+/**
  * Returns the class for sockets.
  * @param {{ WebSocket?: typeof WebSocket }} options
  */

@@ -7,6 +7,7 @@
 // harmless after a failed one. It either replaces the whole area, or appends records. A reader stops at a gap in them.
 
 import { onLoss, visit } from "./database.js";
+import { isSameDocument } from "./options.js";
 import { closeTabs, joinTabs, lockArea, stillOpen } from "./tabs.js";
 
 /** The prefixes and keys of `crdt-web/src/key_value.rs`. */
@@ -250,13 +251,39 @@ async function areasOf(name) {
   return new Set(keys.result.map(([, area]) => area));
 }
 
-/** Closes a document in all tabs, and deletes all its local copies. It fails if a tab keeps its copy. */
+async function storedNames() {
+  const names = [];
+  await visit("readonly", (store) => {
+    const request = store.openKeyCursor();
+    request.onsuccess = () => {
+      const cursor = request.result;
+      if (cursor) {
+        names.push(cursor.key[0]);
+        cursor.continue([cursor.key[0], []]);
+      }
+    };
+  });
+  return names.filter((name) => !name.includes("#"));
+}
+
+/**
+ * Closes a document in all tabs, and deletes all its local copies. It fails if a tab keeps its copy. A copy has the address
+ * as the application wrote it, so one document can have several names.
+ */
 export async function deleteStorage(name) {
+  try {
+    const others = hasStore() ? (await storedNames()).filter((other) => isSameDocument(other, name)) : [];
+    await Promise.all(hasStore() ? [...new Set([name, ...others])].map(deleteAreas) : []);
+  } catch (error) {
+    if (!isBlocked(error)) {
+      throw error;
+    }
+  }
+}
+
+async function deleteAreas(name) {
   const releases = [];
   try {
-    if (!hasStore()) {
-      return;
-    }
     releases.push(await closeTabs(name));
     // A tab of version 0.1.1 has only the lock of its area.
     for (const area of await areasOf(name)) {
@@ -266,10 +293,6 @@ export async function deleteStorage(name) {
       throw stillOpen();
     }
     await visit("readwrite", (store) => [name, notesName(name)].forEach((name) => store.delete(below(name))));
-  } catch (error) {
-    if (!isBlocked(error)) {
-      throw error;
-    }
   } finally {
     releases.forEach((release) => release?.());
   }

@@ -28,19 +28,30 @@ function lock(name, options) {
 export const lockArea = (name, area) => lock(`${name}/${area}`, { ifAvailable: true });
 
 /**
- * Joins the tabs of a document. It waits while one of them deletes the local copies.
+ * Joins the tabs of a document. It waits while one of them deletes the local copies. A tab that has told of edits counts as
+ * changed once more when it closes, because its last message can be lost.
  * @param {string} name
  * @param {(message: TabMessage) => void} receive
  */
 export async function joinTabs(name, receive) {
   const release = await lock(`${name}#tabs`, { mode: "shared" });
   const channel = new BroadcastChannel(`${DATABASE}/${name}`);
-  channel.onmessage = ({ data }) => receive(data);
-  let isOpen = true;
+  const left = new AbortController();
+  /** @type {Set<string>} */
+  const watched = new Set();
+  channel.onmessage = (/** @type {MessageEvent<TabMessage>} */ { data }) => {
+    const { changed } = data;
+    if (changed && !watched.has(changed)) {
+      watched.add(changed);
+      const closed = () => watched.delete(changed) && receive({ changed });
+      navigator.locks.request(`${DATABASE}/${name}/${changed}`, { signal: left.signal }, closed).catch(() => {});
+    }
+    receive(data);
+  };
   return {
-    post: (/** @type {TabMessage} */ message) => isOpen && channel.postMessage(message),
+    post: (/** @type {TabMessage} */ message) => left.signal.aborted || channel.postMessage(message),
     leave() {
-      isOpen = false;
+      left.abort();
       channel.close();
       release?.();
     },

@@ -147,6 +147,23 @@ test("offline tabs see each other, and forget closes all of them", async (t) => 
   assert.deepEqual(await size(tabs[0]), [0, 0]);
 });
 
+test("an offline tab gets the last edits of a tab that leaves", async (t) => {
+  const context = await visitor(t);
+  const stays = await load(await tab(context, "leaves"), "leaves", { isOffline: true });
+  const leaves = await tab(context, "leaves", { isOffline: true });
+  await leaves.evaluate(`for (let edit = 0; edit < 15; edit += 1) doc.add("/sum", 100); location.href = "about:blank"`);
+  await stays.waitForFunction(`doc.get("/sum") === 1500`, null, { polling: 20 });
+});
+
+test("forget accepts another spelling of the address", async (t) => {
+  const page = await tab(await visitor(t), "a@b");
+  await page.evaluate(`crdt.open(url("a@c"), { token: ${JSON.stringify(ann)} }).then((other) => (globalThis.other = other).saved())`);
+  await page.evaluate(`crdt.forget("/replicas/a%40b")`);
+  assert.deepEqual(await page.evaluate("[doc.status.state, other.status.state]"), ["closed", "online"]);
+  await page.evaluate(`crdt.forget("/replicas/a%40c")`);
+  assert.deepEqual(await size(page), [0, 0]);
+});
+
 test("forget fails while a tab of version 0.1.1 has the document", async (t) => {
   const page = await tab(await visitor(t), "kept");
   await page.evaluate(async () => {
