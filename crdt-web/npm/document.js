@@ -4,18 +4,21 @@ import { Handle } from "./handle.js";
 import { Mirror } from "./mirror.js";
 import { Replica } from "./replica.js";
 import { UndoManager } from "./undo.js";
-import { known } from "./values.js";
+import { checked, initialOperations, known } from "./values.js";
 import { NOT_ASYNC, Writer } from "./writer.js";
 
 export class Document extends Replica {
   #mirror = new Mirror(this);
   #writer = new Writer(this, this.#mirror, (edit) => super.edit(edit));
   #context = { document: this, mirror: this.#mirror, writer: this.#writer };
+  /** The operations that write the initial content. */
+  #initial;
   #root = new Handle(this.#context, { pin: undefined, keys: [] });
 
   constructor(Core, url, options) {
     super(Core, url, options);
     this.#writer.kinds = JSON.stringify(options?.kinds);
+    this.#initial = initialOperations(options?.initial);
   }
 
   get value() {
@@ -60,7 +63,7 @@ export class Document extends Replica {
 
   remove(path) {
     // A handle removes its place without a path. Here that would be the whole document.
-    this.#root.remove(path ?? null);
+    this.#root.remove(checked(path));
   }
 
   insert(path, value, index) {
@@ -121,6 +124,10 @@ export class Document extends Replica {
       this.core.importBytes(previous.save());
     } else {
       this.#writer.managers.forEach((manager) => manager.clear());
+      // After `discard`, this can be the next document of the name.
+      if (previous && this.#initial && this.status.access === "write") {
+        super.edit((core) => core.initialize(this.#initial, this.#writer.kinds));
+      }
     }
     this.#mirror.outdate();
     this.merged();

@@ -54,7 +54,9 @@ export class Handle {
   }
 
   get path() {
-    return pathOf(this.#context.mirror.root, this.#place);
+    const { mirror, writer } = this.#context;
+    const place = this.#place;
+    return place.pin && writer.affects(place) ? writer.peek(place).path : pathOf(mirror.root, place);
   }
 
   get value() {
@@ -92,7 +94,7 @@ export class Handle {
   }
 
   conflicts(path = "") {
-    const at = this.path;
+    const at = pathOf(this.#context.mirror.root, this.#place);
     return at === undefined ? [] : JSON.parse(this.document.core.conflicts(at + checked(path)));
   }
 
@@ -124,7 +126,8 @@ export class Handle {
     if (rest.length > 1 && path.endsWith("/-") && Array.isArray(this.get(path.slice(0, -2)))) {
       this.#run("push", path.slice(0, -2), rest);
     } else {
-      this.#run("set", path, rest);
+      // `set` replaces a list item that has too little in common with the value. A handle means this very item.
+      this.#run(path === "" && this.#place.pin && this.#place.keys.length === 0 ? "assign" : "set", path, rest);
     }
   }
 
@@ -176,11 +179,15 @@ export class Handle {
     }
     writer.change(() => {
       const part = find(mirror.root, this.#place);
+      const base = this.path ?? "";
+      const inner = pinsBelow(part).map((pin) => ({ pin, path: new Handle(this.#context, { pin, keys: [] }).path }));
       target.insert("", withKinds(this.get(), part), index);
-      const at = index ?? target.value.length - 1;
-      const copy = /** @type {Pin} */ (writer.peek(target.#below(`/${at}`)).pin);
+      const at = `/${index ?? target.value.length - 1}`;
+      const copies = [{ pin, path: base }, ...inner].flatMap(({ pin, path }) =>
+        path?.startsWith(base) ? { pin, copy: writer.peek(target.#below(at + path.slice(base.length))).pin } : [],
+      );
       this.remove();
-      writer.repin(pin, copy);
+      copies.forEach(({ pin, copy }) => copy && writer.repin(pin, copy));
     });
   }
 
@@ -200,7 +207,7 @@ export class Handle {
     }
     const stable = this.document.core.anchor(at, whole(index), side === "before");
     if (index > value.length || (place.part?.kind === "text" && !stable)) {
-      throw new RangeError(`no character begins at ${index} in the text`);
+      throw new RangeError(`the index ${index} is inside a character, or beyond the text`);
     }
     // A plain string has no stable places.
     return JSON.stringify([routeOf(place), stable ?? index]);
@@ -266,6 +273,9 @@ function whole(index) {
   }
   return index;
 }
+
+/** @type {(part: import("./part.js").Part | undefined) => Pin[]} */
+const pinsBelow = (part) => [...(part?.children.values() ?? [])].flatMap((child) => [child.pin ?? [], pinsBelow(child)].flat());
 
 /**
  * Marks the strings and numbers of a value that were texts and counters in its part.

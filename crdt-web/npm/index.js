@@ -3,7 +3,7 @@
 import { Document } from "./document.js";
 import { opened, storageName } from "./replica.js";
 import { deleteStorage } from "./storage.js";
-import { known, written } from "./values.js";
+import { initialOperations, known } from "./values.js";
 import init, { JsonReplica } from "./wasm/crdt_web.js";
 
 export { Document } from "./document.js";
@@ -38,16 +38,25 @@ async function prepared(document, options, prepare) {
   }
 }
 
-const asOperations = (initial) => (initial === undefined ? undefined : JSON.stringify([["set", "", ...written(initial, "")]]));
+/** Waits a moment for the state of the server, which may show that the document is not new. */
+async function firstAnswer(document) {
+  const end = Date.now() + 10_000;
+  while (/^(connecting|online)$/.test(document.status.state) && !document.core.isCurrent() && Date.now() < end) {
+    await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+}
 
 /** Opens a document. It has the local copy at once. Without one, this waits for the server. */
 export async function open(url, options = {}) {
   if (url === undefined) {
     throw new TypeError("`open` needs an address; `create` makes a document without one");
   }
-  const initial = asOperations(options.initial);
+  const initial = initialOperations(options.initial);
   await loadModule(options.module);
   const document = await opened(new Document(JsonReplica, url, options));
+  if (initial && options.cluster && document.core.value("") === undefined) {
+    await firstAnswer(document);
+  }
   const { state, access } = document.status;
   return prepared(document, options, (kinds) => {
     if (initial && access !== "read" && state !== "deleted") {
@@ -64,7 +73,7 @@ async function local(options, prepare) {
 
 /** Makes a document without a server. */
 export async function create(value, options = {}) {
-  const initial = asOperations(value);
+  const initial = initialOperations(value);
   return local(options, (document, kinds) => initial && document.edit((core) => core.initialize(initial, kinds)));
 }
 

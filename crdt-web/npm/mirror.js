@@ -132,7 +132,7 @@ export class Mirror {
       return;
     }
     round.update(this.#root, node, "");
-    this.#successors.find(round, cause.isUndo ?? false);
+    this.#successors.find(this.#root, round, cause.isUndo ?? false);
     // A listener can edit the document. Its change then waits for the listeners that are still to hear of this one.
     const isTelling = this.#events.length > 0;
     for (const observer of this.#observers) {
@@ -162,11 +162,21 @@ function patchesFor(observer, root, all) {
     return before ? [{ op: "remove", at: "" }] : [];
   }
   if (part !== before) {
-    return isEqual(before?.value, part.value) ? [] : [{ op: "set", at: "", value: part.value }];
+    return isEqual(before?.value, part.value) ? [] : [{ op: "set", at: "", value: copied(part.value) }];
   }
   if (part.changed?.patches !== all) {
     return [];
   }
   const { from, to, prefix } = part.changed;
-  return all.slice(from, to).map((patch) => ({ ...patch, at: patch.at.slice(prefix) }));
+  return all.slice(from, to).map((patch) => ({
+    ...patch,
+    at: patch.at.slice(prefix),
+    ...("value" in patch && observer.listener && { value: copied(patch.value) }),
+  }));
 }
+
+/**
+ * A listener may put the value of a patch into its own copy, and change it there.
+ * @type {(value: any) => any}
+ */
+const copied = (value) => (typeof value === "object" && value ? JSON.parse(JSON.stringify(value)) : value);

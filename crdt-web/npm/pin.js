@@ -5,6 +5,8 @@ import { escape, isEqual, pointer } from "./values.js";
 /** @typedef {import("./part.js").Part} Part */
 /** @typedef {{ pin: Pin | undefined, keys: readonly string[] }} Place The steps below an item, or below the root. */
 
+let pins = 0;
+
 /** A list item that the application follows. */
 export class Pin {
   /**
@@ -14,11 +16,8 @@ export class Pin {
   constructor(list, id) {
     this.list = list;
     this.id = id;
-    /**
-     * The name for applications. It stays when the item gets another id.
-     * @type {string}
-     */
-    this.name = `${list.pin?.name ?? ""}${pointer(list.keys)}/${id}`;
+    /** The name for applications. It stays when the item gets another id. */
+    this.name = String((pins += 1));
   }
 }
 
@@ -113,17 +112,17 @@ export class Successors {
   #removed = [];
 
   /**
+   * @param {Part} root
    * @param {import("./tree.js").Round} round
    * @param {boolean} isUndo
    */
-  find({ removed, inserted }, isUndo) {
-    const recent = removed.filter(({ pin }) => pin).slice(-REMEMBERED);
+  find(root, { removed, inserted }, isUndo) {
+    const recent = removed.filter((old) => old.pin && !reattach(root, old)).slice(-REMEMBERED);
     this.#removed.push(...recent);
     for (const part of this.#removed.length > 0 ? inserted : []) {
       // An equal item that somebody inserts later is another one, unless it has an id.
       const isCopy = (/** @type {Part} */ old) =>
-        old.pin?.id === part.key ||
-        ((isUndo || part.children.has("id") || recent.includes(old)) && isEqual(old.value, part.value));
+        !part.pin && (isUndo || part.children.has("id") || recent.includes(old)) && isEqual(old.value, part.value);
       const index = this.#removed.findIndex(isCopy);
       if (index >= 0) {
         handOver(this.#removed.splice(index, 1)[0], part);
@@ -131,6 +130,20 @@ export class Successors {
     }
     this.#removed.splice(0, this.#removed.length - REMEMBERED);
   }
+}
+
+/**
+ * Gives the handles at and below an old part to the items that their pins name now, as after `moveTo`. Returns whether the
+ * part has such an item.
+ * @type {(root: Part, old: Part) => boolean}
+ */
+function reattach(root, old) {
+  const part = old.pin && item(root, old.pin);
+  if (part) {
+    part.handle ??= old.handle;
+  }
+  old.children.forEach((child) => reattach(root, child));
+  return Boolean(part);
 }
 
 /** @type {(old: Part, part: Part | undefined) => void} */

@@ -145,7 +145,7 @@ export class Replica {
       throw new Error("the document is closed");
     }
     if (this.#state === "deleted") {
-      throw new Error("the document was deleted; close it, call `forget`, and open it again");
+      throw new Error("the document was deleted; `discard` continues with the next one of its name");
     }
     if (this.#access === "read") {
       throw new Error("this token may only read the document");
@@ -388,10 +388,12 @@ export class Replica {
   }
 
   /** The server has accepted the token. */
-  #welcome({ cluster, node, deletions, channels }) {
+  #welcome({ cluster, node, access, deletions, channels }) {
     const channel = this.#channel;
     this.#offered = deletions;
-    if (!this.#core || this.#isLocal) {
+    if (this.#isLocal && access === "read") {
+      this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
+    } else if (!this.#core || this.#isLocal) {
       this.#open(cluster);
     } else if (cluster !== this.cluster) {
       const reason = `the local copy belongs to the cluster "${this.cluster}", and the server to "${cluster}"`;
@@ -528,6 +530,10 @@ export class Replica {
       storage.add(changes);
     }
     storage?.flush(isEdited);
+    if (isEdited) {
+      // The page may be gone before the transaction ends.
+      this.#share();
+    }
     this.#channel?.wake();
     const wait = Math.ceil(core.dueIn() ?? Infinity);
     const due = performance.now() + wait;

@@ -6,7 +6,7 @@ import { escape, known } from "./values.js";
 import { History } from "./wasm/crdt_web.js";
 
 /** A step has at most this many edits, so that an undo never takes back minutes of typing. */
-const JOINED = 64;
+const JOINED = 500;
 
 export class UndoManager {
   #writer;

@@ -7,6 +7,10 @@ class Marked {
     this.value = value;
   }
 
+  toString() {
+    return String(this.value);
+  }
+
   toJSON() {
     return this.value;
   }
@@ -207,3 +211,10 @@ export function changedPart(before, after) {
   end -= Number(/[\udc00-\udfff]/.test(before[before.length - end] ?? ""));
   return [start, before.length - end - start, after.slice(start, after.length - end)];
 }
+
+/**
+ * Returns the operations that write initial content, as JSON.
+ * @param {unknown} initial
+ */
+export const initialOperations = (initial) =>
+  initial === undefined ? undefined : JSON.stringify([["set", "", ...written(initial, "")]]);

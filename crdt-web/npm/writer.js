@@ -162,12 +162,12 @@ export class Writer {
   /**
    * Reads a place with the edits of the running change. Each call runs all of them on trial.
    * @param {Place} place
-   * @returns {Place & { value: any }}
+   * @returns {Place & { value: any, path: string | undefined }}
    */
   peek(place) {
     const operations = JSON.stringify(this.#transaction?.operations.map(({ json }) => json));
     const route = routeOf(place);
-    const [ids, value] = JSON.parse(this.#replica.core.peek(operations, this.kinds, JSON.stringify(route)));
+    const [path, ids, value] = JSON.parse(this.#replica.core.peek(operations, this.kinds, JSON.stringify(route)));
     const depth = route.slice(0, -1).reduce((sum, part, at) => sum + (at % 2 ? 1 : steps(part).length), 0);
     let [pin, from] = [place.pin, 0];
     place.keys.forEach((_, at) => {
@@ -177,9 +177,13 @@ export class Writer {
         const { root } = this.#mirror;
         const probe = new Pin(list, id);
         [pin, from] = [find(root, { pin: probe, keys: [] })?.pin ?? probe, at + 1];
+        if (!find(root, { pin: probe, keys: [] })) {
+          // If the change fails, the next new item gets this id.
+          this.#transaction?.restores.push(() => (probe.id = ""));
+        }
       }
     });
-    return { pin, keys: place.keys.slice(from), value };
+    return { pin, keys: place.keys.slice(from), value, path: path ?? undefined };
   }
 
   /**
@@ -197,6 +201,8 @@ export class Writer {
    * @param {Pin} other
    */
   repin(pin, other) {
+    // The operations so far mean the old item.
+    this.affects({ pin, keys: [] });
     const { list, id } = pin;
     this.#transaction?.restores.push(() => Object.assign(pin, { list, id }));
     Object.assign(pin, { list: other.list, id: other.id });

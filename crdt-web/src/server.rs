@@ -1,7 +1,7 @@
 //! The server's side: a WebSocket route for an `axum` application that runs a node.
 //!
-//! The page sends one text message `{"token": "…"}`. The server answers with `{"cluster": "…", "node": "…"}`. After
-//! that, each binary message is one message of the [protocol](crdt_sync::proto). A refusal closes the socket with a
+//! The page sends one text message `{"token": "…"}`. The server answers with `{"cluster": "…", "node": "…"}`, and
+//! for a reader with `"access": "read"` too. After that, each binary message is one message of the [protocol](crdt_sync::proto). A refusal closes the socket with a
 //! code from 4400 to 4499 and a text for people. With any other code, the page connects again.
 //!
 //! The code 4410 says that the page's copy belongs to a deleted document. If the first message has the field `deletions`,
@@ -272,6 +272,9 @@ where
     let pipe = if may_write { node.attach(&name) } else { node.attach_reader(&name) };
     let pipe = pipe.map_err(|error| Refusal::new(close_code::RESTART, error.to_string()))?;
     let mut welcome = serde_json::json!({ "cluster": node.cluster(), "node": node.name() });
+    if !may_write {
+        welcome["access"] = "read".into();
+    }
     if let Some(last) = last {
         let behind =
             || Refusal::new(close_code::AGAIN, "this server lacks a deletion of the document so far");

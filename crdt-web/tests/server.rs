@@ -125,7 +125,11 @@ async fn a_refused_page_learns_the_reason() {
 async fn with_channels(address: SocketAddr, token: &str) -> Socket {
     let mut socket = connect(address, &json!({ "token": token, "channels": true }).to_string()).await;
     let welcome = socket.next().await.unwrap().unwrap();
-    assert_eq!(welcome, Message::Text(r#"{"channels":true,"cluster":"shop","node":"tokyo"}"#.into()));
+    let access = if token == "bob" { r#""access":"read","# } else { "" };
+    assert_eq!(
+        welcome,
+        Message::text(format!(r#"{{{access}"channels":true,"cluster":"shop","node":"tokyo"}}"#))
+    );
     socket
 }
 

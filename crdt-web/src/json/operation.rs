@@ -9,6 +9,7 @@ use crdt_core::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds, Value};
 use wasm_bindgen::JsError;
 
+use super::integers::with_exact_integers;
 use super::tree::{read_id, write_id};
 
 /// A page holds no rights (I36), so units that it added could never be sold.
@@ -90,10 +91,12 @@ fn pointer(doc: JsonEditor<'_>, route: &Value) -> Option<String> {
     Some(pointer)
 }
 
-/// Returns the ids of the items on a route by their depth, and the value if there is one: `[[id or null, …], value]`.
+/// Returns the pointer of a route, the ids of its items by their depth, and the value if there is one:
+/// `[pointer or null, [id or null, …], value]`.
 pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
     let mut ids = Vec::new();
-    let value = pointer(doc, route).and_then(|pointer| {
+    let pointer = pointer(doc, route);
+    let value = pointer.as_ref().and_then(|pointer| {
         let (mut place, mut rest) = (doc, pointer.as_str());
         while let Some(steps) = rest.strip_prefix('/').filter(|_| place.kind() != Some(Kind::Value)) {
             let (step, below) = steps.split_at(steps.find('/').unwrap_or(steps.len()));
@@ -110,7 +113,9 @@ pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
         place.kind()?;
         if rest.is_empty() { Some(place.value()) } else { place.value().pointer(rest).cloned() }
     });
-    Value::List([Value::List(ids)].into_iter().chain(value).collect())
+    Value::List(
+        [pointer.map_or(Value::Null, Value::String), Value::List(ids)].into_iter().chain(value).collect(),
+    )
 }
 
 /// Writes have an optional last argument that [marks](mark) texts and counters in their value.
@@ -121,8 +126,12 @@ fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -
     };
     match (name, arguments) {
         ("set", [value, marks @ ..]) => {
-            doc.set_at(pointer, value.clone())?;
+            doc.set_at(pointer, with_exact_integers(value, || value_at(doc, pointer)))?;
             mark(doc, pointer, marks)
+        }
+        // Unlike `set`, this never replaces a list item by another one.
+        ("assign", [value, marks @ ..]) => {
+            write(doc.at(pointer)?, &with_exact_integers(value, || value_at(doc, pointer)), marks)
         }
         ("merge", [patch, marks @ ..]) => {
             doc.at(pointer)?.merge_patch(patch)?;
@@ -156,6 +165,10 @@ fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -
     }
 }
 
+fn value_at(doc: JsonEditor<'_>, pointer: &str) -> Option<Value> {
+    items(&find(doc, &pointer.into())).get(2).cloned()
+}
+
 /// Makes the strings at some pointers below a place texts, and the numbers counters.
 fn mark(doc: JsonEditor<'_>, base: &str, marks: &[Value]) -> Result<(), Refusal> {
     for mark in marks.iter().flat_map(items) {
@@ -182,7 +195,7 @@ pub(super) fn splice(
     let text = place.text()?;
     let index = |units| {
         text.utf16_to_char(units)
-            .ok_or_else(|| Refusal(format!("no character begins at {units} in the text")))
+            .ok_or_else(|| Refusal(format!("the index {units} is inside a character, or beyond the text")))
     };
     let from = index(at)?;
     let to = if removed == 0 { from } else { index(at.saturating_add(removed))? };

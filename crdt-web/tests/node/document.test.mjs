@@ -187,6 +187,67 @@ test("an item that moves to another list keeps its handles in all pages, and its
   assert.equal(card.path, "/todo/0");
 });
 
+test("inside a change, paths and handles follow a move into a sibling", async () => {
+  const doc = await create({ k: [{ t: "A", k: [] }, { t: "B", k: [] }] });
+  const moved = doc.at("/k/0");
+  doc.change(() => {
+    moved.moveTo("/k/1/k");
+    assert.deepEqual([doc.get("/k/0/t"), doc.get("/k/0/k"), moved.path], ["B", [{ t: "A", k: [] }], "/k/0/k/0"]);
+    doc.at("/k/0/k/0").set("/t", "moved");
+  });
+  assert.deepEqual([moved.path, moved.get("/t")], ["/k/0/k/0", "moved"]);
+});
+
+test("handles inside a moved item keep their items, also after edits of the same change", async () => {
+  const doc = await create({ todo: [{ k: ["x", "y", "z"] }], done: [] });
+  const inner = doc.items("/todo/0/k");
+  doc.change(() => {
+    doc.insert("/todo/0/k", "new", 0);
+    inner[1].remove();
+    doc.at("/todo/0").moveTo("/done");
+  });
+  assert.deepEqual(inner.map(({ value, path }) => [value, path]), [["x", "/done/0/k/1"], [undefined, undefined], ["z", "/done/0/k/2"]]);
+  assert.equal(doc.items("/done/0/k")[1], inner[0]);
+});
+
+test("an undo leaves neither a fragment nor a second copy of an item that somebody has edited", async () => {
+  const ann = await board();
+  const undo = ann.undoManager();
+  ann.insert("/todo", { name: "c", note: text("x"), tags: [] });
+  ann.at("/todo/0").moveTo("/done");
+  const bob = await fork(ann);
+  ["/todo/1/note", "/done/0/note"].forEach((path) => bob.splice(path, 0, 0, "Bob: "));
+  ann.import(bob.save());
+  assert.equal(undo.undo(), false);
+  assert.deepEqual(ann.value, bob.value);
+});
+
+test("a handle keeps its item through a write of all fields, and has none after a failed change", async () => {
+  const doc = await board();
+  const card = doc.at("/todo/0");
+  card.set("", { all: 1, other: 2 });
+  assert.deepEqual([card.path, card.value], ["/todo/0", { all: 1, other: 2 }]);
+  let lost;
+  assert.throws(() => doc.change(() => [doc.insert("/done", { a: 1 }), (lost = doc.at("/done/0")), assert.fail()]));
+  doc.insert("/done", { b: 2 });
+  assert.deepEqual([lost.path, lost.value], [undefined, undefined]);
+});
+
+test("a listener may change the values of its patches", async () => {
+  const doc = await create({ list: [] });
+  doc.observe(({ patches }) => patches[0].value.inner.push("of the listener"));
+  doc.insert("/list", { inner: [] });
+  assert.deepEqual(doc.value, { list: [{ inner: [] }] });
+});
+
+test("a page that writes back what it has read keeps integers of 64 bits", async () => {
+  const doc = await create();
+  const exact = '{"ids":[9007199254740993,9007199254740992,1234567890123456789]';
+  doc.edit((core) => core.run(`[["set","",${exact}}]]`));
+  doc.set("", { ...doc.value, more: 1 });
+  assert.equal(doc.core.value(""), `${exact},"more":1}`);
+});
+
 test("undo takes back own changes below its paths, and joins typing", async () => {
   const ann = await board();
   const [bob, undo] = [await fork(ann), ann.undoManager({ paths: ["/note"], pause: Infinity })];

@@ -36,13 +36,14 @@ function sockets({ isOld } = {}) {
   };
 }
 
-/** Starts a proxy for the host. It carries `bytes` in each direction every 20 ms. */
-async function slowProxy(t, bytes) {
+/** Starts a proxy for the host. It carries `rate.bytes` in each direction every 20 ms. */
+async function slowProxy(t, rate) {
   const ends = [];
   const carry = async (from, to) => {
     ends.push(from.on("error", () => {}));
     for await (const data of from) {
-      for (let at = 0; at < data.length; at += bytes) {
+      for (let at = 0, bytes; at < data.length; at += bytes) {
+        ({ bytes } = rate);
         await sleep((20 * Math.min(bytes, data.length - at)) / bytes);
         to.write(data.subarray(at, at + bytes));
       }
@@ -106,20 +107,25 @@ test("without channels, each document has its own socket", async (t) => {
 });
 
 test("a small edit overtakes a large transfer on a slow link, in both directions", async (t) => {
-  const url = await slowProxy(t, 4000);
-  const large = "x".repeat(600_000);
+  // At the slow rate, the large value needs 20 seconds.
+  const [slow, fast, rate] = [4000, 1_000_000, { bytes: 4000 }];
+  const url = await slowProxy(t, rate);
+  const large = "x".repeat(4_000_000);
   const [big, small] = [await opened(t, url("big")), await opened(t, url("small"))];
   big.set("/up", large);
   await sleep(100);
   small.set("/up", 1);
   await small.saved();
   assert.equal(await host.read("big", ann), undefined);
+  rate.bytes = fast;
   await big.saved();
 
+  rate.bytes = slow;
   await host.ask("PATCH", "big", { down: large }, ann);
   await host.ask("PATCH", "small", { down: 1 }, ann);
   await until(() => small.get("/down"));
   assert.equal(big.get("/down"), undefined);
+  rate.bytes = fast;
   await until(() => big.get("/down") === large);
 });
 
@@ -138,7 +144,7 @@ test("close sends the last edits", async () => {
 });
 
 test("saved does not wait for later edits", async (t) => {
-  const document = await opened(t, (await slowProxy(t, 100))("typing"));
+  const document = await opened(t, (await slowProxy(t, { bytes: 100 }))("typing"));
   document.set("/first", 1);
   const typing = setInterval(() => document.add("/keys", 1), 10);
   await document.saved({ on: "server", signal: AbortSignal.timeout(20_000) }).finally(() => clearInterval(typing));
@@ -273,4 +279,38 @@ test("a closed document can be collected while its socket stays", async (t) => {
   };
   const reference = await closed();
   await until(() => collect() ?? !reference.deref());
+});
+
+test("a wrong address of a running host names the right one", async (t) => {
+  for (const path of ["", "/documents/x", "/replicas/"]) {
+    await assert.rejects(opened(t, host.http + path), { code: 4400, message: /\/replicas\/NAME/ });
+  }
+});
+
+test("a draft stays local if its token may only read", async (t) => {
+  await host.ask("PUT", "shown", { a: 1 }, ann);
+  const draft = await create({ b: 2 });
+  t.after(() => draft.close());
+  await assert.rejects(draft.connect(host.url("shown"), { WebSocket, token: bob }), { code: 4403 });
+  draft.set("/c", 3);
+  assert.deepEqual([draft.status.state, draft.value], ["local", { b: 2, c: 3 }]);
+});
+
+test("a page that knows the cluster writes no initial content into a document of the server", async (t) => {
+  await host.ask("PUT", "older", { list: ["real"] }, ann);
+  const { cluster } = await opened(t, host.url("older"));
+  const document = await opened(t, host.url("older"), { cluster, initial: { list: ["sample"] } });
+  await document.saved();
+  assert.deepEqual(await host.read("older", ann), { list: ["real"] });
+});
+
+test("after a deletion, discard begins the next document with the initial content", async (t) => {
+  const document = await opened(t, host.url("again"), { initial: { list: [] } });
+  document.insert("/list", 1);
+  await document.saved();
+  await host.ask("DELETE", "again", undefined, ann);
+  await until(() => document.status.state === "deleted");
+  await document.discard();
+  await document.saved();
+  assert.deepEqual([document.value, await host.read("again", ann)], [{ list: [] }, { list: [] }]);
 });
