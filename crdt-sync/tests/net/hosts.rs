@@ -252,13 +252,16 @@ async fn a_node_of_the_first_release_gets_only_the_frames_that_it_knows() {
     old.send(&framed(&speech.update(&answer, "from the old node"))).await;
     until("its update is here", || has(&a, "from the old node")).await;
 
-    add(&a, "after");
-    put(&board, "also not");
     let mut updates = 0;
     while updates < 2 {
         let frame = tokio::time::timeout(LIMIT, old.frame()).await.expect("both updates arrive");
         let is_update = frame[0] & 0x80 != 0;
         updates += usize::from(is_update);
+        // An earlier write could share a frame with the first update.
+        if is_update && updates == 1 {
+            add(&a, "after");
+            put(&board, "also not");
+        }
         assert!(is_update || (1..=19).contains(&frame[1]), "a frame of kind {}", frame[1]);
     }
     let second = tokio::time::timeout(Duration::from_millis(200), old.connection.accept_bi()).await;
