@@ -265,8 +265,8 @@ pub use counter::{
     PnCounter, PnCounterEditor, RightsEntry, RightsScratch, RunEntry, Tally,
 };
 pub use doc::{
-    Conflict, Delta, Digest, Disagreement, Doc, Holder, Journal, Observed, Past, Span, Stats, Walk,
-    WalkOverflow,
+    Conflict, Delta, Digest, Disagreement, Doc, Holder, Journal, Objection, Observed, Offered, Past, Span,
+    Stats, Walk, WalkOverflow,
 };
 pub use dot::{Dot, ParseDotError, ReplicaId};
 pub use flag::{DisabledFirst, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor};

@@ -13,6 +13,7 @@ mod inspect;
 mod journal;
 mod merge;
 mod news;
+mod offered;
 mod repack;
 mod todo;
 mod unread;
@@ -30,6 +31,7 @@ pub use digest::Digest;
 pub(crate) use fill::Filling;
 pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
 pub use journal::Journal;
+pub use offered::{Objection, Offered};
 #[cfg(feature = "codec")]
 pub(crate) use unread::{Mixed, UnreadEntries};
 pub use walk::{Walk, WalkOverflow};

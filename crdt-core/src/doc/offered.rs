@@ -1,0 +1,99 @@
+//! A change that waits for the decision of a rule.
+
+use alloc::borrow::ToOwned;
+use alloc::string::String;
+use core::fmt;
+
+use super::{Delta, Doc};
+use crate::dot::Dot;
+use crate::view::Crdt;
+
+/// The entries that a change would add to a document and remove from it. A rule of the application accepts or refuses them.
+///
+/// An entry has its path and its value. For a derived struct `Shop`, it is a variant of the enum `ShopEntry`. Only rules about
+/// single entries survive a merge, such as rights for paths, types and lengths. Two accepted changes together can break a
+/// rule about several entries, such as a sum.
+///
+/// ```
+/// use crdt_core::{Crdt, Doc, LwwRegister, OrSet, Replica};
+///
+/// #[derive(Crdt)]
+/// struct Shop {
+///     name: LwwRegister<String>,
+///     wishes: OrSet<String>,
+/// }
+///
+/// let shop = Doc::<Shop>::new();
+/// let rename = |shop: ShopEditor<'_>| Ok::<_, ()>(shop.name.set("Mine".to_owned()));
+/// let ((), change) = shop.stage(&mut Replica::random(), rename).expect("the closure succeeds");
+/// let offered = shop.offered(&change);
+/// assert!(offered.entries().any(|entry| matches!(entry, ShopEntry::Name(_))));
+/// ```
+pub struct Offered<'a, T: Crdt> {
+    pub(crate) added: &'a Delta<T>,
+    pub(crate) removed: Delta<T>,
+}
+
+impl<T: Crdt> Doc<T> {
+    /// Returns what a delta would do to this document. The document has seen none of its entries.
+    #[must_use]
+    pub fn offered<'a>(&self, delta: &'a Delta<T>) -> Offered<'a, T> {
+        Offered { added: delta, removed: self.entries_of(delta.dead()) }
+    }
+}
+
+impl<T: Crdt> Offered<'_, T> {
+    /// Returns the new entries. Each character of a text is one.
+    #[must_use]
+    pub fn added(&self) -> &[(Dot, T::Entry)] {
+        self.added.entries()
+    }
+
+    /// Returns the entries of the document that the change removes or replaces.
+    #[must_use]
+    pub fn removed(&self) -> &[(Dot, T::Entry)] {
+        self.removed.entries()
+    }
+
+    /// Returns the added entries and then the removed ones. Of neighbouring characters in a text, it may return only one entry.
+    pub fn entries(&self) -> impl Iterator<Item = &T::Entry> + '_ {
+        self.added.entries.iter().chain(self.removed.entries.iter()).map(|(_, entry)| entry)
+    }
+}
+
+impl<T: Crdt> fmt::Debug for Offered<'_, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Offered").field("added", self.added).field("removed", &self.removed).finish()
+    }
+}
+
+/// The answer of a rule that does not accept a change. The writer gets the text. A string converts to `Refused`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Objection {
+    /// The change is wrong. A page drops it.
+    Refused(String),
+    /// The change may pass at another time, for example below a limit. A page keeps it and offers it again.
+    Later(String),
+}
+
+impl From<String> for Objection {
+    fn from(reason: String) -> Self {
+        Self::Refused(reason)
+    }
+}
+
+impl From<&str> for Objection {
+    fn from(reason: &str) -> Self {
+        Self::Refused(reason.to_owned())
+    }
+}
+
+impl fmt::Display for Objection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Refused(reason) | Self::Later(reason)) = self;
+        f.write_str(reason)
+    }
+}
+
+impl core::error::Error for Objection {}
