@@ -8,5 +8,6 @@ pub mod documents;
 pub mod figures;
 pub mod health;
 pub mod http;
+pub mod rules;
 pub mod signals;
 pub mod tls;

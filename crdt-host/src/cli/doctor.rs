@@ -43,6 +43,9 @@ fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
         ("http", port(TcpListener::bind(settings.http).map(drop), settings.http)),
         ("links", port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
     ];
+    if let Some(file) = &settings.rules {
+        checks.push(("rules", settings.rules().map(|_| format!("{} is valid", file.display()))));
+    }
     if let Some(pages) = &settings.pages {
         let file = pages.join("index.html");
         let found = file.metadata().map(|_| format!("{} is there", file.display()));

@@ -60,6 +60,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "http" "ADDRESS", http = address, "where to serve HTTP; default 127.0.0.1:8080. Others than loopback need --tokens";
             "pages" "DIR", pages = path, "a folder with a web site. The host serves it to everybody who can connect";
             "tokens" "FILE", tokens = path, "the users; every request then needs a token";
+            "rules" "FILE", rules = path, "the kinds, types, writable paths and sizes of documents; other changes are refused";
             "tls-cert" "FILE", tls_cert = path, "the certificate for HTTPS, with its intermediate authorities";
             "tls-key" "FILE", tls_key = path, "the key of this certificate";
             "origin" "URL...", origins += origin, "a web site whose pages may send requests, or * for all if there are tokens";

@@ -8,6 +8,7 @@ use crdt_host::certificates;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
 use crdt_host::http::{self, App, Backups, Options, Users};
+use crdt_host::rules::Rules;
 use crdt_host::signals::{Signal, Signals};
 use crdt_host::tls::Tls;
 use crdt_sync::StoreFormat;
@@ -25,6 +26,7 @@ const LAST_REQUESTS: Duration = Duration::from_secs(1);
 /// Runs a host until a signal stops it.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let users = settings.users()?;
+    let rules = settings.rules()?;
     settings.check_pages()?;
     let tls = settings.tls()?.map(Arc::new);
     settings.check_store_file()?;
@@ -35,7 +37,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     }
     let identity = settings.identity()?;
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
-    let done = runtime.block_on(serve(settings, users, identity, tls));
+    let done = runtime.block_on(serve(settings, users, rules, identity, tls));
     // If a disk hangs, its thread never ends. The program ends without it.
     runtime.shutdown_background();
     done
@@ -44,6 +46,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
 async fn serve(
     settings: &Settings,
     users: Users,
+    rules: Rules,
     identity: Identity,
     tls: Option<Arc<Tls>>,
 ) -> Result<(), String> {
@@ -57,7 +60,7 @@ async fn serve(
     if settings.config.store_format == StoreFormat::Old {
         convert(&host).await?;
     }
-    let app = Arc::new(app(settings, &host, users, metrics));
+    let app = Arc::new(app(settings, &host, users, metrics).with_rules(rules));
     warn(settings);
     let http = listener.local_addr().map_err(text)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
@@ -159,11 +162,12 @@ async fn hand_over(host: &Host) -> Result<(), String> {
     }
 }
 
-/// Reads tokens and certificates again, and keeps those of which a file is invalid.
+/// Reads tokens, rules and certificates again, and keeps those of which a file is invalid.
 fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
     let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(text));
     for (files, reloaded) in [
         ("tokens", app.reload_users()),
+        ("rules", app.rules.reload()),
         ("certificate for links", renewed),
         ("certificate for HTTPS", tls.map_or(Ok(()), Tls::reload)),
     ] {

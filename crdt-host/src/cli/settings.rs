@@ -8,6 +8,7 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_host::access::{Tokens, User};
 use crdt_host::http::{Commit, Limits, Users, revoked_in};
+use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
@@ -23,6 +24,7 @@ pub(crate) struct Settings {
     pub(crate) http: SocketAddr,
     pub(crate) pages: Option<PathBuf>,
     pub(crate) tokens: Option<PathBuf>,
+    pub(crate) rules: Option<PathBuf>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
     pub(crate) origins: Vec<String>,
@@ -63,6 +65,7 @@ impl Default for Settings {
             http: ([127, 0, 0, 1], 8080).into(),
             pages: None,
             tokens: None,
+            rules: None,
             tls_cert: None,
             tls_key: None,
             origins: Vec::new(),
@@ -197,6 +200,11 @@ impl Settings {
             (None, None) => Ok(None),
             _ => Err("HTTPS needs both --tls-cert FILE and --tls-key FILE".to_owned()),
         }
+    }
+
+    /// Returns the rules of the application. Without a file, they accept every change.
+    pub(crate) fn rules(&self) -> Result<Rules, String> {
+        self.rules.as_deref().map_or_else(|| Ok(Rules::default()), Rules::load)
     }
 
     /// Returns the users. Without a token file, only this machine may connect.

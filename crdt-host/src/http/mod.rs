@@ -56,6 +56,7 @@ pub use site::parse_origin;
 use crate::access::{Right, Tokens, User};
 use crate::documents::Documents;
 use crate::figures::Figures;
+use crate::rules::Rules;
 use followers::Followers;
 use rate::Rates;
 
@@ -175,6 +176,8 @@ pub struct App {
     pub documents: Documents,
     /// The users, with their tokens.
     pub users: Users,
+    /// The rules of the application.
+    pub rules: Rules,
     /// Other web sites whose pages may send requests, such as `https://app.example.org`.
     pub origins: Vec<String>,
     /// The folder of the web site that this host serves, if there is one.
@@ -218,6 +221,7 @@ impl App {
         Self {
             documents,
             users,
+            rules: Rules::default(),
             origins,
             pages,
             backups,
@@ -240,6 +244,12 @@ impl App {
     #[must_use]
     pub fn with_options(self, options: Options) -> Self {
         Self { options, ..self }
+    }
+
+    /// Sets the rules of the application.
+    #[must_use]
+    pub fn with_rules(self, rules: Rules) -> Self {
+        Self { rules, ..self }
     }
 
     /// Reads the token file again. Open streams and sockets follow the new rights. Keeps the old tokens if that fails.
