@@ -235,6 +235,21 @@ impl<T: Crdt> Doc<T> {
         drawn: &mut dyn FnMut(T::Entry, u64),
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
     ) {
+        self.stage_if(me, observed, delta, drawn, edit, &mut |_| true);
+    }
+
+    /// Does the same, and empties `delta` again unless `accepts` returns true for it. A refused edit uses up no sequence
+    /// numbers, so it leaves no gap in the causal context.
+    #[doc(hidden)]
+    pub fn stage_if(
+        &self,
+        me: &mut Replica,
+        observed: Option<&Observed>,
+        delta: &mut Delta<T>,
+        drawn: &mut dyn FnMut(T::Entry, u64),
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+        accepts: &mut dyn FnMut(&Delta<T>) -> bool,
+    ) {
         let id = me.id();
         let place = self.ids.place(id).unwrap_or_else(|| self.ids.next());
         let last =
@@ -251,7 +266,6 @@ impl<T: Crdt> Doc<T> {
         if !is_made {
             return;
         }
-        tx.advance(me);
         if !T::HAS_RUNS {
             delta.entries.reserve(tx.minted().min(AT_ONCE) as usize);
         }
@@ -264,6 +278,11 @@ impl<T: Crdt> Doc<T> {
         if let Some(superseded) = tx.take_superseded() {
             let id_at = |at| if at == place { id } else { self.ids.id(at) };
             delta.dead.extend(superseded.into_iter().map(|(at, dots)| (id_at(at), dots)));
+        }
+        if accepts(delta) {
+            tx.advance(me);
+        } else {
+            *delta = Delta::default();
         }
     }
 }

@@ -14,6 +14,8 @@ mod journal;
 mod merge;
 mod news;
 mod offered;
+#[cfg(feature = "derive")]
+mod progress;
 mod repack;
 mod todo;
 mod unread;
@@ -32,6 +34,8 @@ pub(crate) use fill::Filling;
 pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
 pub use journal::Journal;
 pub use offered::{Objection, Offered};
+#[cfg(feature = "derive")]
+pub(crate) use progress::Progress;
 #[cfg(feature = "codec")]
 pub(crate) use unread::{Mixed, UnreadEntries};
 pub use walk::{Walk, WalkOverflow};

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use serde::de::{Deserialize, Deserializer};
 
@@ -44,12 +45,14 @@ pub struct Kinds {
     depth: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Rule {
     steps: Vec<String>,
     kind: Kind,
     /// For a list, the field that identifies its items.
     id: Option<String>,
+    /// Of the rules for one place, one with the highest rank counts.
+    rank: u8,
 }
 
 impl Kinds {
@@ -58,7 +61,7 @@ impl Kinds {
     /// # Errors
     /// If the pointer is invalid.
     pub fn with(self, pointer: &str, kind: Kind) -> Result<Self, Error> {
-        Ok(self.add(Rule { steps: path::steps(pointer)?, kind, id: None }))
+        Ok(self.add(Rule { steps: path::steps(pointer)?, kind, id: None, rank: 0 }))
     }
 
     /// Declares the field that identifies the items of the lists at a pointer.
@@ -66,7 +69,23 @@ impl Kinds {
     /// # Errors
     /// If the pointer is invalid.
     pub fn with_id(self, pointer: &str, field: &str) -> Result<Self, Error> {
-        Ok(self.add(Rule { steps: path::steps(pointer)?, kind: Kind::List, id: Some(field.to_owned()) }))
+        Ok(self.add(Rule {
+            steps: path::steps(pointer)?,
+            kind: Kind::List,
+            id: Some(field.to_owned()),
+            rank: 0,
+        }))
+    }
+
+    /// Adds other declarations for the same place. They count where both have one.
+    #[must_use]
+    pub fn overridden_by(self, other: &Self) -> Self {
+        let raise = self.rules.iter().map(|rule| rule.rank.saturating_add(1)).max().unwrap_or(0);
+        let raised = other
+            .rules
+            .iter()
+            .map(|rule| Rule { rank: rule.rank.saturating_add(raise), ..Rule::clone(rule) });
+        raised.fold(self, Self::add)
     }
 
     /// Returns whether some place has this kind.
@@ -80,11 +99,17 @@ impl Kinds {
         self
     }
 
-    /// Returns the rules for the value of a key. List items have no key, and only `*` applies to them.
-    pub(super) fn below(&self, key: Option<&str>) -> Self {
+    /// Returns the declarations for the value of a key. List items have no key, and only `*` applies to them.
+    #[must_use]
+    pub fn below(&self, key: Option<&str>) -> Self {
         let applies = |step: &String| step == "*" || Some(step.as_str()) == key;
         let rules = self.rules.iter().filter(|rule| rule.steps.get(self.depth).is_some_and(applies));
         Self { rules: rules.cloned().collect(), depth: self.depth + 1 }
+    }
+
+    /// Returns the next step of each declaration below this place: a key or `*`.
+    pub fn next_steps(&self) -> impl Iterator<Item = &str> + '_ {
+        self.rules.iter().filter_map(|rule| Some(rule.steps.get(self.depth)?.as_str()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -94,10 +119,13 @@ impl Kinds {
     /// Returns the rule of this place with the fewest `*`.
     fn here(&self) -> Option<&Rule> {
         let here = self.rules.iter().filter(|rule| rule.steps.len() == self.depth);
-        here.min_by_key(|rule| rule.steps.iter().filter(|step| *step == "*").count()).map(|rule| &**rule)
+        let stars = |rule: &Rule| rule.steps.iter().filter(|step| *step == "*").count();
+        here.min_by_key(|rule| (Reverse(rule.rank), stars(rule))).map(|rule| &**rule)
     }
 
-    pub(super) fn kind(&self) -> Option<Kind> {
+    /// Returns the declared kind of this place.
+    #[must_use]
+    pub fn kind(&self) -> Option<Kind> {
         Some(self.here()?.kind)
     }
 

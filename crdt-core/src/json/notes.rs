@@ -31,7 +31,7 @@ pub(super) const RECEIPT: u8 = 2;
 /// At the root: the hash of a request that has run, by the hash of its key.
 pub(super) const CLAIM: u8 = 3;
 /// At the root: the number of an update, by its replica id.
-const FLOOR: u8 = 4;
+pub(super) const FLOOR: u8 = 4;
 
 pub(super) fn has_marker(notes: &Notes) -> bool {
     notes.contains_key(&MARKER)

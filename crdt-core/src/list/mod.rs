@@ -159,6 +159,18 @@ impl<V: Crdt> List<V> {
         hidden.map(|(_, id, item)| (*id, &item.value))
     }
 
+    /// Returns the value of an item, even if it does not show.
+    #[cfg(feature = "derive")]
+    pub(crate) fn stored(&self, item: Dot) -> Option<&V> {
+        Some(&self.items.all.find(&item)?.1.value)
+    }
+
+    /// Returns whether an item has its insertion. It then shows even without content.
+    #[cfg(feature = "derive")]
+    pub(crate) fn is_inserted(&self, item: Dot) -> bool {
+        self.items.all.find(&item).is_some_and(|(_, item)| item.inserted.is_some())
+    }
+
     /// Changes the value of every item, also of those that do not show.
     #[cfg(feature = "derive")]
     pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {

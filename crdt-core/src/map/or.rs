@@ -182,6 +182,15 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         shows(value, &self.unknown, slot).then_some(value)
     }
 
+    /// Returns the value of a key, even if it is a leftover.
+    #[cfg(feature = "derive")]
+    pub(crate) fn stored<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        Some(self.values.find(key)?.1)
+    }
+
     /// Returns whether the key is in the map.
     #[must_use]
     pub fn contains_key<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> bool

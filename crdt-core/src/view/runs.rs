@@ -2,6 +2,8 @@
 //!
 //! A run is a shortcut (I43). Only the containers of this crate pass one on, so other types see single characters.
 
+#[cfg(feature = "derive")]
+use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt;
@@ -59,6 +61,14 @@ impl Characters {
     /// Returns the character, or `None` for a run.
     pub(crate) const fn single(&self) -> Option<char> {
         if let Content::One(character) = self.0 { Some(character) } else { None }
+    }
+
+    #[cfg(feature = "derive")]
+    pub(crate) fn text(&self) -> Cow<'_, str> {
+        match &self.0 {
+            Content::One(character) => Cow::Owned((*character).into()),
+            Content::Run(run) => Cow::Borrowed(&run.0),
+        }
     }
 
     #[inline]

@@ -11,6 +11,7 @@
 //! - `deletion`: deletion and expiry of named documents
 //! - `catch_up`: the wait for the updates of all members
 //! - `undo`: undo and redo
+//! - `ruled`: writes that a rule can refuse
 //! - `pipe`: links to guests
 //! - `presence`: the presence of guests
 
@@ -25,5 +26,6 @@ pub(super) mod node;
 pub(super) mod pipe;
 pub(super) mod presence;
 pub(super) mod retire;
+pub(super) mod ruled;
 pub(super) mod subscription;
 pub(super) mod undo;

@@ -4,6 +4,7 @@
 //! has bytes, dots and timestamps only. [`Typed`] implements it for one document type.
 
 mod empty;
+mod ruled;
 #[cfg(feature = "quic")]
 pub(super) mod untyped;
 

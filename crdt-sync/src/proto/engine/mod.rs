@@ -3,6 +3,7 @@
 mod copies;
 mod guests;
 mod retire;
+mod ruled;
 mod undo;
 
 use std::fmt;

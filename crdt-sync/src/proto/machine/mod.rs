@@ -17,6 +17,7 @@ mod persist;
 mod query;
 mod rights;
 mod roster;
+mod ruled;
 mod stability;
 mod stranded;
 mod timers;

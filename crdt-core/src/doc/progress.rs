@@ -1,0 +1,38 @@
+//! The entries that a document has got since an earlier look.
+
+use alloc::vec::Vec;
+
+use super::{Delta, Doc};
+use crate::clock::{CausalContext, Intervals};
+use crate::dot::ReplicaId;
+use crate::view::Crdt;
+
+/// The dots that a document had seen, in the order of its id table. So a comparison needs no search and no copy.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Progress(Vec<(ReplicaId, Intervals)>);
+
+impl Progress {
+    /// Moves to the present state. If `wants_news`, returns the live entries since the last one.
+    ///
+    /// Returns `None` if the table does not continue the last one, as after a reload of the document.
+    pub(crate) fn advance<T: Crdt>(&mut self, doc: &Doc<T>, wants_news: bool) -> Option<Delta<T>> {
+        let replicas = doc.index.replicas();
+        let mut continues = wants_news && self.0.len() <= replicas.len();
+        let mut news = CausalContext::default();
+        self.0.resize_with(replicas.len(), || (ReplicaId::from_u128(0), Intervals::default()));
+        for ((id, seen), replica) in self.0.iter_mut().zip(replicas) {
+            if *id == replica.id && *seen == replica.context {
+                continue;
+            }
+            continues &= seen.is_empty() || *id == replica.id && replica.context.is_superset(seen);
+            if continues {
+                for (first, last) in replica.context.difference(seen).iter() {
+                    news.insert_range(replica.id, first, last);
+                }
+            }
+            *id = replica.id;
+            seen.clone_from(&replica.context);
+        }
+        continues.then(|| doc.entries_of(&news))
+    }
+}
