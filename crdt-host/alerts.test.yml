@@ -159,6 +159,19 @@ tests:
       - { alertname: ClientLimitNear, eval_time: 90m }
   - interval: 1m
     input_series:
+      - series: crdt_host_jwt_keys_failing{node="tokyo"}
+        values: 0x4 1x19 0x200
+    alert_rule_test:
+      - { alertname: LoginKeysFailing, eval_time: 10m }
+      - alertname: LoginKeysFailing
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { node: "tokyo" }
+            exp_annotations:
+              summary: The host cannot read --jwt-keys, so tokens with a new key fail. Read its log.
+      - { alertname: LoginKeysFailing, eval_time: 90m }
+  - interval: 1m
+    input_series:
       - series: crdt_host_http_requests_total{node="tokyo",route="documents",status="507"}
         values: 0x4 1+1x19 20x200
       - series: crdt_host_http_requests_total{node="tokyo",route="ready",status="503"}

@@ -58,6 +58,11 @@ groups:
         for: 5m
         annotations:
           summary: Raise the option in the label `limit`.
+      - alert: LoginKeysFailing
+        expr: crdt_host_jwt_keys_failing == 1
+        for: 15m
+        annotations:
+          summary: The host cannot read --jwt-keys, so tokens with a new key fail. Read its log.
       - alert: RequestsFailing
         expr: increase(crdt_host_http_requests_total{route!~"ready|live",status=~"5.."}[10m]) > 0
         for: 5m

@@ -11,97 +11,104 @@
 //! A right is a pattern, `=`, and `none`, `read` or `write`. The pattern `START*` or `START` matches all names with this
 //! beginning, and `exact:NAME` matches one name. An exact name decides, or else the longest beginning. `operator` gives
 //! access to `/status` and `/metrics`. `admin` also permits the commands below `/admin`.
+//!
+//! `{user}` in a pattern stands for the name of the user. `role:NAME` gives a role for the [rules](crate::rules), and
+//! `unlimited` lifts the [limits for each user](crate::http::UserLimits).
+
+mod rights;
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
-const RIGHTS: &str = "a right is `operator`, `admin`, or a pattern with `=read`, `=write` or `=none`; a pattern is \
-                      `START*` or `exact:NAME`, and has no other `*`";
-
-/// The access to a document.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Right {
-    /// No access. The document looks like one that does not exist.
-    None,
-    /// Reads only.
-    Read,
-    /// Reads and changes.
-    Write,
-}
+pub use rights::Right;
+pub(crate) use rights::Rights;
+use rights::{FORMS, OPEN_END, Rank};
 
 /// A user with rights.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// The name in the token file.
+    /// The name in the token file, or in a signed token.
     pub name: Arc<str>,
-    /// The hash of the token.
-    hash: [u8; 32],
-    rights: Vec<(Pattern, Right)>,
-    role: Role,
+    pub(crate) credential: Credential,
+    rights: Rights,
 }
 
-/// The document names to which a right applies.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Pattern {
-    Prefix(String),
-    Exact(String),
-}
-
-/// The access to the host itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    User,
-    Operator,
-    Admin,
+/// The origin of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Credential {
+    /// The hash of a token in the token file.
+    Listed([u8; 32]),
+    /// A signed token, with the hash of its key and its end since 1970.
+    Signed { key: [u8; 32], ends: Duration },
 }
 
 impl User {
+    pub(crate) fn new(name: &str, credential: Credential, rights: Rights) -> Self {
+        Self { name: name.into(), credential, rights: rights.for_user(name) }
+    }
+
     /// Returns the user of a host without a token file. This user has all rights. Such a host serves only
     /// this machine.
     #[must_use]
     pub fn local() -> Self {
-        let rights = vec![(Pattern::Prefix(String::new()), Right::Write)];
-        Self { name: "local".into(), hash: [0; 32], rights, role: Role::Admin }
+        Self::new("local", Credential::Listed([0; 32]), Rights::all())
     }
 
     /// Returns the access to a document.
     #[must_use]
     pub fn right(&self, document: &str) -> Right {
-        let matching = self.rights.iter().filter_map(|(pattern, right)| match pattern {
-            Pattern::Prefix(start) => document.starts_with(start).then_some((start.len(), *right)),
-            Pattern::Exact(name) => (document == name).then_some((usize::MAX, *right)),
-        });
-        matching.max_by_key(|(rank, _)| *rank).map_or(Right::None, |(_, right)| right)
+        self.rights.to(document)
     }
 
     /// Returns whether the user may read all documents.
     #[must_use]
     pub fn reads_all(&self) -> bool {
-        self.right("") >= Right::Read && self.rights.iter().all(|(_, right)| *right >= Right::Read)
+        self.rights.reads_all()
     }
 
     /// Returns whether the user may read the status and the metrics of the host.
     #[must_use]
     pub fn is_operator(&self) -> bool {
-        self.role >= Role::Operator
+        self.rights.rank >= Rank::Operator
     }
 
     /// Returns whether the user may change the cluster, for example retire a member.
     #[must_use]
     pub fn is_admin(&self) -> bool {
-        self.role == Role::Admin
+        self.rights.rank == Rank::Admin
+    }
+
+    /// Returns whether the user has the right `role:NAME` with this name.
+    #[must_use]
+    pub fn has_role(&self, role: &str) -> bool {
+        self.rights.roles.iter().any(|own| own == role)
+    }
+
+    /// Returns whether the user has a signed token.
+    pub(crate) fn is_signed_in(&self) -> bool {
+        matches!(self.credential, Credential::Signed { .. })
+    }
+
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.rights.is_unlimited || self.is_admin()
     }
 }
 
-/// All users of a token file, by the hashes of their tokens.
+/// All users of a token file.
 #[derive(Clone, Debug, Default)]
-pub struct Tokens(HashMap<[u8; 32], Arc<User>>);
+pub struct Tokens {
+    /// The users by the hashes of their tokens.
+    users: HashMap<[u8; 32], Arc<User>>,
+    /// The number of tokens of each name.
+    counts: HashMap<Arc<str>, usize>,
+}
 
 impl Tokens {
     /// Reads a token file.
@@ -120,7 +127,7 @@ impl Tokens {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let mut tokens = HashMap::new();
+        let mut tokens = Self::default();
         for (number, line) in (1..).zip(text.lines()) {
             let mut words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
             let Some(name) = words.next() else { continue };
@@ -128,81 +135,60 @@ impl Tokens {
             let hash = words.next().and_then(bytes).ok_or_else(|| {
                 fault("the second word must be the SHA-256 of a token; `crdt-host token` writes such lines")
             })?;
-            let mut rights = Vec::new();
-            let mut role = Role::User;
+            let mut rights = Rights::default();
             for word in words {
-                match word {
-                    "operator" => role = role.max(Role::Operator),
-                    "admin" => role = Role::Admin,
-                    _ if word.contains(char::REPLACEMENT_CHARACTER) => {
-                        return Err(fault("save the file as UTF-8"));
-                    }
-                    _ => rights.push(parse_right(word).ok_or_else(|| fault(RIGHTS))?),
+                if word.contains(char::REPLACEMENT_CHARACTER) {
+                    return Err(fault("save the file as UTF-8"));
                 }
+                rights.add_any(word).map_err(fault)?;
             }
-            if has_contradiction(&rights) {
+            if rights.has_contradiction() {
                 tracing::warn!(user = name, line = number, "one pattern has two rights; the last one counts");
             }
-            let user = Arc::new(User { name: name.into(), hash, rights, role });
-            if tokens.insert(hash, user).is_some() {
+            // Version 0.1.1 accepted such a pattern as plain text.
+            if rights.has_open_end() {
+                tracing::warn!(user = name, line = number, reason = OPEN_END, "a pattern is plain text");
+            }
+            let user = Arc::new(User::new(name, Credential::Listed(hash), rights));
+            *tokens.counts.entry(user.name.clone()).or_default() += 1;
+            if tokens.users.insert(hash, user).is_some() {
                 return Err(fault("the token is in another line too"));
             }
         }
-        Ok(Self(tokens))
+        Ok(tokens)
     }
 
     /// Returns the user of a token.
     #[must_use]
     pub fn user(&self, token: &str) -> Option<Arc<User>> {
         // The search compares hashes, so its time tells nothing about the token.
-        self.0.get(digest(&SHA256, token.as_bytes()).as_ref()).cloned()
+        self.users.get(digest(&SHA256, token.as_bytes()).as_ref()).cloned()
     }
 
     /// Returns the same user, with the rights of this file. Returns `None` if the token is not in it.
     #[must_use]
     pub fn renewed(&self, user: &User) -> Option<Arc<User>> {
-        self.0.get(&user.hash).cloned()
+        let Credential::Listed(hash) = &user.credential else { return None };
+        self.users.get(hash).cloned()
     }
 
     /// Returns the number of tokens of the user with this name.
     #[must_use]
     pub fn count_of(&self, name: &str) -> usize {
-        self.0.values().filter(|user| &*user.name == name).count()
+        self.counts.get(name).copied().unwrap_or(0)
     }
 
     /// Returns the number of tokens.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.users.len()
     }
 
     /// Returns whether there is no token.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.users.is_empty()
     }
-}
-
-/// Returns the part of a document name and the right.
-fn parse_right(word: &str) -> Option<(Pattern, Right)> {
-    let (pattern, right) = word.rsplit_once('=')?;
-    let right = match right {
-        "none" => Right::None,
-        "read" => Right::Read,
-        "write" => Right::Write,
-        _ => return None,
-    };
-    if let Some(name) = pattern.strip_prefix("exact:") {
-        return (!name.is_empty()).then(|| (Pattern::Exact(name.to_owned()), right));
-    }
-    let start = pattern.strip_suffix('*').unwrap_or(pattern);
-    (!start.contains('*')).then(|| (Pattern::Prefix(start.to_owned()), right))
-}
-
-/// Returns whether one pattern has two different rights.
-fn has_contradiction(rights: &[(Pattern, Right)]) -> bool {
-    let mut seen = HashMap::new();
-    rights.iter().any(|(pattern, right)| seen.insert(pattern, right).is_some_and(|other| other != right))
 }
 
 /// Reads a hash in hexadecimal digits.
@@ -235,11 +221,15 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
             "{name:?} cannot be the name of a user: a name is one word, and does not begin with `#`"
         ));
     }
-    if has_contradiction(&rights.iter().filter_map(|right| parse_right(right)).collect::<Vec<_>>()) {
-        return Err("one pattern has two different rights; `write` includes `read`".to_owned());
-    }
     if rights.iter().any(|right| right.starts_with('#') || right.contains(char::is_whitespace)) {
         return Err("a right has no spaces, and does not begin with `#`".to_owned());
+    }
+    let mut parsed = Rights::default();
+    for right in rights {
+        parsed.add(right)?;
+    }
+    if parsed.has_contradiction() {
+        return Err("one pattern has two different rights; `write` includes `read`".to_owned());
     }
     let mut secret = [0; 32];
     SystemRandom::new().fill(&mut secret).map_err(|_| "the operating system has no random numbers")?;
@@ -249,7 +239,7 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
     match Tokens::parse(&line).map(|tokens| tokens.user(&token)) {
         Ok(Some(user)) if &*user.name == name && line.lines().count() == 1 => Ok((token, line)),
         Ok(_) => Err(format!("{name:?} cannot be the name of a user")),
-        Err(_) => Err(RIGHTS.to_owned()),
+        Err(_) => Err(FORMS.to_owned()),
     }
 }
 
@@ -277,18 +267,18 @@ pub fn add_token(path: &Path, name: &str, rights: &[String]) -> Result<String, S
 
 /// The encodings in which editors save a file. Those for Windows begin it with a byte order mark.
 #[derive(Clone, Copy)]
-enum Encoding {
+pub(crate) enum Encoding {
     Utf8,
     Utf16,
 }
 
 impl Encoding {
-    fn of(bytes: &[u8]) -> Self {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
         if bytes.starts_with(&[0xff, 0xfe]) { Self::Utf16 } else { Self::Utf8 }
     }
 
     /// Invalid bytes become U+FFFD, because they do no harm in a comment.
-    fn decode(self, bytes: &[u8]) -> String {
+    pub(crate) fn decode(self, bytes: &[u8]) -> String {
         let text = match self {
             Self::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
             Self::Utf16 => {
@@ -349,6 +339,18 @@ mod tests {
             let tokens = Tokens::load(&path).unwrap();
             assert_eq!([&ann, &eve].map(|token| tokens.user(token).unwrap().right("ä")), [Right::Read; 2]);
         }
+    }
+
+    #[test]
+    fn a_line_has_roles_and_the_name_of_its_user_and_an_old_pattern_stays_text() {
+        let hash = hexadecimal(digest(&SHA256, b"token").as_ref());
+        let line = format!("ann {hash} users/{{user}}/=write old{{user}}=read role:editor role:x=read");
+        let ann = Tokens::parse(&line).unwrap().user("token").unwrap();
+        let access =
+            ["users/ann/a", "users/bob/a", "oldann", "old{user}", "role:x"].map(|name| ann.right(name));
+        assert_eq!(access, [Right::Write, Right::None, Right::None, Right::Read, Right::Read]);
+        assert_eq!(["editor", "x", "x=read"].map(|role| ann.has_role(role)), [true, false, false]);
+        assert_eq!(make_token("ann", &["old{user}=read".to_owned()]), Err(OPEN_END.to_owned()));
     }
 
     #[test]

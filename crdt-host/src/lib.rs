@@ -4,10 +4,12 @@
 
 pub mod access;
 pub mod certificates;
+pub mod client;
 pub mod documents;
 pub mod figures;
 pub mod health;
 pub mod http;
+pub mod jwt;
 pub mod rules;
 pub mod signals;
 pub mod tls;

@@ -32,7 +32,8 @@ def until(what, holds):
 
 
 class Host:
-    def __init__(self, name, *options, env=None):
+    def __init__(self, name, *options, env=None, token=""):
+        self.headers = {"Content-Type": "application/json", "Authorization": f"Bearer {token}"}
         data = tempfile.mkdtemp(dir=FOLDER)
         command = [PROGRAM, "--name", name, "--certs", FOLDER, "--data", data, "--http", "127.0.0.1:0", *options]
         # The host inherits that Python ignores SIGXFSZ, so a file at its size limit is a failing disk.
@@ -50,7 +51,7 @@ class Host:
 
     def send(self, method, path, value=None):
         connection = http.client.HTTPConnection(self.http, timeout=60)
-        connection.request(method, path, json.dumps(value), {"Content-Type": "application/json"})
+        connection.request(method, path, json.dumps(value), self.headers)
         return connection
 
     def ask(self, method, path, value=None):
@@ -151,6 +152,17 @@ def limits():
     yield alerts, calm, host.reaches("crdt_sync_limit_use", 0.9)
 
 
+def bad_keys():
+    keys, tokens = Path(FOLDER, "keys.json"), Path(FOLDER, "tokens.txt")
+    keys.write_text('{"keys": []}')
+    token = subprocess.check_output([PROGRAM, "token", "--tokens", tokens, "prometheus", "operator"], text=True).strip()
+    host = Host("tokyo", "--tokens", tokens, "--jwt-keys", keys, "--jwt-issuer", "a", "--jwt-audience", "b", token=token)
+    calm = host.scrape()
+    keys.unlink()
+    host.process.send_signal(signal.SIGHUP)
+    yield ["LoginKeysFailing"], calm, host.reaches("crdt_host_jwt_keys_failing", 1)
+
+
 def rule_test(alerts, calm, faulty):
     """Returns a test for promtool: no alert at first, and these ones later."""
     series = []
@@ -169,7 +181,7 @@ def rule_test(alerts, calm, faulty):
 with tempfile.TemporaryDirectory() as FOLDER:
     subprocess.run([PROGRAM, "certs", "--dir", FOLDER, "tokyo", "oslo"], check=True, stdout=subprocess.DEVNULL)
     tests, fired = [], set()
-    for case in (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock, limits):
+    for case in (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock, limits, bad_keys):
         with contextlib.ExitStack() as CLEANUP:
             for result in case():
                 tests.append(rule_test(*result))

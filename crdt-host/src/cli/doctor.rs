@@ -5,10 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use crdt_host::health::one_line;
 use crdt_host::http::Users;
+use crdt_host::jwt::Verifier;
 use crdt_sync::certs::Ca;
 
 use super::settings::{CLUSTER, Settings};
-use super::{backup, block_on, print, text};
+use super::{backup, block_on, counted, print, text};
 
 /// The number of packets to a peer, and the wait for an answer to each.
 const PROBES: (u32, Duration) = (3, Duration::from_secs(1));
@@ -36,7 +37,7 @@ pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
 fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
     let mut checks = vec![
         ("certificate", certificate(settings)),
-        ("users", settings.users().map(|users| describe(&users))),
+        ("users", settings.users().map(|users| describe(&users, settings.has_jwt()))),
         ("https", settings.tls().map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned())),
         ("options", options(settings)),
         ("data", data(settings)),
@@ -45,6 +46,9 @@ fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
     ];
     if let Some(file) = &settings.rules {
         checks.push(("rules", settings.rules().map(|_| format!("{} is valid", file.display()))));
+    }
+    if settings.has_jwt() {
+        checks.push(("jwt", jwt(settings)));
     }
     if let Some(pages) = &settings.pages {
         let file = pages.join("index.html");
@@ -56,11 +60,22 @@ fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
     checks
 }
 
-fn describe(users: &Users) -> String {
+fn describe(users: &Users, has_jwt: bool) -> String {
     match users {
         Users::Local(_) => "without tokens, only programs on this machine may connect".to_owned(),
+        Users::File { path, .. } if path.as_os_str().is_empty() => {
+            "every request needs a signed token".to_owned()
+        }
+        Users::File { path, .. } if has_jwt => {
+            format!("every request needs a signed token, or one of {}", path.display())
+        }
         Users::File { path, .. } => format!("every request needs a token of {}", path.display()),
     }
+}
+
+fn jwt(settings: &Settings) -> Result<String, String> {
+    let jwt = Verifier::load(&settings.jwt)?;
+    block_on(jwt.refresh()).map(|keys| counted(keys, "usable key"))
 }
 
 fn certificate(settings: &Settings) -> Result<String, String> {
@@ -76,6 +91,7 @@ fn certificate(settings: &Settings) -> Result<String, String> {
 
 fn data(settings: &Settings) -> Result<String, String> {
     settings.check_store_file()?;
+    settings.quotas()?;
     let file = settings.store_file();
     if !file.exists() {
         return Ok(format!("{} will be made", file.display()));

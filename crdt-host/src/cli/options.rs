@@ -51,7 +51,7 @@ macro_rules! options {
 }
 
 /// The options of a host, by topic.
-pub(crate) const HOST: [(&str, &[Opt]); 4] = [
+pub(crate) const HOST: [(&str, &[Opt]); 5] = [
     (
         "Data and HTTP",
         options! {
@@ -71,6 +71,21 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "log-format" "text|json", logs_json = is_json, "the form of log lines; default text. RUST_LOG sets the level";
             "stop-notice" "SECONDS", stop_notice = seconds, "how long /ready gives 503 before the port closes; default 1";
             "stop-timeout" "SECONDS", net.drain_timeout = seconds, "the time to hand all documents to a peer; default 5";
+        },
+    ),
+    (
+        "Signed tokens (JWT); they count as --tokens",
+        options! {
+            "jwt-secret-file" "FILE", jwt.secret_file = path, "the secret that the login shares with the host; at least 32 bytes";
+            "jwt-keys" "FILE|URL", jwt.keys = text, "the public keys of the login, as a JWKS";
+            "jwt-issuer" "TEXT", jwt.issuer = text, "the value of the claim `iss`; required";
+            "jwt-audience" "TEXT...", jwt.audiences += text, "a value of the claim `aud`; required";
+            "jwt-rights" "RIGHT...", jwt.rights += text, "a right of all users with a signed token, such as users/{user}/=write";
+            "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further rights, or a JSON Pointer; default rights";
+            "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the name of the user, or a JSON Pointer; default sub";
+            "jwt-algorithm" "NAME", jwt.algorithm = text, "for the secret, or for RSA keys without `alg`; default HS256 and RS256";
+            "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the tolerated difference between the clocks; default 5";
+            "jwt-ca" "FILE", jwt.ca = path, "the authorities for the URL; default /etc/ssl/certs/ca-certificates.crt";
         },
     ),
     (
@@ -98,6 +113,10 @@ pub(crate) const HOST: [(&str, &[Opt]); 4] = [
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
             "max-documents" "NUMBER", documents = positive, "documents with a value; default 10000";
+            "max-user-documents" "NUMBER", user_limits.documents = count, "documents that a user creates; default with JWT a tenth of all";
+            "max-user-bytes" "BYTES", user_limits.bytes = count, "data of a user in all documents; default with JWT 104857600";
+            "max-user-sockets" "NUMBER", user_limits.sockets = count, "event streams and pages of a user; default with JWT a tenth of all";
+            "max-user-changes" "NUMBER", user_limits.changes = rate, "changes per second and user; default with JWT 100";
         },
     ),
     (

@@ -1,29 +1,20 @@
 //! Requests to a running host.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, Uri, header};
+use crdt_host::client::exchange;
 use crdt_host::health::one_line;
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::settings::Settings;
 use super::{block_on, print, text};
 
 /// The longest wait for the host. It reads all documents before it begins a backup.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
-/// The time for a connection.
-const CONNECT: Duration = Duration::from_secs(10);
 /// The largest JSON answer in bytes.
 const MAX_ANSWER: usize = 32 << 20;
 
@@ -57,7 +48,7 @@ pub(crate) async fn request(
             .header(header::AUTHORIZATION, format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()));
     }
     let request = request.body(Body::empty()).map_err(|_| "the token has invalid characters")?;
-    let response = timeout(PATIENCE, exchange(settings, &uri, request))
+    let response = timeout(PATIENCE, exchange(&uri, request, &settings.url_ca, "--url-ca"))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));
     let response =
@@ -72,42 +63,6 @@ pub(crate) async fn request(
         _ => answer["error"].as_str().unwrap_or("the server is no crdt-host of this version"),
     };
     Err(format!("{base} answers {status}: {reason}"))
-}
-
-async fn exchange(settings: &Settings, uri: &Uri, request: Request<Body>) -> Result<Response<Body>, String> {
-    let is_https = uri.scheme_str() == Some("https");
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
-    let stream =
-        timeout(CONNECT, TcpStream::connect((host, port))).await.map_err(|_| "timed out")?.map_err(text)?;
-    if !is_https {
-        return send(stream, request).await;
-    }
-    let name = ServerName::try_from(host.to_owned()).map_err(text)?;
-    send(connector(settings)?.connect(name, stream).await.map_err(text)?, request).await
-}
-
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Body>,
-) -> Result<Response<Body>, String> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
-    // The answer and its body report the errors of the connection.
-    tokio::spawn(connection);
-    Ok(sender.send_request(request).await.map_err(text)?.map(Body::new))
-}
-
-fn connector(settings: &Settings) -> Result<TlsConnector, String> {
-    let certs =
-        CertificateDer::pem_file_iter(&settings.url_ca).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(
-        certs.map_err(|error| format!("--url-ca {}: {error}", settings.url_ca.display()))?,
-    );
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let config = config.with_safe_default_protocol_versions().map_err(text)?;
-    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
 }
 
 async fn json(body: Body) -> Result<Value, String> {

@@ -8,6 +8,7 @@ use crdt_host::certificates;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
 use crdt_host::http::{self, App, Backups, Options, Users};
+use crdt_host::jwt::Verifier;
 use crdt_host::rules::Rules;
 use crdt_host::signals::{Signal, Signals};
 use crdt_host::tls::Tls;
@@ -27,6 +28,7 @@ const LAST_REQUESTS: Duration = Duration::from_secs(1);
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let users = settings.users()?;
     let rules = settings.rules()?;
+    let jwt = settings.jwt()?;
     settings.check_pages()?;
     let tls = settings.tls()?.map(Arc::new);
     settings.check_store_file()?;
@@ -37,7 +39,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     }
     let identity = settings.identity()?;
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
-    let done = runtime.block_on(serve(settings, users, rules, identity, tls));
+    let done = runtime.block_on(serve(settings, users, jwt, rules, identity, tls));
     // If a disk hangs, its thread never ends. The program ends without it.
     runtime.shutdown_background();
     done
@@ -46,6 +48,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
 async fn serve(
     settings: &Settings,
     users: Users,
+    jwt: Option<Verifier>,
     rules: Rules,
     identity: Identity,
     tls: Option<Arc<Tls>>,
@@ -60,7 +63,12 @@ async fn serve(
     if settings.config.store_format == StoreFormat::Old {
         convert(&host).await?;
     }
-    let app = Arc::new(app(settings, &host, users, metrics).with_rules(rules));
+    // The store has locked the data directory, so no earlier host still writes the usage.
+    let app = app(settings, &host, users, metrics).with_rules(rules).with_quotas(settings.quotas()?);
+    let app = Arc::new(match jwt {
+        Some(jwt) => app.with_jwt(jwt),
+        None => app,
+    });
     warn(settings);
     let http = listener.local_addr().map_err(text)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
@@ -133,7 +141,7 @@ fn app(settings: &Settings, host: &Host, users: Users, metrics: Figures) -> App 
 
 /// Warns about settings that work, but that are easily a mistake.
 fn warn(settings: &Settings) {
-    if settings.tokens.is_none() {
+    if settings.tokens.is_none() && !settings.has_jwt() {
         tracing::warn!(
             "no tokens: every program on this machine has all rights, also a proxy or a forwarded port"
         );
@@ -167,6 +175,7 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
     let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(text));
     for (files, reloaded) in [
         ("tokens", app.reload_users()),
+        ("secret for signed tokens", app.reload_jwt()),
         ("rules", app.rules.reload()),
         ("certificate for links", renewed),
         ("certificate for HTTPS", tls.map_or(Ok(()), Tls::reload)),

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_host::access::{Tokens, User};
-use crdt_host::http::{Commit, Limits, Users, revoked_in};
+use crdt_host::http::{Commit, Limits, Quotas, UserLimits, Users, revoked_in};
+use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
@@ -24,6 +25,7 @@ pub(crate) struct Settings {
     pub(crate) http: SocketAddr,
     pub(crate) pages: Option<PathBuf>,
     pub(crate) tokens: Option<PathBuf>,
+    pub(crate) jwt: JwtOptions,
     pub(crate) rules: Option<PathBuf>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
@@ -44,6 +46,7 @@ pub(crate) struct Settings {
     pub(crate) allowed: Vec<String>,
     pub(crate) documents: usize,
     pub(crate) limits: Limits,
+    pub(crate) user_limits: UserLimits,
     /// Its cluster is replaced with that of the certificate.
     pub(crate) config: Config,
     pub(crate) net: NetConfig,
@@ -65,6 +68,7 @@ impl Default for Settings {
             http: ([127, 0, 0, 1], 8080).into(),
             pages: None,
             tokens: None,
+            jwt: JwtOptions::default(),
             rules: None,
             tls_cert: None,
             tls_key: None,
@@ -84,10 +88,11 @@ impl Default for Settings {
             allowed: Vec::new(),
             documents: 10_000,
             limits: Limits::default(),
+            user_limits: UserLimits::default(),
             config: Config::new(CLUSTER),
             net,
             url: None,
-            url_ca: "/etc/ssl/certs/ca-certificates.crt".into(),
+            url_ca: crdt_host::client::SYSTEM_AUTHORITIES.into(),
             token: None,
             token_file: None,
             renews: false,
@@ -207,11 +212,29 @@ impl Settings {
         self.rules.as_deref().map_or_else(|| Ok(Rules::default()), Rules::load)
     }
 
-    /// Returns the users. Without a token file, only this machine may connect.
+    pub(crate) fn has_jwt(&self) -> bool {
+        self.jwt != JwtOptions::default()
+    }
+
+    /// Returns the check for signed tokens, if the host accepts them.
+    pub(crate) fn jwt(&self) -> Result<Option<Verifier>, String> {
+        self.has_jwt().then(|| Verifier::load(&self.jwt)).transpose()
+    }
+
+    /// Returns the limits for each user, with the usage of the last run.
+    pub(crate) fn quotas(&self) -> Result<Quotas, String> {
+        Quotas::load(self.user_limits, &self.data.join("usage.json"))
+    }
+
+    /// Returns the users. Without tokens, only this machine may connect.
     pub(crate) fn users(&self) -> Result<Users, String> {
         let advice = "make some with `crdt-host token`, and start the host with --tokens FILE";
         match &self.tokens {
             Some(path) => Ok(Users::File { path: path.clone(), tokens: RwLock::new(Tokens::load(path)?) }),
+            None if self.has_jwt() => Ok(Users::without_file()),
+            None if self.user_limits != UserLimits::default() => {
+                Err(format!("the options --max-user-* need users with tokens: {advice}"))
+            }
             None if !self.http.ip().is_loopback() => {
                 Err(format!("other machines can reach {}, so their users need tokens: {advice}", self.http))
             }
@@ -228,7 +251,8 @@ impl Settings {
         let folder = resolved(pages);
         let private =
             [Some(self.data.clone()), Some(self.certs_dir()), self.tokens.clone(), self.tls_key.clone()];
-        for path in private.into_iter().flatten() {
+        let keys = self.jwt.keys.as_ref().map(PathBuf::from).filter(|file| has_secret(file));
+        for path in private.into_iter().chain([self.jwt.secret_file.clone(), keys]).flatten() {
             let is_visible = |rest: &Path| rest.iter().all(|part| !part.as_encoded_bytes().starts_with(b"."));
             if resolved(&path).strip_prefix(&folder).is_ok_and(is_visible) {
                 return Err(format!(
@@ -241,6 +265,14 @@ impl Settings {
         }
         Ok(())
     }
+}
+
+/// Returns whether a file is a JWKS with a shared secret or a private key.
+fn has_secret(file: &Path) -> bool {
+    let json = std::fs::read_to_string(file).unwrap_or_default();
+    let set: serde_json::Value =
+        serde_json::from_str(json.trim_start_matches('\u{feff}')).unwrap_or_default();
+    set["keys"].as_array().into_iter().flatten().any(|key| key.get("k").is_some() || key.get("d").is_some())
 }
 
 /// Returns an absolute path without links. Its last parts need not exist yet.

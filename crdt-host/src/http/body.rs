@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::change::Change;
 use super::conditions::digest;
+use super::growth::Form;
 use super::media::{self, JSON_PATCH, invalid};
 use super::{Problem, heavy, numbers};
 
@@ -17,10 +18,11 @@ use super::{Problem, heavy, numbers};
 const BODY: Duration = Duration::from_secs(30);
 
 impl Change {
-    /// Reads the JSON body of the request.
+    /// Reads the JSON body of the request, and counts it for the limits of the user.
     pub(super) async fn body<T: DeserializeOwned>(&mut self, request: Request<Body>) -> Result<T, Problem> {
         let most = self.call.app.limits.request_bytes;
         let method = request.method().clone();
+        let form = Form::of(&method, media::json_type(request.headers())? == JSON_PATCH);
         let bytes = decoded(request, most).await?;
         if self.key.is_some() {
             self.request = [digest(method.as_str().as_bytes()), digest(&bytes)].concat();
@@ -36,12 +38,13 @@ impl Change {
         })?;
         let values = bytes.len() / 2;
         check_paths(copied.saturating_add(values.saturating_mul(self.call.parameters.at.len())), most)?;
-        match inexact {
-            Some(number) => {
-                Err(invalid(format!("the number {number:.40} would come back changed; send it as a string")))
-            }
-            None => Ok(body),
+        if let Some(number) = inexact {
+            return Err(invalid(format!(
+                "the number {number:.40} would come back changed; send it as a string"
+            )));
         }
+        self.call.admit_change(form, &bytes).await?;
+        Ok(body)
     }
 }
 

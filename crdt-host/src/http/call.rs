@@ -8,6 +8,7 @@ use axum::http::{Method, StatusCode};
 use serde::Deserialize;
 
 use super::deletion::Expires;
+use super::quotas::Hold;
 use super::session::After;
 use super::{App, Caller, Commit, Problem};
 
@@ -20,6 +21,8 @@ pub(super) struct Call {
     pub(super) parameters: Parameters,
     /// The states that the host must have before it answers.
     pub(super) after: Vec<After>,
+    /// Keeps a change in the usage of its user until the answer.
+    pub(super) hold: Option<Hold>,
 }
 
 /// The parameters of a request.
@@ -67,6 +70,6 @@ impl FromRequestParts<Arc<App>> for Call {
             ));
         }
         let after = After::from_headers(&parts.headers, &name)?;
-        Ok(Self { app: app.clone(), caller, name, parameters, after })
+        Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None })
     }
 }

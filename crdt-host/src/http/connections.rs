@@ -15,6 +15,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
@@ -42,6 +43,9 @@ pub async fn serve(
     let routes = router(app.clone());
     let places = Arc::new(Semaphore::new(app.limits.connections));
     let mut stop = pin!(stop);
+    // The set ends its task when this function ends or is cancelled.
+    let mut maintenance = JoinSet::new();
+    maintenance.spawn(app.clone().maintain());
     loop {
         let next = async {
             // Further clients wait in the queue of the operating system.
@@ -81,6 +85,7 @@ pub async fn serve(
     if timeout(app.options.last_requests, places.acquire_many(all)).await.is_err() {
         tracing::warn!("some requests did not end in time");
     }
+    app.save_quotas().await;
 }
 
 /// Finds the protocol of a connection, and answers its requests.

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::call::Call;
 use super::change::Change;
 use super::change::acknowledgement::{Awaited, acknowledge};
+use super::quotas::Hold;
 use super::seen::{Dependence, Seen};
 use super::{Problem, session};
 use crate::documents::Refused;
@@ -36,6 +37,7 @@ impl TryFrom<String> for Expires {
 /// Deletes a document, or removes a part of it.
 pub(super) async fn remove(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
     let mut change = Change::new(call, &headers)?;
+    change.call.hold = Hold::new(&change.call.app, &change.call.name);
     change.dependence = Dependence::Fields;
     change.wait().await?;
     let answer = match delete(&change).await.transpose() {

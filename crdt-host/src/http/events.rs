@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::call::Call;
 use super::feed::{Cursor, News};
-use super::followers::{Kind, Permit};
+use super::followers::{Kind, NoPlace, Permit};
 use super::json_patch::check_pointer;
 use super::{App, Problem, session};
 use crate::access::Right;
@@ -38,8 +38,12 @@ pub(super) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, P
     session::wait_for_request(&call).await?;
     let Call { app, caller, name, parameters, .. } = call;
     check_pointer(&parameters.at)?;
-    let permit = app.followers.admit(&caller.0.name, Kind::Stream);
-    let permit = permit.map_err(|text| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?;
+    let most = app.quotas.sockets(&caller.0, app.limits.followers);
+    let permit =
+        app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
+            NoPlace::Host(text) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, text),
+            NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
+        })?;
     let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
     let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
     let follower = Follower {
@@ -61,11 +65,11 @@ pub(super) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, P
     Ok((headers, events).into_response())
 }
 
-/// Returns when the host stops or the user may no longer read the document.
+/// Returns when the host stops, the token ends, or the user may no longer read the document.
 async fn end(app: Arc<App>, caller: super::Caller, name: String) {
     tokio::select! {
         () = app.stopped() => {}
-        () = app.right_changes(&caller.0, &name, Right::Read) => {}
+        _ = app.access_ends(&caller.0, &name, Right::Read) => {}
     }
 }
 

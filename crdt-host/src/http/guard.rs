@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 
 use super::{App, Problem};
 use crate::access::{Right, User};
+use crate::jwt::Rejection;
 
 /// The user of the request. As an argument of a route, it refuses requests without a valid token, and those
 /// beyond the rate of the user.
@@ -42,14 +43,21 @@ impl FromRequestParts<Arc<App>> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let token = bearer(&parts.headers).or_else(|| in_query(&parts.uri));
-        let user = app.users.find(token).ok_or_else(|| {
-            let text = "send a valid token in the header `Authorization: Bearer TOKEN`";
-            Problem::new(StatusCode::UNAUTHORIZED, text)
+        let user = app.authenticate(token).await.map_err(|rejection| match rejection {
+            Some(rejection @ Rejection::NoKeys) => {
+                Problem::new(StatusCode::SERVICE_UNAVAILABLE, rejection.to_string())
+            }
+            Some(rejection) => Problem::new(StatusCode::UNAUTHORIZED, rejection.to_string()),
+            None => {
+                let text = "send a valid token in the header `Authorization: Bearer TOKEN`";
+                Problem::new(StatusCode::UNAUTHORIZED, text)
+            }
         })?;
         if app.rates.admits(&user.name, Instant::now()) {
             return Ok(Self(user));
         }
-        let text = format!("you may send {} requests per second; try again later", app.limits.rate);
+        let text =
+            format!("you may send {} requests per second (--max-rate); try again later", app.limits.rate);
         Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, text))
     }
 }
@@ -59,7 +67,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Tokens consist of hexadecimal digits, so they need no decoding.
+/// Tokens consist of hexadecimal digits, or of base64url and dots, so they need no decoding.
 fn in_query(uri: &Uri) -> Option<&str> {
     uri.query()?.split('&').find_map(|pair| pair.strip_prefix("token="))
 }

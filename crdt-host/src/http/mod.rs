@@ -17,6 +17,7 @@ mod events;
 mod feed;
 mod files;
 mod followers;
+mod growth;
 mod guard;
 mod heavy;
 mod http2;
@@ -28,16 +29,19 @@ mod numbers;
 mod operation;
 mod patch;
 mod problem;
+mod quotas;
 mod rate;
 mod replica;
 mod seen;
 mod session;
 mod site;
 mod traffic;
+mod usage;
+mod users;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::Router;
@@ -51,11 +55,13 @@ pub use backup::Backups;
 pub use connections::serve;
 pub use guard::Caller;
 pub use problem::Problem;
+pub use quotas::{Quotas, UserLimits};
 pub use site::parse_origin;
+pub use users::Users;
 
-use crate::access::{Right, Tokens, User};
 use crate::documents::Documents;
 use crate::figures::Figures;
+use crate::jwt::Verifier;
 use crate::rules::Rules;
 use followers::Followers;
 use rate::Rates;
@@ -121,54 +127,6 @@ impl Default for Options {
     }
 }
 
-/// The users of the interface.
-#[derive(Debug)]
-pub enum Users {
-    /// Every program on this machine may do everything. The interface listens on a loopback address only.
-    Local(Arc<User>),
-    /// Each request needs a token of this file.
-    File {
-        /// The path of the file.
-        path: PathBuf,
-        /// Its current content.
-        tokens: RwLock<Tokens>,
-    },
-}
-
-impl Users {
-    /// Reads the token file again. Keeps the old tokens if that fails.
-    fn reload(&self) -> Result<(), String> {
-        if let Self::File { path, tokens } = self {
-            let new = Tokens::load(path)?;
-            *tokens.write().unwrap_or_else(PoisonError::into_inner) = new;
-        }
-        Ok(())
-    }
-
-    /// Returns the user of a token.
-    #[must_use]
-    pub fn find(&self, token: Option<&str>) -> Option<Arc<User>> {
-        match self {
-            Self::Local(user) => Some(user.clone()),
-            Self::File { tokens, .. } => read(tokens).user(token?),
-        }
-    }
-
-    /// Returns the current right of a user.
-    fn right(&self, user: &User, document: &str) -> Right {
-        match self {
-            Self::Local(user) => user.right(document),
-            Self::File { tokens, .. } => {
-                read(tokens).renewed(user).map_or(Right::None, |user| user.right(document))
-            }
-        }
-    }
-}
-
-fn read(tokens: &RwLock<Tokens>) -> RwLockReadGuard<'_, Tokens> {
-    tokens.read().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The state that all routes share.
 #[derive(Debug)]
 pub struct App {
@@ -184,6 +142,9 @@ pub struct App {
     pub pages: Option<PathBuf>,
     /// The place for backups.
     pub backups: Backups,
+    /// The limits for each user.
+    pub quotas: Quotas,
+    jwt: Option<Verifier>,
     limits: Limits,
     metrics: Figures,
     rates: Rates,
@@ -222,6 +183,8 @@ impl App {
             documents,
             users,
             rules: Rules::default(),
+            quotas: Quotas::default(),
+            jwt: None,
             origins,
             pages,
             backups,
@@ -252,10 +215,32 @@ impl App {
         Self { rules, ..self }
     }
 
+    /// Accepts signed tokens too. A host with [`Users::Local`] then accepts only those. [`serve`] keeps the keys current.
+    #[must_use]
+    pub fn with_jwt(self, jwt: Verifier) -> Self {
+        let users = if matches!(self.users, Users::Local(_)) { Users::without_file() } else { self.users };
+        let followers = Arc::new(Followers::new(self.limits.followers, true));
+        Self { users, followers, jwt: Some(jwt), ..self }
+    }
+
+    /// Sets the limits for each user.
+    #[must_use]
+    pub fn with_quotas(self, quotas: Quotas) -> Self {
+        Self { quotas, ..self }
+    }
+
+    /// Reads the secret for signed tokens again, and starts to read their public keys. Keeps the old ones if that fails.
+    ///
+    /// # Errors
+    /// If the file of the secret is invalid.
+    pub fn reload_jwt(&self) -> Result<(), String> {
+        self.jwt.as_ref().map_or(Ok(()), Verifier::reload)
+    }
+
     /// Reads the token file again. Open streams and sockets follow the new rights. Keeps the old tokens if that fails.
     ///
     /// # Errors
-    /// As [`Tokens::load`].
+    /// As [`Tokens::load`](crate::access::Tokens::load).
     pub fn reload_users(&self) -> Result<(), String> {
         self.users.reload()?;
         self.reloads.send_replace(());
@@ -271,13 +256,14 @@ impl App {
         };
     }
 
-    /// Waits until the user has another right to a document. Rights above `most` are equal.
-    async fn right_changes(&self, user: &User, document: &str, most: Right) {
-        let mut reloads = self.reloads.subscribe();
-        while self.users.right(user, document).min(most) == user.right(document).min(most) {
-            // The channel cannot close, because `self` owns the sender.
-            let _ = reloads.changed().await;
-        }
+    /// Renews keys and stores the usage of users. It never ends.
+    async fn maintain(self: Arc<Self>) {
+        let keys = async {
+            if let Some(jwt) = &self.jwt {
+                jwt.maintain().await;
+            }
+        };
+        tokio::join!(keys, self.maintain_quotas());
     }
 
     /// Waits until the host stops.

@@ -12,11 +12,16 @@ use super::problem::json_response;
 use super::{App, Caller, Problem, site, traffic};
 use crate::health;
 
+const KEYS_FAILED: &str = "jwt_keys_failed";
+
 /// Answers a load balancer. Operators also get the reasons.
 pub(super) async fn ready(State(app): State<Arc<App>>, request: Request) -> Response {
     let readiness = app.documents.host().readiness();
     let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut text = health::ready(&readiness);
+    if let Some(warning) = keys_warning(&app) {
+        text.push_str(&format!("warning {KEYS_FAILED}: {}\n", health::one_line(&warning)));
+    }
     let (mut parts, _) = request.into_parts();
     let is_operator = !site::is_unchecked_proxy(&app, &parts)
         && Caller::from_request_parts(&mut parts, &app).await.is_ok_and(|caller| caller.0.is_operator());
@@ -40,6 +45,9 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     let mut status = health::status(&host.status(), &host.readiness());
     if let Some(reasons) = status["reasons"].as_array_mut() {
         reasons.extend(reload_warnings(&app));
+        reasons.extend(
+            keys_warning(&app).map(|text| json!({ "name": KEYS_FAILED, "blocks": false, "text": text })),
+        );
     }
     status["version"] = env!("CARGO_PKG_VERSION").into();
     status["store_file_bytes"] = traffic::store_file_bytes(&app).await.into();
@@ -48,6 +56,11 @@ pub(super) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     status["documents"] = host.document_count().into();
     status["documents_resting"] = host.resting().into();
     Ok(json_response(StatusCode::OK, &status))
+}
+
+fn keys_warning(app: &App) -> Option<String> {
+    let error = app.jwt.as_ref()?.error()?;
+    Some(format!("cannot read the keys for signed tokens, so only earlier keys work: {error}"))
 }
 
 fn reload_warnings(app: &App) -> Vec<Value> {

@@ -14,10 +14,13 @@ use crdt_core::Json;
 use crdt_web::server::{Admission, Guest, Refusal, refuse, serve, serve_many};
 
 use super::connections::Allowance;
-use super::followers::SocketPlaces;
+use super::followers::{NoPlace, SocketPlaces};
+use super::quotas::Hold;
 use super::session::After;
 use super::{App, Problem, Users};
-use crate::access::Right;
+use crate::access::{Right, User};
+use crate::documents::check_name;
+use crate::jwt::Rejection;
 
 /// The bytes that a socket may send before its token is accepted.
 const GREETING_BYTES: usize = 24 << 10;
@@ -96,18 +99,23 @@ async fn admit(
     share: f64,
 ) -> Result<Guest<Json>, Refusal> {
     let app = socket.app.clone();
-    let user = app.users.find(Some(token)).ok_or_else(|| Refusal::new(4401, "the token is not valid"))?;
+    let user = app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
+        Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
+        Some(rejection) => Refusal::new(4401, rejection.to_string()),
+        None => Refusal::new(4401, "the token is not valid"),
+    })?;
     if !app.rates.admits_share(&user.name, share, Instant::now()) {
         return Err(Refusal::new(
             close_code::AGAIN,
-            format!("you may send {} requests per second", app.limits.rate),
+            format!("you may send {} requests per second (--max-rate)", app.limits.rate),
         ));
     }
     let right = user.right(&name);
-    let permit = socket
-        .places
-        .admit(&app.followers, &user.name)
-        .map_err(|text| Refusal::new(close_code::AGAIN, text))?;
+    let most = app.quotas.sockets(&user, app.limits.followers);
+    let permit = socket.places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
+        NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),
+        NoPlace::User(text) => Refusal::new(4429, text),
+    })?;
     if let Some(after) = after.filter(|_| right >= Right::Read) {
         let after = After::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
@@ -116,6 +124,7 @@ async fn admit(
             .await
             .map_err(|_| Refusal::new(close_code::AGAIN, "this host lacks changes of the session"))?;
     }
+    let hold = if right == Right::Write { hold(&app, &user, &name)? } else { None };
     let node = app.documents.follow(&name, right).await;
     let node = node.map_err(|error| Refusal::new(4400, error.to_string()))?;
     let node = node.ok_or_else(|| Refusal::new(4404, "there is no such document"))?;
@@ -123,14 +132,22 @@ async fn admit(
         allowance.lift();
     }
     let user_name = user.name.to_string();
-    // The page connects again. It then gets its new rights, a refusal, or another host.
+    // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
     let until = async move {
-        let _permit = permit;
+        let _places = (permit, hold);
         let reason = tokio::select! {
-            () = app.right_changes(&user, &name, Right::Write) => "your rights have changed",
+            reason = app.access_ends(&user, &name, Right::Write) => reason,
             () = app.stopped() => "the host stops",
         };
         Refusal::new(close_code::RESTART, reason)
     };
     Ok(Guest { node, name: user_name, may_write: right == Right::Write, until: Some(Box::pin(until)) })
+}
+
+/// Counts a document that the page can create for its user.
+fn hold(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
+    check_name(name).map_err(|error| Refusal::new(4400, error.to_string()))?;
+    let Some(hold) = Hold::new(app, name) else { return Ok(None) };
+    hold.admit_document(user).map_err(|exceeded| Refusal::new(4429, exceeded.to_string()))?;
+    Ok(Some(hold))
 }

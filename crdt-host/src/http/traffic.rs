@@ -30,6 +30,7 @@ pub(super) fn register(recorder: &Figures, node: &str) {
         describe_gauge!("crdt_host_pages", "pages with a replica of a document");
         describe_gauge!("crdt_host_store_file_bytes", "the size of the store file");
         describe_gauge!("crdt_host_limit_use", "the used share of the option in the label `limit`");
+        describe_gauge!("crdt_host_jwt_keys_failing", "1 if the last reading of --jwt-keys has failed");
         for route in ["documents", "events", "backup"] {
             for status in ["500", "503", "507"] {
                 counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status)
@@ -87,6 +88,8 @@ pub(super) async fn measure(app: &App) {
             let share = used as f64 / most.max(1) as f64;
             gauge!("crdt_host_limit_use", "node" => host.name().to_owned(), "limit" => limit).set(share);
         }
+        let is_failing = app.jwt.as_ref().is_some_and(|jwt| jwt.error().is_some());
+        gauge!("crdt_host_jwt_keys_failing", "node" => host.name().to_owned()).set(u8::from(is_failing));
         if let Some(bytes) = file_bytes {
             gauge!("crdt_host_store_file_bytes", "node" => host.name().to_owned()).set(bytes as f64);
         }

@@ -21,15 +21,21 @@ pub(crate) fn connect(host: &Host, document: &str, token: &str) -> WebSocket<Tcp
 
 /// Returns the code with which the host closes a socket.
 pub(crate) fn closed(socket: &mut WebSocket<TcpStream>) -> u16 {
+    refusal(socket).0
+}
+
+/// Returns the code and the reason with which the host closes a socket.
+pub(crate) fn refusal(socket: &mut WebSocket<TcpStream>) -> (u16, String) {
     loop {
         if let Message::Close(frame) = socket.read().unwrap() {
-            return frame.unwrap().code.into();
+            let frame = frame.unwrap();
+            return (frame.code.into(), frame.reason.to_string());
         }
     }
 }
 
 /// Opens a document as a page does, and exchanges data until both sides have all of it, or the page may not write.
-fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client<Json> {
+pub(crate) fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client<Json> {
     let mut socket = connect(host, document, token);
     let welcome: serde_json::Value = serde_json::from_str(socket.read().unwrap().to_text().unwrap()).unwrap();
     socket.get_mut().set_read_timeout(Some(Duration::from_millis(20))).unwrap();

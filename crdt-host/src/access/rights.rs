@@ -1,0 +1,207 @@
+//! The words that give rights, in a token file, a claim or an option.
+
+use std::collections::HashMap;
+
+pub(super) const FORMS: &str = "a right is `operator`, `admin`, `unlimited`, `role:NAME`, or a pattern with `=read`, \
+                                `=write` or `=none`; a pattern is `START*` or `exact:NAME`, and has no other `*`";
+pub(super) const OPEN_END: &str = "a `/` must follow `{user}`, as in `users/{user}/=write`, unless the pattern is \
+                                   `exact:NAME`; otherwise `al` would get the documents of `alice`";
+const USER: &str = "{user}";
+
+/// The access to a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Right {
+    /// No access. The document looks like one that does not exist.
+    None,
+    /// Reads only.
+    Read,
+    /// Reads and changes.
+    Write,
+}
+
+/// The access to the host itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    #[default]
+    User,
+    Operator,
+    Admin,
+}
+
+/// The rights of a list of words.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rights {
+    patterns: Vec<(Pattern, Right)>,
+    pub(super) rank: Rank,
+    pub(super) roles: Vec<String>,
+    pub(super) is_unlimited: bool,
+}
+
+/// The document names to which a right applies.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Pattern {
+    Prefix(String),
+    Exact(String),
+}
+
+impl Rights {
+    /// Returns the rights to everything.
+    pub(super) fn all() -> Self {
+        let patterns = vec![(Pattern::Prefix(String::new()), Right::Write)];
+        Self { patterns, rank: Rank::Admin, ..Self::default() }
+    }
+
+    /// Adds the right of a word.
+    pub(crate) fn add(&mut self, word: &str) -> Result<(), &'static str> {
+        self.add_any(word)?;
+        if self.has_open_end() { Err(OPEN_END) } else { Ok(()) }
+    }
+
+    /// Like [`add`](Self::add), but accepts a pattern with an [open end](Self::has_open_end).
+    pub(super) fn add_any(&mut self, word: &str) -> Result<(), &'static str> {
+        match (word, word.strip_prefix("role:")) {
+            ("operator", _) => self.rank = self.rank.max(Rank::Operator),
+            ("admin", _) => self.rank = Rank::Admin,
+            ("unlimited", _) => self.is_unlimited = true,
+            (_, Some(role)) if !role.is_empty() && !role.contains('=') => self.roles.push(role.to_owned()),
+            _ => self.patterns.push(parse(word).ok_or(FORMS)?),
+        }
+        Ok(())
+    }
+
+    /// Puts a name in place of `{user}`. The patterns are parsed already, so the name stays text.
+    pub(super) fn for_user(mut self, name: &str) -> Self {
+        let segment = segment(name);
+        // Of two equal patterns, the later one counts. A user's choice of a name must not override a fixed pattern.
+        self.patterns.sort_by_key(|(pattern, _)| !pattern.is_personal());
+        for (pattern, _) in self.patterns.iter_mut().filter(|(pattern, _)| pattern.is_personal()) {
+            let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
+            *text = text.replace(USER, &segment);
+        }
+        self
+    }
+
+    /// Returns the access to a document.
+    pub(super) fn to(&self, document: &str) -> Right {
+        let matching = self.patterns.iter().filter_map(|(pattern, right)| match pattern {
+            Pattern::Prefix(start) => document.starts_with(start).then_some((start.len(), *right)),
+            Pattern::Exact(name) => (document == name).then_some((usize::MAX, *right)),
+        });
+        matching.max_by_key(|(rank, _)| *rank).map_or(Right::None, |(_, right)| right)
+    }
+
+    pub(super) fn reads_all(&self) -> bool {
+        self.to("") >= Right::Read && self.patterns.iter().all(|(_, right)| *right >= Right::Read)
+    }
+
+    /// Returns whether the rights include more than documents and roles.
+    pub(crate) fn is_privileged(&self) -> bool {
+        self.rank > Rank::User || self.is_unlimited
+    }
+
+    /// Returns whether one pattern has two different rights.
+    pub(crate) fn has_contradiction(&self) -> bool {
+        let mut seen = HashMap::new();
+        self.patterns
+            .iter()
+            .any(|(pattern, right)| seen.insert(pattern, right).is_some_and(|other| other != right))
+    }
+
+    /// Returns whether a pattern with `{user}` would also match the documents of users with longer names.
+    pub(super) fn has_open_end(&self) -> bool {
+        self.patterns.iter().any(|(pattern, _)| pattern.has_open_end())
+    }
+}
+
+impl Pattern {
+    fn is_personal(&self) -> bool {
+        let (Self::Prefix(text) | Self::Exact(text)) = self;
+        text.contains(USER) && !self.has_open_end()
+    }
+
+    fn has_open_end(&self) -> bool {
+        matches!(self, Self::Prefix(text) if text.rsplit_once(USER).is_some_and(|(_, rest)| !rest.contains('/')))
+    }
+}
+
+fn parse(word: &str) -> Option<(Pattern, Right)> {
+    let (pattern, right) = word.rsplit_once('=')?;
+    let right = match right {
+        "none" => Right::None,
+        "read" => Right::Read,
+        "write" => Right::Write,
+        _ => return None,
+    };
+    if let Some(name) = pattern.strip_prefix("exact:") {
+        return (!name.is_empty()).then(|| (Pattern::Exact(name.to_owned()), right));
+    }
+    let start = pattern.strip_suffix('*').unwrap_or(pattern);
+    (!start.contains('*')).then(|| (Pattern::Prefix(start.to_owned()), right))
+}
+
+/// Returns a user's name as one segment of a document name. Different names give different segments.
+fn segment(name: &str) -> String {
+    match name {
+        // Clients remove such segments from an address.
+        "." | ".." => name.replace('.', "%2E"),
+        _ => name.replace('%', "%25").replace('/', "%2F"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rights(words: &str, name: &str) -> Rights {
+        let mut rights = Rights::default();
+        for word in words.split(' ') {
+            rights.add(word).unwrap();
+        }
+        rights.for_user(name)
+    }
+
+    #[test]
+    fn no_name_reaches_the_documents_of_another_user() {
+        let users = [
+            ("ann", "ann"),
+            ("an", "an"),
+            ("Ann", "Ann"),
+            ("ann/x", "ann%2Fx"),
+            ("ann%2Fx", "ann%252Fx"),
+            ("ann/", "ann%2F"),
+            ("/", "%2F"),
+            ("*", "*"),
+            ("a*", "a*"),
+            ("..", "%2E%2E"),
+            ("%2E%2E", "%252E%252E"),
+            ("../ann", "..%2Fann"),
+            ("{user}", "{user}"),
+            ("x/=read *=write", "x%2F=read *=write"),
+            ("auth0|123", "auth0|123"),
+            ("ann@example.org", "ann@example.org"),
+        ];
+        for (name, own) in users {
+            let rights = rights("users/{user}/=write exact:inbox-{user}=read", name);
+            for (_, other) in users {
+                let found =
+                    [format!("users/{other}/x/y"), format!("inbox-{other}")].map(|name| rights.to(&name));
+                let expected = if other == own { [Right::Write, Right::Read] } else { [Right::None; 2] };
+                assert_eq!(found, expected, "{name} at {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_name_does_not_override_a_fixed_pattern() {
+        for words in ["public/=read {user}/=write", "{user}/=write public/=read"] {
+            assert_eq!(rights(words, "public").to("public/news"), Right::Read);
+        }
+    }
+
+    #[test]
+    fn a_pattern_cannot_end_inside_the_segment_of_the_name() {
+        for word in ["users/{user}=write", "users/{user}*=write", "{user}-=read", "{user}/{user}=read"] {
+            assert_eq!(Rights::default().add(word), Err(OPEN_END), "{word}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Keys from a shared secret or from a JWKS (RFC 7517). Each key has one algorithm.
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
+use ring::digest::{Context, SHA256};
+use serde_json::Value;
+
+/// The shortest secret in bytes (RFC 7518, section 3.2).
+const MIN_SECRET: usize = 32;
+/// A token without `kid` is tried with each key, so their number has a limit.
+const MAX_KEYS: usize = 100;
+
+/// A key that checks signatures.
+#[derive(Clone, Debug)]
+pub(super) struct Key {
+    /// The field `kid`.
+    pub(super) id: Option<String>,
+    pub(super) algorithm: Algorithm,
+    pub(super) material: DecodingKey,
+    /// Recognises the key in a later version of its file.
+    pub(super) hash: [u8; 32],
+}
+
+/// The choices for reading keys.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reading {
+    /// The algorithm for those keys of its family that name none.
+    pub(super) algorithm: Option<Algorithm>,
+    /// Whether everybody can read the source, so that a secret in it is none.
+    pub(super) is_public: bool,
+}
+
+impl Reading {
+    /// Reads the file of a secret. A byte order mark and line breaks at the end are not part of it.
+    pub(super) fn secret(self, file: &[u8]) -> Result<Key, String> {
+        let mut secret = without_mark(file);
+        while let [rest @ .., b'\r' | b'\n'] = secret {
+            secret = rest;
+        }
+        let is_json = serde_json::from_slice::<Value>(secret).is_ok_and(|json| json.is_object());
+        if is_json || secret.trim_ascii().starts_with(b"-----BEGIN") {
+            return Err(
+                "this is a key and no shared secret; give public keys to --jwt-keys as a JWKS".to_owned()
+            );
+        }
+        self.key(None, None, Algorithm::HS256, shared(secret)?)
+    }
+
+    /// Reads a JWKS. It skips keys for encryption, and those that this host cannot use.
+    pub(super) fn set(self, json: &[u8]) -> Result<Vec<Key>, String> {
+        let set: Value = serde_json::from_slice(without_mark(json)).unwrap_or_default();
+        let entries =
+            set["keys"].as_array().ok_or("this is no JWKS, which is a JSON object with a list `keys`")?;
+        let mut keys = Vec::new();
+        let mut first_reason = None;
+        for (number, entry) in (1..).zip(entries) {
+            match self.jwk(entry) {
+                Ok(key) => keys.push(key),
+                Err(reason) => drop(first_reason.get_or_insert_with(|| format!("key {number}: {reason}"))),
+            }
+        }
+        match (keys.len(), first_reason) {
+            (0, Some(reason)) => Err(format!("the JWKS has no usable key; {reason}")),
+            (count, _) if count > MAX_KEYS => {
+                Err(format!("the JWKS has {count} keys, and the limit is {MAX_KEYS}"))
+            }
+            _ => Ok(keys),
+        }
+    }
+
+    fn jwk(self, jwk: &Value) -> Result<Key, String> {
+        let verifies = jwk["key_ops"].as_array().is_none_or(|uses| uses.iter().any(|name| name == "verify"));
+        if !verifies || jwk["use"].as_str().is_some_and(|usage| usage != "sig") {
+            return Err("the key is not for signatures".to_owned());
+        }
+        let (usual, material) = match (jwk["kty"].as_str(), jwk["crv"].as_str()) {
+            (Some("RSA"), _) => (Algorithm::RS256, rsa(jwk)?),
+            (Some("EC"), Some("P-256")) => (Algorithm::ES256, point(jwk, 32)?),
+            (Some("EC"), Some("P-384")) => (Algorithm::ES384, point(jwk, 48)?),
+            (Some("OKP"), Some("Ed25519")) => (Algorithm::EdDSA, edwards(jwk)?),
+            (Some("oct"), _) if self.is_public => {
+                return Err("a secret cannot come from an address".to_owned());
+            }
+            (Some("oct"), _) => (Algorithm::HS256, shared(&field(jwk, "k")?)?),
+            _ => return Err("the usable types are RSA, P-256, P-384, Ed25519 and oct".to_owned()),
+        };
+        let named = jwk["alg"].as_str().map(str::parse).transpose().map_err(|_| "`alg` is not supported")?;
+        self.key(jwk["kid"].as_str(), named, usual, material)
+    }
+
+    fn key(
+        self,
+        id: Option<&str>,
+        named: Option<Algorithm>,
+        usual: Algorithm,
+        material: DecodingKey,
+    ) -> Result<Key, String> {
+        let has_choice = matches!(usual.family(), AlgorithmFamily::Hmac | AlgorithmFamily::Rsa);
+        let fits =
+            |algorithm: &Algorithm| *algorithm == usual || has_choice && algorithm.family() == usual.family();
+        let algorithm = named.or(self.algorithm.filter(fits)).unwrap_or(usual);
+        if !fits(&algorithm) {
+            return Err("`alg` does not fit the type of the key".to_owned());
+        }
+        let mut hash = Context::new(&SHA256);
+        hash.update(match material.kind() {
+            DecodingKeyKind::SecretOrDer(bytes) => bytes,
+            DecodingKeyKind::RsaModulusExponent { n, .. } => n,
+        });
+        let hash = hash.finish().as_ref().try_into().expect("SHA-256 has 32 bytes");
+        Ok(Key { id: id.map(str::to_owned), algorithm, material, hash })
+    }
+}
+
+fn without_mark(file: &[u8]) -> &[u8] {
+    file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file)
+}
+
+fn shared(secret: &[u8]) -> Result<DecodingKey, String> {
+    if secret.len() < MIN_SECRET {
+        return Err(format!(
+            "a secret needs at least {MIN_SECRET} bytes; make one with `openssl rand -hex 32`"
+        ));
+    }
+    DecodingKey::from_secret(secret).map_err(|error| error.to_string())
+}
+
+fn rsa(jwk: &Value) -> Result<DecodingKey, String> {
+    let modulus = number(jwk, "n")?;
+    if !(256..=1024).contains(&modulus.len()) {
+        return Err("an RSA key needs 2048 to 8192 bits".to_owned());
+    }
+    Ok(DecodingKey::from_rsa_raw_components(&modulus, &number(jwk, "e")?))
+}
+
+/// Returns the uncompressed point of an EC key (SEC 1, section 2.3.3).
+fn point(jwk: &Value, width: usize) -> Result<DecodingKey, String> {
+    let mut point = vec![4];
+    for name in ["x", "y"] {
+        let coordinate = number(jwk, name)?;
+        let zeros = width.checked_sub(coordinate.len()).ok_or_else(|| format!("`{name}` is too long"))?;
+        point.extend(std::iter::repeat_n(0, zeros).chain(coordinate));
+    }
+    Ok(DecodingKey::from_ec_der(&point))
+}
+
+fn edwards(jwk: &Value) -> Result<DecodingKey, String> {
+    let point = field(jwk, "x")?;
+    if point.len() == 32 {
+        Ok(DecodingKey::from_ed_der(&point))
+    } else {
+        Err("`x` needs 32 bytes".to_owned())
+    }
+}
+
+/// Returns a number without leading zeros. Some libraries add one, and others drop those that RFC 7518 requires.
+fn number(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+    Ok(field(jwk, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
+}
+
+fn field(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+    let bytes =
+        jwk[name].as_str().and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok());
+    bytes.ok_or_else(|| format!("`{name}` must be a string in base64url"))
+}

@@ -1,0 +1,161 @@
+//! The present keys, and their renewal.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jsonwebtoken::Algorithm;
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, timeout};
+
+use super::key::{Key, Reading};
+use super::source::{Source, read_file};
+
+/// The interval between two readings of the JWKS. A withdrawn key works this long.
+const REFRESH: Duration = Duration::from_secs(300);
+/// The pause after a failed reading, and after one that a token has caused. Anybody can send a token with an unknown key.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// The keys of the secret's file and of the JWKS.
+#[derive(Debug)]
+pub(super) struct Keyring {
+    secret_file: Option<PathBuf>,
+    source: Option<Source>,
+    algorithm: Option<Algorithm>,
+    /// It signals only a change of the keys.
+    pub(super) keys: watch::Sender<Keys>,
+    /// One reading runs at a time. The value is the earliest time at which a token can cause the next one.
+    reading: Arc<Mutex<Instant>>,
+    reload: Notify,
+}
+
+/// The last valid keys.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keys {
+    secret: Option<Key>,
+    /// `None` until the first successful reading.
+    set: Option<Vec<Key>>,
+    /// The error of the last reading of the JWKS.
+    pub(super) error: Option<String>,
+}
+
+impl Keys {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Key> {
+        self.secret.iter().chain(self.set.iter().flatten())
+    }
+}
+
+impl Keyring {
+    /// Reads the files. An address is read later, so that a host starts while the login is down.
+    pub(super) fn load(
+        secret_file: Option<PathBuf>,
+        source: Option<Source>,
+        algorithm: Option<Algorithm>,
+    ) -> Result<Self, String> {
+        let reading = Arc::new(Mutex::new(Instant::now()));
+        let keyring = Self {
+            secret_file,
+            source,
+            algorithm,
+            keys: watch::Sender::default(),
+            reading,
+            reload: Notify::new(),
+        };
+        keyring.read_secret()?;
+        if let Some(Source::File(path)) = &keyring.source {
+            keyring.accept(read_file(path)).map_err(|error| format!("--jwt-keys {error}"))?;
+        }
+        Ok(keyring)
+    }
+
+    /// Reads the secret again, and makes [`maintain`](Self::maintain) read the JWKS.
+    pub(super) fn reload(&self) -> Result<(), String> {
+        self.reload.notify_one();
+        self.read_secret()
+    }
+
+    /// Keeps the JWKS current. It never ends.
+    pub(super) async fn maintain(&self) {
+        loop {
+            let pause = if self.refresh().await.is_ok() { REFRESH } else { PAUSE };
+            // Both results lead to the next reading.
+            let _ = timeout(pause, self.reload.notified()).await;
+        }
+    }
+
+    /// Reads the JWKS now. Keeps the old keys if that fails.
+    pub(super) async fn refresh(&self) -> Result<(), String> {
+        let mut next = self.reading.lock().await;
+        let result = self.read_set().await;
+        if result.is_err() {
+            *next = Instant::now() + PAUSE;
+        }
+        result
+    }
+
+    /// Reads the JWKS for a token with an unknown key, unless that is too early. Waits for a reading that is running.
+    pub(super) async fn search(self: &Arc<Self>) {
+        let keys = self.keys.subscribe();
+        let mut next = self.reading.clone().lock_owned().await;
+        if self.source.is_none() || keys.has_changed().unwrap_or(false) || Instant::now() < *next {
+            return;
+        }
+        let keyring = self.clone();
+        // A client that leaves must not cancel the reading for all others.
+        let reading = tokio::spawn(async move {
+            let result = keyring.read_set().await;
+            *next = Instant::now() + PAUSE;
+            result
+        });
+        // The error is in the keys and in the log.
+        let _ = reading.await;
+    }
+
+    /// Returns whether there is a JWKS that the host could never read.
+    pub(super) fn lacks_set(&self) -> bool {
+        self.source.is_some() && self.keys.borrow().set.is_none()
+    }
+
+    fn read_secret(&self) -> Result<(), String> {
+        let Some(path) = &self.secret_file else { return Ok(()) };
+        let reading = Reading { algorithm: self.algorithm, is_public: false };
+        // The path can be the secret itself, by mistake.
+        let file =
+            read_file(path).map_err(|error| format!("cannot read the file of --jwt-secret-file: {error}"))?;
+        let key = reading
+            .secret(&file)
+            .map_err(|error| format!("--jwt-secret-file {}: {error}", path.display()))?;
+        self.keys.send_modify(|keys| keys.secret = Some(key));
+        Ok(())
+    }
+
+    async fn read_set(&self) -> Result<(), String> {
+        let Some(source) = &self.source else { return Ok(()) };
+        let result = self.accept(source.read().await);
+        let error = result.clone().err();
+        self.keys.send_if_modified(|keys| {
+            match &error {
+                _ if keys.error == error => {}
+                Some(error) => tracing::warn!(error, "cannot read the keys for signed tokens"),
+                None => tracing::info!("read the keys for signed tokens again"),
+            }
+            keys.error = error;
+            false
+        });
+        result
+    }
+
+    fn accept(&self, content: Result<Vec<u8>, String>) -> Result<(), String> {
+        let Some(source) = &self.source else { return Ok(()) };
+        let reading =
+            Reading { algorithm: self.algorithm, is_public: matches!(source, Source::Address { .. }) };
+        let set =
+            content.and_then(|json| reading.set(&json)).map_err(|error| format!("{source}: {error}"))?;
+        self.keys.send_if_modified(|keys| {
+            let is_same = keys.set.iter().flatten().map(|key| key.hash).eq(set.iter().map(|key| key.hash));
+            keys.set = Some(set);
+            !is_same
+        });
+        Ok(())
+    }
+}

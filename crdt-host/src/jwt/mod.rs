@@ -1,0 +1,320 @@
+//! Signed tokens (JWT, RFC 7519) from the login of an application. `docs/sign-in.md` is the guide.
+
+mod key;
+mod keyring;
+mod provider;
+mod source;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, Header, Validation};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::access::{Credential, Rights, User};
+use key::Key;
+use keyring::Keyring;
+use source::Source;
+
+/// The longest token in bytes. It fits into the first message of a page.
+const MAX_TOKEN: usize = 15 << 10;
+/// The longest name of a user in bytes, as in OpenID Connect.
+const MAX_NAME: usize = 255;
+/// The longest wait without a look at the clock, which can jump.
+const GLANCE: Duration = Duration::from_secs(60);
+
+const EXPIRED: &str = "the token has expired";
+const SIGNATURE: &str = "the token has an invalid signature";
+
+/// The settings for signed tokens. Each field has the meaning of the option `--jwt-…` with its name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JwtOptions {
+    /// The file with the shared secret.
+    pub secret_file: Option<PathBuf>,
+    /// The file or the address of a JWKS.
+    pub keys: Option<String>,
+    /// The authorities for an address with HTTPS. Default those of the system.
+    pub ca: PathBuf,
+    /// The algorithm of the secret, or of RSA keys that name none. Default HS256 and RS256.
+    pub algorithm: Option<String>,
+    /// The required value of `iss`.
+    pub issuer: Option<String>,
+    /// The claim `aud` must contain one of these.
+    pub audiences: Vec<String>,
+    /// The rights of all users. The rights in a token add to them.
+    pub rights: Vec<String>,
+    /// The claim with the name of the user. With a leading `/`, it is a JSON Pointer. Default `sub`.
+    pub user_claim: String,
+    /// The claim with rights, in the same form. Default `rights`.
+    pub rights_claim: String,
+    /// The tolerated difference between the clocks of the login and of the host. Default 5 s.
+    pub leeway: Duration,
+}
+
+impl Default for JwtOptions {
+    fn default() -> Self {
+        Self {
+            secret_file: None,
+            keys: None,
+            ca: crate::client::SYSTEM_AUTHORITIES.into(),
+            algorithm: None,
+            issuer: None,
+            audiences: Vec::new(),
+            rights: Vec::new(),
+            user_claim: "sub".to_owned(),
+            rights_claim: "rights".to_owned(),
+            leeway: Duration::from_secs(5),
+        }
+    }
+}
+
+/// Checks signed tokens, and finds their users.
+#[derive(Debug)]
+pub struct Verifier {
+    keyring: Arc<Keyring>,
+    /// The checks of the claims. Each key adds its algorithm.
+    validation: Validation,
+    rights: Rights,
+    options: JwtOptions,
+}
+
+/// The reason why a token gives no user. The text contains nothing from a token with an invalid signature.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Rejection {
+    Invalid(String),
+    /// The host may lack the key of the token.
+    UnknownKey(&'static str),
+    /// The host has never read its JWKS.
+    NoKeys,
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Invalid(text) => text,
+            Self::UnknownKey(text) => text,
+            Self::NoKeys => "this host cannot read the keys of --jwt-keys so far; try again later",
+        })
+    }
+}
+
+impl Verifier {
+    /// Checks the options, and reads the files that they name.
+    ///
+    /// # Errors
+    /// If an option is missing or invalid, or a file has no usable key. The text names the option, and never a secret.
+    pub fn load(options: &JwtOptions) -> Result<Self, String> {
+        if options.secret_file.is_none() && options.keys.is_none() {
+            return Err("signed tokens need --jwt-secret-file FILE or --jwt-keys FILE|URL".to_owned());
+        }
+        let issuer = options.issuer.as_ref().filter(|issuer| !issuer.is_empty());
+        let issuer = issuer.ok_or("signed tokens need --jwt-issuer, the value of their claim `iss`")?;
+        if options.audiences.is_empty() || options.audiences.iter().any(String::is_empty) {
+            return Err("signed tokens need --jwt-audience, a value of their claim `aud`".to_owned());
+        }
+        let mut validation = Validation::default();
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.set_issuer(&[issuer]);
+        validation.set_audience(&options.audiences);
+        validation.validate_nbf = true;
+        validation.leeway = options.leeway.as_secs_f64().ceil() as u64;
+        let source = options.keys.as_deref().map(|keys| Source::parse(keys, &options.ca)).transpose()?;
+        let keyring = Keyring::load(options.secret_file.clone(), source, options.algorithm()?)?;
+        provider::install();
+        Ok(Self {
+            keyring: Arc::new(keyring),
+            validation,
+            rights: options.rights()?,
+            options: options.clone(),
+        })
+    }
+
+    /// Reads the JWKS now, and returns the number of usable keys, including the secret.
+    ///
+    /// # Errors
+    /// If the JWKS cannot be read or is invalid. The old keys stay.
+    pub async fn refresh(&self) -> Result<usize, String> {
+        self.keyring.refresh().await?;
+        Ok(self.keyring.keys.borrow().iter().count())
+    }
+
+    /// Reads the secret again, and starts to read the JWKS.
+    pub(crate) fn reload(&self) -> Result<(), String> {
+        self.keyring.reload()
+    }
+
+    /// Keeps the keys current. It never ends.
+    pub(crate) async fn maintain(&self) {
+        self.keyring.maintain().await;
+    }
+
+    /// Returns the error of the last reading of the JWKS.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.keyring.keys.borrow().error.clone()
+    }
+
+    /// Returns the user of a token. For an unknown key, it can read the JWKS again first.
+    pub(crate) async fn user(&self, token: &str) -> Result<User, Rejection> {
+        if token.len() > MAX_TOKEN {
+            return Err(invalid(format!("the token has more than {MAX_TOKEN} bytes")));
+        }
+        let header = jsonwebtoken::decode_header(token)
+            .map_err(|_| invalid("the token is malformed, or its algorithm is not supported"))?;
+        let mut verified = self.verify(token, &header);
+        if matches!(verified, Err(Rejection::UnknownKey(_))) {
+            self.keyring.search().await;
+            verified = self.verify(token, &header);
+        }
+        match verified {
+            Ok((claims, key)) => self.read_claims(&claims, key),
+            Err(Rejection::UnknownKey(_)) if self.keyring.lacks_set() => Err(Rejection::NoKeys),
+            Err(rejection) => Err(rejection),
+        }
+    }
+
+    /// Waits until the token of a user expires or its key is withdrawn. Returns the reason.
+    pub(crate) async fn ended(&self, key: [u8; 32], ends: Duration) -> &'static str {
+        let mut keys = self.keyring.keys.subscribe();
+        while let Some(left) = ends.checked_sub(now()) {
+            if !keys.borrow_and_update().iter().any(|present| present.hash == key) {
+                return "the key of the token was withdrawn";
+            }
+            // Both results lead to the next check.
+            let _ = timeout(left.min(GLANCE), keys.changed()).await;
+        }
+        EXPIRED
+    }
+
+    /// Returns the claims of a valid token, and the hash of its key.
+    fn verify(&self, token: &str, header: &Header) -> Result<(Value, [u8; 32]), Rejection> {
+        let keys = self.keyring.keys.borrow();
+        let is_named = |key: &&Key| key.id.is_some() && key.id == header.kid;
+        let named = keys.iter().find(is_named);
+        let is_possible = |key: &&Key| match named {
+            Some(_) => is_named(key),
+            None => key.id.is_none() || header.kid.is_none(),
+        };
+        let mut reason = match header.kid {
+            Some(_) => "the token has an unknown key (`kid`)",
+            None => "this host has no key for the algorithm of the token",
+        };
+        for key in keys.iter().filter(is_possible).filter(|key| key.algorithm == header.alg) {
+            let mut validation = self.validation.clone();
+            validation.algorithms = vec![key.algorithm];
+            match jsonwebtoken::decode(token, &key.material, &validation) {
+                Ok(data) => return Ok((data.claims, key.hash)),
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => reason = SIGNATURE,
+                Err(error) => return Err(explain(error.kind())),
+            }
+        }
+        Err(match named {
+            Some(_) if reason == SIGNATURE => invalid(SIGNATURE),
+            Some(key) => {
+                invalid(format!("the token has the wrong algorithm; its key is for {:?}", key.algorithm))
+            }
+            None => Rejection::UnknownKey(reason),
+        })
+    }
+
+    fn read_claims(&self, claims: &Value, key: [u8; 32]) -> Result<User, Rejection> {
+        let JwtOptions { user_claim, rights_claim, leeway, .. } = &self.options;
+        let expires = claims["exp"].as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        let expires = expires.ok_or_else(|| invalid("the claim `exp` is not valid"))?;
+        // A link ends at `exp`. If the page then sends the same token again, its next link lasts for the leeway.
+        let ends = [expires, expires.saturating_add(*leeway)].into_iter().find(|end| now() < *end);
+        let ends = ends.ok_or_else(|| invalid(EXPIRED))?;
+        let name = match claim(claims, user_claim) {
+            Value::String(name) => name.clone(),
+            Value::Number(number) if !number.is_f64() => number.to_string(),
+            _ => {
+                return Err(invalid(format!(
+                    "the token needs a string or an integer in the claim `{user_claim}`"
+                )));
+            }
+        };
+        if name.is_empty() || name.len() > MAX_NAME || name.contains(char::is_control) {
+            let text =
+                format!("the claim `{user_claim}` needs 1 to {MAX_NAME} bytes without control characters");
+            return Err(invalid(text));
+        }
+        let words = match claim(claims, rights_claim) {
+            Value::Null => Some(Vec::new()),
+            Value::String(words) => Some(words.split_whitespace().collect()),
+            Value::Array(words) => words.iter().map(Value::as_str).collect(),
+            _ => None,
+        };
+        let words =
+            words.ok_or_else(|| invalid(format!("the claim `{rights_claim}` must be a list of strings")))?;
+        let mut rights = self.rights.clone();
+        for word in words {
+            let fault = |error| {
+                invalid(format!("the claim `{rights_claim}` has the invalid right {word:?}: {error}"))
+            };
+            rights.add(word).map_err(fault)?;
+        }
+        Ok(User::new(&name, Credential::Signed { key, ends }, rights))
+    }
+}
+
+impl JwtOptions {
+    fn algorithm(&self) -> Result<Option<Algorithm>, String> {
+        let Some(name) = &self.algorithm else { return Ok(None) };
+        let algorithm = name.parse::<Algorithm>().ok().filter(|algorithm| match algorithm.family() {
+            AlgorithmFamily::Hmac => true,
+            _ => self.keys.is_some(),
+        });
+        let text = "--jwt-algorithm takes HS256, HS384 or HS512; with --jwt-keys, also a name such as RS512 or PS256";
+        algorithm.map(Some).ok_or_else(|| text.to_owned())
+    }
+
+    fn rights(&self) -> Result<Rights, String> {
+        let mut rights = Rights::default();
+        for word in self.rights.iter().flat_map(|words| words.split_whitespace()) {
+            rights.add(word).map_err(|error| format!("--jwt-rights {word:?}: {error}"))?;
+        }
+        if rights.is_privileged() {
+            return Err(
+                "--jwt-rights applies to all users, so it cannot give `operator`, `admin` or `unlimited`"
+                    .into(),
+            );
+        }
+        if rights.has_contradiction() {
+            return Err(
+                "--jwt-rights has two different rights for one pattern; `write` includes `read`".to_owned()
+            );
+        }
+        Ok(rights)
+    }
+}
+
+fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
+    if name.starts_with('/') { claims.pointer(name).unwrap_or(&Value::Null) } else { &claims[name] }
+}
+
+fn explain(error: &ErrorKind) -> Rejection {
+    match error {
+        ErrorKind::ExpiredSignature => invalid(EXPIRED),
+        ErrorKind::ImmatureSignature => invalid("the token is not valid yet (`nbf`); compare the clocks"),
+        ErrorKind::InvalidIssuer => invalid("the token has the wrong issuer; `iss` must equal --jwt-issuer"),
+        ErrorKind::InvalidAudience => {
+            invalid("the token has the wrong audience; `aud` must contain --jwt-audience")
+        }
+        ErrorKind::MissingRequiredClaim(name) => invalid(format!("the token needs a valid claim `{name}`")),
+        ErrorKind::InvalidClaimFormat(name) => invalid(format!("the claim `{name}` is not valid")),
+        _ => invalid("the token is malformed"),
+    }
+}
+
+fn invalid(text: impl Into<String>) -> Rejection {
+    Rejection::Invalid(text.into())
+}
+
+/// Returns the time since 1970.
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}

@@ -1,0 +1,74 @@
+//! The algorithms of `ring` for `jsonwebtoken`. Its own providers would add a second library for cryptography.
+
+use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
+use jsonwebtoken::errors::{Error, ErrorKind};
+use jsonwebtoken::signature::{Error as Mismatch, Verifier};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
+use ring::hmac;
+use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
+
+static RING: CryptoProvider = CryptoProvider {
+    signer_factory: |_, _| Err(Error::from(ErrorKind::UnsupportedAlgorithm)),
+    verifier_factory: |algorithm, key| Ok(Box::new(Check { algorithm: *algorithm, key: key.clone() })),
+    key_utils: KeyUtils::new_unimplemented(),
+};
+
+/// Makes `ring` the provider of this process, unless the program has another one.
+pub(super) fn install() {
+    if CryptoProvider::try_get_default().is_none() {
+        // Another thread can be first.
+        let _ = RING.install_default();
+    }
+}
+
+struct Check {
+    algorithm: Algorithm,
+    key: DecodingKey,
+}
+
+impl JwtVerifier for Check {
+    fn algorithm(&self) -> Algorithm {
+        self.algorithm
+    }
+}
+
+impl Verifier<Vec<u8>> for Check {
+    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), Mismatch> {
+        let checked = match self.key.kind() {
+            _ if self.key.family() != self.algorithm.family() => None,
+            DecodingKeyKind::RsaModulusExponent { n, e } => rsa(self.algorithm)
+                .and_then(|scheme| RsaPublicKeyComponents { n, e }.verify(scheme, message, signature).ok()),
+            DecodingKeyKind::SecretOrDer(key) => verify(self.algorithm, key, message, signature),
+        };
+        checked.ok_or_else(Mismatch::new)
+    }
+}
+
+fn rsa(algorithm: Algorithm) -> Option<&'static signature::RsaParameters> {
+    Some(match algorithm {
+        Algorithm::RS256 => &signature::RSA_PKCS1_2048_8192_SHA256,
+        Algorithm::RS384 => &signature::RSA_PKCS1_2048_8192_SHA384,
+        Algorithm::RS512 => &signature::RSA_PKCS1_2048_8192_SHA512,
+        Algorithm::PS256 => &signature::RSA_PSS_2048_8192_SHA256,
+        Algorithm::PS384 => &signature::RSA_PSS_2048_8192_SHA384,
+        Algorithm::PS512 => &signature::RSA_PSS_2048_8192_SHA512,
+        _ => return None,
+    })
+}
+
+/// Checks a signature with a secret or with a point of a curve.
+fn verify(algorithm: Algorithm, key: &[u8], message: &[u8], signed: &[u8]) -> Option<()> {
+    let secret = |hash| hmac::verify(&hmac::Key::new(hash, key), message, signed).ok();
+    let point = |curve: &'static dyn signature::VerificationAlgorithm| {
+        UnparsedPublicKey::new(curve, key).verify(message, signed).ok()
+    };
+    match algorithm {
+        Algorithm::HS256 => secret(hmac::HMAC_SHA256),
+        Algorithm::HS384 => secret(hmac::HMAC_SHA384),
+        Algorithm::HS512 => secret(hmac::HMAC_SHA512),
+        Algorithm::ES256 => point(&signature::ECDSA_P256_SHA256_FIXED),
+        Algorithm::ES384 => point(&signature::ECDSA_P384_SHA384_FIXED),
+        Algorithm::EdDSA => point(&signature::ED25519),
+        _ => None,
+    }
+}

@@ -1,0 +1,112 @@
+//! The file or the address of a JWKS.
+
+use std::fmt;
+use std::io::Read;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, StatusCode, Uri, header};
+use tokio::time::timeout;
+
+use crate::client;
+
+/// The largest file or answer in bytes.
+const MAX_BYTES: usize = 1 << 20;
+/// The time for a whole download.
+const DOWNLOAD: Duration = Duration::from_secs(5);
+
+/// The place of the public keys.
+#[derive(Clone, Debug)]
+pub(super) enum Source {
+    File(PathBuf),
+    Address { uri: Uri, authorities: PathBuf },
+}
+
+impl Source {
+    /// Reads the value of `--jwt-keys`. An error does not repeat it, because a query can contain a secret.
+    pub(super) fn parse(text: &str, authorities: &Path) -> Result<Self, String> {
+        if !text.contains("://") {
+            return Ok(Self::File(text.into()));
+        }
+        let uri = text.parse::<Uri>().ok();
+        let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
+        let uri = uri.ok_or("--jwt-keys takes a file, or an address without a user and a password")?;
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        match uri.scheme_str() {
+            Some("https") => client::check_authorities(authorities, "--jwt-ca")?,
+            Some("http") if is_loopback => {}
+            _ => return Err("--jwt-keys needs https, except for an address of this machine".to_owned()),
+        }
+        Ok(Self::Address { uri, authorities: authorities.to_owned() })
+    }
+
+    /// Returns the present content.
+    pub(super) async fn read(&self) -> Result<Vec<u8>, String> {
+        let read = async {
+            match self {
+                Self::File(path) => {
+                    let path = path.clone();
+                    tokio::task::spawn_blocking(move || read_file(&path))
+                        .await
+                        .map_err(|error| error.to_string())?
+                }
+                Self::Address { uri, authorities } => download(uri, authorities).await,
+            }
+        };
+        timeout(DOWNLOAD, read).await.unwrap_or_else(|_| Err(format!("timed out after {DOWNLOAD:?}")))
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => path.display().fmt(f),
+            Self::Address { uri, .. } => f.write_str(uri.to_string().split('?').next().unwrap_or_default()),
+        }
+    }
+}
+
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
+    match read.map_err(|error| error.to_string())? {
+        ..=MAX_BYTES => Ok(bytes),
+        _ => Err(format!("the file has more than {MAX_BYTES} bytes")),
+    }
+}
+
+async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
+    let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
+        .header(header::HOST, uri.authority().map_or("", |host| host.as_str()))
+        .header(header::ACCEPT, "application/json, application/jwk-set+json")
+        .header(header::USER_AGENT, concat!("crdt-host/", env!("CARGO_PKG_VERSION")));
+    let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
+    let answer = client::exchange(uri, request, authorities, "--jwt-ca").await?;
+    match answer.status() {
+        StatusCode::OK => {}
+        status if status.is_redirection() => {
+            return Err(format!("the answer is {status}; give --jwt-keys the final address"));
+        }
+        status => return Err(format!("the answer is {status}")),
+    }
+    let body = to_bytes(answer.into_body(), MAX_BYTES).await;
+    body.map(Vec::from).map_err(|_| format!("the answer is incomplete, or has more than {MAX_BYTES} bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_is_for_this_machine_only() {
+        let is_accepted = |host: &str| Source::parse(&format!("http://{host}/keys"), Path::new("")).is_ok();
+        assert_eq!(["localhost:1", "127.0.0.1", "[::1]:1"].map(is_accepted), [true; 3]);
+        let others =
+            ["example.org", "localhost.example.org", "192.0.2.1", "127.0.0.1@example.org", "a:b@localhost"];
+        assert_eq!(others.map(is_accepted), [false; 5]);
+    }
+}

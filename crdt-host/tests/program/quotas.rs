@@ -1,0 +1,169 @@
+//! The limits for each user.
+
+use std::time::Instant;
+
+use serde_json::json;
+
+use crate::replicas::{connect, open, refusal};
+use crate::sign_in::{signed, start};
+use crate::{Dir, Host, token, until};
+
+const OK: (u16, &str) = (200, "");
+const DOCUMENTS: (u16, &str) = (403, "--max-user-documents");
+const BYTES: (u16, &str) = (403, "--max-user-bytes");
+
+fn users() -> [String; 2] {
+    ["ann", "bob"].map(|name| signed(&json!({ "sub": name, "rights": "*=write" })))
+}
+
+/// Returns an object with one string of this length.
+fn object(key: &str, len: usize) -> String {
+    json!({ key: "x".repeat(len) }).to_string()
+}
+
+#[test]
+fn documents_count_for_their_creator_until_they_are_deleted_also_after_a_restart() {
+    let (dir, [ann, bob]) = (Dir::new(), users());
+    let options = ["--max-user-documents", "2"];
+    let host = start(&dir, &options);
+    host.check(
+        &ann,
+        "POST /documents/failed",
+        r#"[{"op": "move", "at": "/a", "from": 0, "to": 1}]"#,
+        (409, ""),
+    );
+    host.check(&ann, "PUT /documents/a", "{}", OK);
+    open(&host, "b", &ann, 2);
+    host.check(&ann, "PUT /documents/c", "{}", DOCUMENTS);
+    host.check(&bob, "PUT /documents/shared", "{}", OK);
+    assert!(host.stop());
+
+    let host = start(&dir, &options);
+    for (line, body) in [("PUT /documents/c?initial=true", "{}"), ("PATCH /documents/c", r#"{"a": null}"#)] {
+        host.check(&ann, line, body, DOCUMENTS);
+    }
+    let (code, reason) = refusal(&mut connect(&host, "c", &ann));
+    assert!(code == 4429 && reason.contains(DOCUMENTS.1), "{code} {reason}");
+    host.check(&ann, "PATCH /documents/shared", r#"{"a": 1}"#, OK);
+    assert!(connect(&host, "a", &ann).read().unwrap().is_text());
+    host.check(&bob, "DELETE /documents/a", "", OK);
+    until("the free place", || host.ask_as(&ann, "PUT /documents/c", "{}").0 == 200);
+    host.check(&bob, "PUT /documents/a", "{}", OK);
+    host.check(&bob, "PUT /documents/d", "{}", DOCUMENTS);
+}
+
+#[test]
+fn a_page_without_a_change_takes_a_document_only_while_it_is_open() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let host = start(&dir, &["--max-user-documents", "1"]);
+    let mut idle = connect(&host, "idle", &ann);
+    assert!(idle.read().unwrap().is_text());
+    host.check(&ann, "PUT /documents/a", "1", DOCUMENTS);
+    drop(idle);
+    until("the free place", || host.ask_as(&ann, "PUT /documents/a", "1").0 == 200);
+}
+
+#[test]
+fn concurrent_requests_do_not_exceed_a_limit() {
+    let (dir, [ann, bob]) = (Dir::new(), users());
+    let host = &start(&dir, &["--max-user-documents", "5", "--max-user-bytes", "35000"]);
+    let written = |token: &str, len| {
+        std::thread::scope(|scope| {
+            let put = |n| {
+                scope.spawn(move || {
+                    host.ask_as(token, &format!("PUT /documents/{len}/{n}"), &object("a", len))
+                })
+            };
+            let answers: Vec<_> = (0..20).map(put).collect();
+            answers.into_iter().map(|answer| answer.join().unwrap().0).filter(|status| *status == 200).count()
+        })
+    };
+    assert_eq!((written(&ann, 1), written(&bob, 10_000)), (5, 3));
+}
+
+#[test]
+fn bytes_are_freed_by_overwriting_removal_and_deletion_and_survive_a_crash() {
+    let (dir, [ann, bob]) = (Dir::new(), users());
+    let options = ["--max-user-bytes", "10000"];
+    let host = start(&dir, &options);
+    for _ in 0..5 {
+        host.check(&ann, "PUT /documents/a", &object("a", 7000), OK);
+    }
+    host.check(&ann, "PUT /documents/b", &object("a", 7000), BYTES);
+    host.check(&bob, "PATCH /documents/a", &object("b", 9000), OK);
+    host.check(&bob, "DELETE /documents/a?at=/b", "", OK);
+    host.check(&ann, "PATCH /documents/a", r#"{"a": null}"#, OK);
+    host.check(&ann, "PUT /documents/last", &object("a", 7000), OK);
+    until("the file", || {
+        std::fs::read_to_string(dir.join("usage.json")).is_ok_and(|file| file.contains("last"))
+    });
+    drop(host);
+
+    let host = start(&dir, &options);
+    host.check(&ann, "PUT /documents/b", &object("a", 7000), BYTES);
+    host.check(&ann, "DELETE /documents/last", "", OK);
+    host.check(&ann, "PUT /documents/b", &object("a", 7000), OK);
+    let patch = format!("Authorization: Bearer {ann}\r\nContent-Type: application/json-patch+json\r\n");
+    let copy = |to| json!([{ "op": "copy", "from": "/a", "path": to }]).to_string();
+    let copies = ["/b", "/c"].map(|to| host.ask_with("PATCH /documents/b", &patch, &copy(to)).0);
+    assert_eq!(copies, [200, 403], "a copy counts with its size");
+}
+
+#[test]
+fn a_user_at_the_limit_can_read_remove_and_delete_but_not_add() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let host = start(&dir, &["--max-user-bytes", "0", "--max-user-documents", "0"]);
+    let backend = signed(&json!({ "sub": "backend", "rights": "*=write unlimited" }));
+    host.check(&backend, "PUT /documents/a", r#"{"a": 1, "b": 2, "c": 3, "m": {"n": 4}}"#, OK);
+    host.check(&backend, "POST /documents/a", r#"[{"op": "text", "at": "/t", "insert": "abc"}]"#, OK);
+    for added in [r#"{"z": 1}"#, r#"{"z": {"y": null}}"#, r#"{"a": {}}"#] {
+        host.check(&ann, "PATCH /documents/a", added, BYTES);
+    }
+    host.check(&ann, "PATCH /documents/a", r#"{"m": {"n": null}}"#, OK);
+    host.check(&ann, "DELETE /documents/a?at=/a", "", OK);
+    let operations = r#"[{"op": "remove", "at": "/b"}, {"op": "text", "at": "/t", "index": 0, "remove": 1}]"#;
+    host.check(&ann, "POST /documents/a", operations, OK);
+    let patch = format!("Authorization: Bearer {ann}\r\nContent-Type: application/json-patch+json\r\n");
+    assert_eq!(host.ask_with("PATCH /documents/a", &patch, r#"[{"op": "remove", "path": "/c"}]"#).0, 200);
+    host.check(&ann, "GET /documents/a", "", (200, r#"{"m":{},"t":"bc"}"#));
+    host.check(&ann, "DELETE /documents/a", "", OK);
+}
+
+#[test]
+fn changes_and_sockets_of_one_user_do_not_limit_another() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let [ann, bob] = ["ann", "bob"].map(|name| token(&tokens, name, &["*=write"]));
+    let limits = ["--max-user-changes", "1", "--max-user-sockets", "2", "--commit", "gathered"];
+    let host = Host::start(&dir.0, &[&["--tokens", &tokens][..], &limits].concat());
+    let begun = Instant::now();
+    let answers: Vec<_> = (0..100).map(|n| host.ask_as(&ann, "PUT /documents/a", &n.to_string())).collect();
+    let (written, refused): (Vec<_>, Vec<_>) = answers.into_iter().partition(|answer| answer.0 == 200);
+    assert!((10..=11 + begun.elapsed().as_secs()).contains(&(written.len() as u64)), "{}", written.len());
+    assert!(refused.iter().all(|(status, text)| *status == 429 && text.contains("--max-user-changes")));
+    host.check(&bob, "PUT /documents/a", "1", OK);
+
+    let (mut page, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
+    assert!(page.read().unwrap().is_text() && events.next().is_some());
+    host.check(&ann, "GET /events/a", "", (429, "--max-user-sockets"));
+    let (code, reason) = refusal(&mut connect(&host, "a", &ann));
+    assert!(code == 4429 && reason.contains("--max-user-sockets"), "{code} {reason}");
+    assert!(connect(&host, "a", &bob).read().unwrap().is_text());
+    drop(page);
+    until("the free place", || connect(&host, "a", &ann).read().unwrap().is_text());
+}
+
+#[test]
+fn the_defaults_limit_signed_tokens_and_not_the_token_file() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let tokens = dir.join("tokens");
+    let app = token(&tokens, "app", &["*=write"]);
+    let host = start(&dir, &["--tokens", &tokens, "--max-documents", "20", "--max-followers", "10"]);
+    let put = |token: &str, prefix: &str| {
+        [0, 1, 2].map(|n| host.ask_as(token, &format!("PUT /documents/{prefix}{n}"), "1").0)
+    };
+    assert_eq!([put(&ann, "a"), put(&app, "b")], [[200, 200, 403], [200; 3]]);
+    let mut pages = [&ann, &app, &app].map(|token| connect(&host, "a0", token));
+    assert!(pages.iter_mut().all(|page| page.read().unwrap().is_text()));
+    assert_eq!(refusal(&mut connect(&host, "a0", &ann)).0, 4429);
+}
