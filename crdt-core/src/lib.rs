@@ -120,6 +120,8 @@ mod doc;
 mod dot;
 mod few;
 mod flag;
+#[cfg(feature = "codec")]
+pub mod guest;
 mod id;
 #[cfg(feature = "derive")]
 pub mod json;

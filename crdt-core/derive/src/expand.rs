@@ -201,8 +201,16 @@ fn crdt(of: &Struct) -> TokenStream {
     let (impls, types, bounds) = generics.split_for_impl();
     let arguments = generics.params.iter().map(argument);
     let [entry, slot, scratch, editor] = names(of);
-    let methods =
-        [storing(of), runs::runs(of), finding(of), asking(of), editing(of), undo::undo(of), sharing(of)];
+    let methods = [
+        storing(of),
+        runs::runs(of),
+        finding(of),
+        asking(of),
+        editing(of),
+        undo::undo(of),
+        crate::vet::vet(of),
+        sharing(of),
+    ];
     let (.., calls) = parts(of);
     quote! {
         #[automatically_derived]

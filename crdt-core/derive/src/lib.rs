@@ -5,6 +5,7 @@ mod parse;
 mod runs;
 mod set_from;
 mod undo;
+mod vet;
 mod wire;
 
 use proc_macro::TokenStream;

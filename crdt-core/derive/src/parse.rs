@@ -168,10 +168,16 @@ fn type_case(name: &str) -> String {
     }
 }
 
+/// The value of `crdt_core::guest::LEDGER_TAG`.
+const LEDGER_TAG: u32 = 267_218_517;
+
 fn explicit_tag(literal: &LitInt) -> Result<Tag, Error> {
     let (number, span) = (literal.base10_parse().unwrap_or(0), literal.span());
     if number == 0 {
         return Err(Error::new(span, "a tag is a number from 1 to 4294967295"));
+    }
+    if number == LEDGER_TAG {
+        return Err(Error::new(span, "this tag is reserved for the receipts of guests"));
     }
     Ok(Tag { number, span, is_place: false })
 }

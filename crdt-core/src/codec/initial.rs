@@ -1,10 +1,12 @@
 //! Initial content that counts once, however many replicas write it.
 
+use alloc::vec::Vec;
+
 use siphasher::sip128::SipHasher24;
 
 use crate::codec::{EncodeError, Wire};
 use crate::doc::{Delta, Doc};
-use crate::dot::ReplicaId;
+use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 
 impl<T: Wire> Delta<T> {
@@ -42,6 +44,19 @@ impl<T: Wire> Delta<T> {
         let ((), delta) =
             Doc::<T>::new().stage(&mut Replica::new(ReplicaId::from_bytes(hash.as_bytes())), &write)?;
         Ok(delta)
+    }
+
+    /// If this is [initial content](Delta::initial), returns its replica id and the bytes of which that is the hash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_initial(&self) -> Option<(ReplicaId, Vec<u8>)> {
+        let (dots, nobody) = (self.context(), ReplicaId::from_u128(0));
+        let (id, _) = dots.iter().next().filter(|_| dots.replicas() == 1)?;
+        let entries: Vec<_> =
+            self.entries.iter().map(|(dot, entry)| (Dot::new(nobody, dot.seq), entry.clone())).collect();
+        let dead = self.dead.iter().map(|(_, seqs)| (nobody, seqs.clone())).collect();
+        let bytes = Self::new(entries, dead).encode().ok()?;
+        (SipHasher24::new().hash(&bytes).as_bytes() == *id.as_bytes()).then_some((id, bytes))
     }
 }
 

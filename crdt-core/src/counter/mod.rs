@@ -6,6 +6,7 @@ mod overflow_tree;
 mod pn;
 mod runs;
 mod undo;
+mod vet;
 
 use core::fmt;
 

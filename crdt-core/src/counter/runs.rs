@@ -520,6 +520,15 @@ macro_rules! counter_of_runs {
                 editor.runs.take_back(&change.part(|counter| Some(&counter.runs)), $can_fall);
             }
 
+            fn vet(
+                view: Option<&Self>,
+                entry: &RunEntry,
+                dot: $crate::dot::Dot,
+                of: $crate::view::Vetting<'_>,
+            ) -> Result<(), $crate::view::Flaw> {
+                super::vet::vet(view.map(|counter| &counter.runs), entry, dot, of)
+            }
+
             fn standing(
                 view: Option<&Self>,
                 _entry: &RunEntry,

@@ -138,8 +138,19 @@ impl<T: Crdt> Doc<T> {
     /// Returns the largest sequence number of this replica that the document has seen, or 0.
     #[must_use]
     pub fn last_seen(&self, replica: ReplicaId) -> u64 {
+        self.seen_of(replica).map_or(0, Intervals::max)
+    }
+
+    /// Returns the numbers of the seen dots of a replica.
+    pub(crate) fn seen_of(&self, replica: ReplicaId) -> Option<&Intervals> {
         let in_table = self.replica_index(replica).map(|replica| &replica.context);
-        in_table.or_else(|| self.index.ended().get(replica)).map_or(0, Intervals::max)
+        in_table.or_else(|| self.index.ended().get(replica))
+    }
+
+    /// Returns the entries of the fields that the root does not know.
+    #[cfg(feature = "codec")]
+    pub(crate) fn opaque_entries(&self) -> impl Iterator<Item = (Dot, &crate::view::Opaque)> + '_ {
+        self.unknown.entries(ROOT).map(|(dot, entry)| (self.ids.dot(dot), entry))
     }
 
     /// Returns whether this replica has written something that the document has not seen. The write went into

@@ -55,6 +55,12 @@ impl<T: Crdt> Offered<'_, T> {
         self.removed.entries()
     }
 
+    /// Returns whether the change adds no entry.
+    #[must_use]
+    pub fn only_removes(&self) -> bool {
+        self.added.entries.is_empty()
+    }
+
     /// Returns the added entries and then the removed ones. Of neighbouring characters in a text, it may return only one entry.
     pub fn entries(&self) -> impl Iterator<Item = &T::Entry> + '_ {
         self.added.entries.iter().chain(self.removed.entries.iter()).map(|(_, entry)| entry)

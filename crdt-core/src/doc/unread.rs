@@ -107,6 +107,12 @@ impl Unread {
 }
 
 impl<T: Crdt> Doc<T> {
+    /// Returns whether one of these dots has a live entry that this build cannot read.
+    #[cfg(feature = "codec")]
+    pub(crate) fn has_unread_among(&self, dots: &CausalContext) -> bool {
+        self.unread.iter().any(|(dot, _)| dots.contains(self.ids.dot(dot)))
+    }
+
     /// Returns the number of live entries with a key or value that this build cannot read.
     ///
     /// Such an entry comes from a newer build, for example one whose enum has another variant. The document

@@ -15,7 +15,8 @@ use crate::codec::{self, DecodeError, EncodeError, NewText, Reader, Texts, Trace
 use crate::dot::{Dot, ReplicaId};
 use crate::view::runs::span;
 use crate::view::{
-    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    Vetting,
 };
 
 /// A node in a map or a list of another node.
@@ -225,6 +226,15 @@ impl Crdt for Child {
 
     fn standing(view: Option<&Self>, ChildEntry(entry): &ChildEntry, dot: Dot) -> Standing {
         Json::standing(view.map(|child| &child.json), entry, dot)
+    }
+
+    fn vet(
+        view: Option<&Self>,
+        ChildEntry(entry): &ChildEntry,
+        dot: Dot,
+        of: Vetting<'_>,
+    ) -> Result<(), Flaw> {
+        Json::vet(view.map(|child| &child.json), entry, dot, of)
     }
 
     fn rename_items(ChildEntry(entry): &mut ChildEntry, dot: Dot, names: &Renames) {

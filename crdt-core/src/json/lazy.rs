@@ -11,7 +11,8 @@ use crate::codec::{
 };
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    Vetting,
 };
 
 /// A value of another type in a box. There is no box while the value has no entries.
@@ -205,6 +206,10 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
 
     fn standing(view: Option<&Self>, entry: &T::Entry, dot: Dot) -> Standing {
         T::standing(view.and_then(Self::get), entry, dot)
+    }
+
+    fn vet(view: Option<&Self>, entry: &T::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        T::vet(view.and_then(Self::get), entry, dot, of)
     }
 
     fn rename_items(entry: &mut T::Entry, dot: Dot, names: &Renames) {

@@ -36,6 +36,7 @@ mod touched;
 mod typed;
 mod undo;
 mod value;
+mod vet;
 #[cfg(feature = "codec")]
 mod wire;
 mod writes;

@@ -10,11 +10,12 @@ use super::lazy::Lazy;
 use super::notes::Notes;
 use super::parts::Json as Parts;
 use super::routes::Routes;
-use super::{Json, JsonEditor, JsonEntry, JsonSlot, notes, undo};
+use super::{Json, JsonEditor, JsonEntry, JsonSlot, notes, undo, vet};
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Opaque, Positioned, Renames, Reset, Rights, Standing,
+    Tx, Vetting,
 };
 
 /// Most nodes are plain values, and take no memory for other parts.
@@ -303,6 +304,14 @@ impl Crdt for Json {
 
     fn standing(view: Option<&Self>, entry: &JsonEntry, dot: Dot) -> Standing {
         undo::standing(view, entry, dot)
+    }
+
+    fn vet(view: Option<&Self>, entry: &JsonEntry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        vet::vet(view, entry, dot, of)
+    }
+
+    fn opaque(entry: &JsonEntry) -> Option<&Opaque> {
+        Parts::opaque(entry)
     }
 
     fn rename_items(entry: &mut JsonEntry, dot: Dot, names: &Renames) {

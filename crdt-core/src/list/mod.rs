@@ -24,7 +24,8 @@ use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{Spot, Writer, key_of};
 use crate::view::{
-    At, Change, Characters, Crdt, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
+    Vetting,
 };
 use entry::{ItemRef, Kind, Part, Place};
 use items::{Item, Items};
@@ -425,6 +426,25 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn standing(view: Option<&Self>, entry: &Self::Entry, dot: Dot) -> Standing {
         undo::standing(view, entry, dot)
+    }
+
+    fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        let (items, item) = (view.map(|list| &list.items), entry.item(dot));
+        match &entry.0 {
+            Kind::Insertion(place) | Kind::Move { to: place, .. } => {
+                of.depth(place.path.depth(), items.map_or(0, |items| items.sequence.branches.deepest()))?;
+            }
+            Kind::Content { entry, .. } => {
+                V::vet(
+                    items.and_then(|items| Some(&items.all.find(&item)?.1.value)),
+                    entry,
+                    dot,
+                    of.nested(),
+                )?;
+            }
+        }
+        // A name is no dot of any replica. All writers share it, like the key of a map.
+        if item.is_name() { Ok(()) } else { of.names(item) }
     }
 
     fn rename_items(ListEntry(entry): &mut Self::Entry, dot: Dot, names: &Renames) {

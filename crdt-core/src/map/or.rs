@@ -12,8 +12,8 @@ pub use editor::OrMapEditor;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, Frozen, Keyed, LocalDot, Look, Positioned, Presence, Renames, Reset,
-    Rights, Standing, Tx, Unknown,
+    At, Change, Characters, Crdt, Flaw, Frozen, Keyed, LocalDot, Look, Positioned, Presence, Renames, Reset,
+    Rights, Standing, Tx, Unknown, Vetting,
 };
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
@@ -389,6 +389,10 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         let shows = view.zip(stored).is_some_and(|(map, (slot, _))| map.shows(slot));
         let inner = V::standing(stored.map(|(_, value)| value), entry, dot);
         inner.inside(if shows { Presence::Firm } else { Presence::Absent })
+    }
+
+    fn vet(view: Option<&Self>, (key, entry): &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        V::vet(view.and_then(|map| Some(map.values.find(key)?.1)), entry, dot, of.nested())
     }
 
     fn rename_items((_, entry): &mut Self::Entry, dot: Dot, names: &Renames) {

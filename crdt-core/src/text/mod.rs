@@ -23,7 +23,7 @@ pub use editor::{TextEditor, TextScratch};
 
 use crate::clock::Stamp;
 use crate::sequence::{EMPTY, Path, Piece, Sequence, Writer};
-use crate::view::{At, Change, Characters, Crdt, LocalDot, Look, Positioned, Reset, Tx};
+use crate::view::{At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Reset, Tx, Vetting};
 
 /// A text that every replica can edit at any character.
 ///
@@ -475,6 +475,10 @@ impl Crdt for Text {
 
     fn take_back(editor: &TextEditor<'_>, change: &Change<'_, Self>) {
         editor.take_back(change);
+    }
+
+    fn vet(view: Option<&Self>, entry: &TextEntry, _: crate::dot::Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        of.depth(entry.path.depth(), view.map_or(0, |text| text.sequence().branches.deepest()))
     }
 }
 

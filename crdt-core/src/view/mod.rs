@@ -27,6 +27,7 @@ mod table;
 mod through;
 mod tx;
 mod unknown;
+mod vet;
 
 pub use change::{Change, Renames};
 pub(crate) use change::{Lineage, Names, Renewal, Renewed, Room};
@@ -43,6 +44,7 @@ pub(crate) use through::{take_back_through, view_through};
 pub use tx::Tx;
 pub(crate) use unknown::Unknown;
 pub use unknown::{At, Look, Opaque};
+pub use vet::{Flaw, Vetting};
 
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
@@ -81,6 +83,9 @@ use crate::dot::{Dot, ReplicaId};
 /// # Optional: undo
 /// [`take_back`](Crdt::take_back) takes back a change. [`standing`](Crdt::standing) and
 /// [`rename_items`](Crdt::rename_items) support it.
+///
+/// # Optional: guests
+/// [`vet`](Crdt::vet) checks the entries of writers that nobody trusts.
 ///
 /// # Optional: inspection
 /// [`heap_bytes`](Crdt::heap_bytes), [`contest`](Crdt::contest) and [`tombstones`](Crdt::tombstones) support
@@ -322,6 +327,23 @@ pub trait Crdt: Default + 'static {
     /// with nested values calls their methods. `dot` is the dot of the entry.
     fn rename_items(entry: &mut Self::Entry, dot: Dot, names: &Renames) {
         let _ = (entry, dot, names);
+    }
+
+    /// Checks an entry that a guest adds or removes. A type whose entries name dots or amounts of other writers must
+    /// override it. A type with nested values calls their methods. `dot` is the dot of the entry.
+    ///
+    /// # Errors
+    /// If the entry could hide a later write of another replica. By default, if the type has rights.
+    fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        let _ = (view, entry, dot, of);
+        if Self::HAS_RIGHTS { Err(Flaw::Forbidden("change or remove a bounded counter")) } else { Ok(()) }
+    }
+
+    /// Returns the content of an entry of a field that this struct does not know.
+    #[doc(hidden)]
+    fn opaque(entry: &Self::Entry) -> Option<&Opaque> {
+        let _ = entry;
+        None
     }
 
     /// Calls `with` for the rights at the path of an entry, if that path can have any. The payload does not

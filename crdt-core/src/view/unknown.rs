@@ -38,9 +38,14 @@ impl Unknown {
 
     /// Returns the dots of the entries for the value at `holder`.
     pub(crate) fn dots(&self, holder: u32) -> impl Iterator<Item = LocalDot> + '_ {
+        self.entries(holder).map(|(dot, _)| dot)
+    }
+
+    /// Returns the entries for the value at `holder`.
+    pub(crate) fn entries(&self, holder: u32) -> impl Iterator<Item = (LocalDot, &Opaque)> + '_ {
         let first = (holder, LocalDot::new(0, 0));
         let last = (holder, LocalDot::new(u32::MAX, u64::MAX));
-        self.0.range(first..=last).map(|(&(_, dot), _)| dot)
+        self.0.range(first..=last).map(|(&(_, dot), entry)| (dot, entry))
     }
 }
 

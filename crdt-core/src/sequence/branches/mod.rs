@@ -276,6 +276,8 @@ pub(crate) struct Branches {
     first: u32,
     /// The first freed branch, which names the next one as its parent.
     free: Option<u32>,
+    /// The highest depth that a branch in the list ever had.
+    deepest: u32,
     table: Option<Box<Table>>,
 }
 
@@ -288,7 +290,7 @@ struct Table {
 }
 
 impl Branches {
-    pub(crate) const EMPTY: Self = Self { list: Vec::new(), first: 0, free: None, table: None };
+    pub(crate) const EMPTY: Self = Self { list: Vec::new(), first: 0, free: None, deepest: 0, table: None };
 
     /// Branches that an edit adds to others.
     pub(crate) fn on(base: &Self) -> Self {
@@ -303,6 +305,10 @@ impl Branches {
     #[cfg(feature = "codec")]
     pub(crate) fn len(&self) -> usize {
         self.list.len()
+    }
+
+    pub(crate) fn deepest(&self) -> usize {
+        self.deepest as usize
     }
 
     /// Returns the branches of an edit, together with those of the document.
@@ -362,6 +368,7 @@ impl Branches {
         let at = self.free.unwrap_or(self.first + self.list.len() as u32);
         let path = (depth as usize).is_multiple_of(SEGMENT).then(|| nodes.path_to(link));
         let branch = Branch { link, depth, jump, users: 1, main: main.unwrap_or(at), writer, path };
+        self.deepest = self.deepest.max(depth);
         self.hold(main.unwrap_or(link.parent));
         if self.free.is_some() {
             let old = core::mem::replace(&mut self.list[(at - self.first) as usize], branch);

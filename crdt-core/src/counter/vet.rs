@@ -1,0 +1,34 @@
+//! The entries that a guest may add to a counter.
+
+use super::runs::{RunEntry, Runs, Tally, about};
+use crate::dot::Dot;
+use crate::view::{Flaw, Vetting};
+
+/// A run must be possible for its dots, so that no sum saturates. A prefix must be known, or it would hide later increments.
+pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+    match *entry {
+        _ if of.is_removal() => Ok(()),
+        RunEntry::Run { first, tally } => {
+            let dots = dot.seq.saturating_sub(first) + 1;
+            let is_possible = first <= dot.seq && tally.count <= dots && is_small(tally, dot);
+            if is_possible { Ok(()) } else { Err(Flaw::Forbidden("write a sum without its increments")) }
+        }
+        RunEntry::Taken { run, .. } if of.is_own(run.replica) => Ok(()),
+        RunEntry::Taken { run, tally } => {
+            let includes = |known: Tally| {
+                known.count >= tally.count && known.plus >= tally.plus && known.minus >= tally.minus
+            };
+            let is_known = runs.is_some_and(|runs| {
+                runs.read(Some(run.replica), |runs, taken| {
+                    about(runs, run).iter().chain(about(taken, run)).any(|record| includes(record.tally))
+                })
+            });
+            if is_known { Ok(()) } else { Err(Flaw::Unfounded) }
+        }
+    }
+}
+
+/// An undo can bring back many amounts of 64 bits in one step, so the limit counts all dots of the writer.
+fn is_small(tally: Tally, dot: Dot) -> bool {
+    tally.plus.max(tally.minus) >> 64 <= u128::from(dot.seq)
+}

@@ -1,0 +1,84 @@
+//! Receipts, and their bytes.
+
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::clock::Intervals;
+use crate::codec::{Limits, Reader, Wire, Writer};
+use crate::doc::Doc;
+use crate::dot::{Dot, ReplicaId};
+use crate::view::{Crdt, Opaque};
+
+/// The tag of the field with the receipts. `#[derive(Crdt)]` refuses it.
+pub const LEDGER_TAG: u32 = 267_218_517;
+
+/// The record of the entries that one update has admitted under one replica id.
+pub(super) struct Receipt<'a> {
+    pub(super) guest: ReplicaId,
+    pub(super) digest: [u8; 32],
+    pub(super) cost: u64,
+    pub(super) user: &'a str,
+    pub(super) seqs: Intervals,
+}
+
+impl<'a> Receipt<'a> {
+    pub(super) fn read(entry: &'a Opaque) -> Option<Self> {
+        if entry.tag != LEDGER_TAG {
+            return None;
+        }
+        let mut from = Reader::new(&entry.bytes, &Limits::TRUSTED);
+        let (guest, digest) = (ReplicaId::from_bytes(from.array().ok()?), from.array().ok()?);
+        let (cost, len) = (from.number().ok()?, from.count().ok()?);
+        let user = core::str::from_utf8(from.raw(len).ok()?).ok()?;
+        let mut seqs = Intervals::default();
+        while !from.is_empty() {
+            let (first, further) = (from.number().ok()?, from.number().ok()?);
+            let last = first.checked_add(further).filter(|last| first > 0 && *last <= Dot::MAX_SEQ)?;
+            seqs.insert_range(first, last);
+        }
+        Some(Self { guest, digest, cost, user, seqs })
+    }
+
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        let mut to = Writer::default();
+        to.raw(self.guest.as_bytes());
+        to.raw(&self.digest);
+        to.number(self.cost);
+        to.number(self.user.len() as u64);
+        to.raw(self.user.as_bytes());
+        for (first, last) in self.seqs.iter() {
+            to.number(first);
+            to.number(last - first);
+        }
+        to.into_bytes()
+    }
+
+    /// Returns `None` if the type is no struct.
+    pub(super) fn entry<T: Wire>(&self) -> Option<T::Entry> {
+        let mut to = Writer::default();
+        let content = |to: &mut Writer| {
+            to.raw(&self.bytes());
+            Ok(())
+        };
+        to.field(LEDGER_TAG, content).ok()?;
+        let entry = T::decode_entry(&mut Reader::new(&to.into_bytes(), &Limits::TRUSTED)).ok()?;
+        T::opaque(&entry).is_some().then_some(entry)
+    }
+}
+
+impl<T: Crdt> Doc<T> {
+    /// Returns the users whose connections have handed in the entries of a replica, in alphabetical order. It takes time
+    /// for each receipt.
+    ///
+    /// A [checked guest](crate::guest) has one. It has several if users have passed on its key, and for initial content.
+    /// Members have none.
+    #[must_use]
+    pub fn authors(&self, replica: ReplicaId) -> Vec<String> {
+        let receipts = self.opaque_entries().filter_map(|(_, entry)| Receipt::read(entry));
+        let users: BTreeSet<_> =
+            receipts.filter(|receipt| receipt.guest == replica).map(|it| it.user).collect();
+        users.into_iter().map(ToOwned::to_owned).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! The checks of a change that need only the document.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use crate::clock::Stamp;
+use crate::codec::Wire;
+use crate::doc::{Delta, Doc, Objection, Offered};
+use crate::dot::{Dot, ReplicaId};
+use crate::view::{Flaw, Vetting, runs};
+
+/// The highest number of a guest's dot. It limits the sums of counters.
+const MAX_SEQ: u64 = 1 << 40;
+
+/// The part of a change that may enter a document.
+#[derive(Debug)]
+pub struct Screened<T: Wire> {
+    pub(super) delta: Delta<T>,
+    removed: Delta<T>,
+    /// The replica ids of the guest that get new dots.
+    pub(super) guests: Vec<ReplicaId>,
+    is_whole: bool,
+}
+
+impl<T: Wire> Screened<T> {
+    /// Returns whether nothing remains to be written.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.delta.is_empty()
+    }
+
+    /// Returns whether the document has all of the change after this part. The rest names data that it lacks.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.is_whole
+    }
+
+    /// Returns this part for the rule of the application.
+    #[must_use]
+    pub fn offered(&self) -> Offered<'_, T> {
+        Offered { added: &self.delta, removed: self.removed.clone() }
+    }
+}
+
+impl<T: Wire> Doc<T> {
+    /// Returns the part of a guest's change that cannot affect later writes of others.
+    ///
+    /// The guest has proved that it owns the ids in `own`, which ascend. Seen entries are left out, and so are entries and
+    /// removals that name unseen data. `latest` is the highest stamp that the clock of the host allows. A higher one may only
+    /// follow a stamp that the change replaces.
+    ///
+    /// # Errors
+    /// If no honest guest writes this change, or if it comes too early.
+    pub fn screen(
+        &self,
+        change: Delta<T>,
+        own: &[ReplicaId],
+        latest: Stamp,
+    ) -> Result<Screened<T>, Objection> {
+        let has_seen = |dot: Dot| self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq));
+        let of = Vetting { has_seen: &has_seen, own, is_removal: false, is_nested: false };
+        check_dots(&change, of)?;
+        let removed = self.entries_of(&change.dead);
+        for (dot, entry) in removed.entries.iter() {
+            self.passes(*dot, entry, Vetting { is_removal: true, ..of })?;
+        }
+        let mut dead = removed.live();
+        let mut is_whole = !self.has_unread_among(&change.dead);
+        let mut guests = Vec::new();
+        for (id, seqs) in change.dead.iter() {
+            let unseen = self.seen_of(id).map_or_else(|| seqs.clone(), |seen| seqs.difference(seen));
+            if !of.is_own(id) {
+                is_whole &= unseen.is_empty();
+            } else if !unseen.is_empty() {
+                unseen.iter().for_each(|(first, last)| _ = dead.insert_range(id, first, last));
+                guests.push(id);
+            }
+        }
+        let (mut unseen, mut entries) = (Vec::new(), Vec::new());
+        for entry in change.entries {
+            let seen = self.seen_of(entry.0.replica);
+            runs::cut_out::<T>(entry, seen, &mut |part| unseen.push(part));
+        }
+        for (dot, entry) in unseen {
+            if self.passes(dot, &entry, of)? {
+                guests.extend((guests.last() != Some(&dot.replica)).then_some(dot.replica));
+                entries.push((dot, entry));
+            } else {
+                is_whole = false;
+            }
+        }
+        guests.sort_unstable();
+        guests.dedup();
+        let delta = Delta::new(entries, dead);
+        check_stamps(&delta, removed.stamps().map(Stamp::next).fold(latest, Stamp::max), latest)?;
+        Ok(Screened { delta, removed, guests, is_whole })
+    }
+
+    /// Returns false if the entry names data that the document lacks.
+    fn passes(&self, dot: Dot, entry: &T::Entry, of: Vetting<'_>) -> Result<bool, Objection> {
+        match T::vet(Some(self), entry, dot, of) {
+            Ok(()) => Ok(true),
+            Err(Flaw::Unfounded) => Ok(false),
+            Err(Flaw::Forbidden(what)) => Err(format!("a guest cannot {what}").into()),
+        }
+    }
+}
+
+fn check_dots<T: Wire>(change: &Delta<T>, of: Vetting<'_>) -> Result<(), Objection> {
+    if let Some(unreadable) = change.unreadable().first() {
+        return Err(format!("the server cannot read a value: {unreadable}").into());
+    }
+    if !change.first_dots().all(|dot| of.is_own(dot.replica)) {
+        return Err(
+            "the change has entries of another writer, for example from an import or an earlier release"
+                .into(),
+        );
+    }
+    let is_high = |id: &ReplicaId| change.dead.max(*id) > MAX_SEQ;
+    if change.entries.iter().any(|entry| runs::last_seq::<T>(entry) > MAX_SEQ) || of.own.iter().any(is_high) {
+        return Err("a guest cannot have written so many entries".into());
+    }
+    Ok(())
+}
+
+fn check_stamps<T: Wire>(delta: &Delta<T>, allowed: Stamp, latest: Stamp) -> Result<(), Objection> {
+    match delta.stamps().max().filter(|stamp| *stamp > allowed) {
+        Some(stamp) => {
+            let seconds = (stamp.millis() - latest.millis()).div_ceil(1000);
+            Err(Objection::Later(format!(
+                "the clock of this device was ahead, so the change waits for {seconds} s"
+            )))
+        }
+        None => Ok(()),
+    }
+}
+
+impl<T: Wire> Offered<'_, T> {
+    /// Returns the size of the change as an update, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        // The change was decoded, or its writer reports the error.
+        self.added.encode().map_or(0, |bytes| bytes.len())
+    }
+}
