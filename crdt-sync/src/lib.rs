@@ -58,6 +58,7 @@
 //! | `crdt_sync_differences_total`, `crdt_sync_divergences_total` | exchanges that found different version vectors; equal vectors with different states, which is a fault |
 //! | `crdt_sync_walks_received_total`, `crdt_sync_walks_given_total`, `crdt_sync_walk_overflows_total` | state transfers received, sent, and restarted because of a limit |
 //! | `crdt_sync_rights_asked_total`, `crdt_sync_rights_given_total` | counters for which this node requested rights, updates that gave rights away |
+//! | `crdt_sync_changes_refused_total`, `crdt_sync_changes_put_off_total`, `crdt_sync_voids_total` | changes of checked guests that were refused or had to wait, and removals of entries with two contents |
 //! | `crdt_sync_conflicts_total` | entries of peers that conflict with others |
 //! | `crdt_sync_unreadable_received_total` | entries of peers with a key or value that this build cannot read |
 //! | `crdt_sync_conflicts_replaced_total`, `…_outdone_total`, `…_all_shown_total`, `…_unseen_total` | the same conflicts by [`ConflictKind`] |
@@ -115,8 +116,8 @@ pub use net::{
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]
 pub use proto::{
-    Blocker, Config, Event, GoneForGood, Member, MemberState, PeerState, PeerStatus, RetireError, Status,
-    StoreFormat, Token, UpdateError, Written,
+    Blocker, Checks, Config, Event, GoneForGood, Member, MemberState, PeerState, PeerStatus, RetireError,
+    Status, StoreFormat, Token, UpdateError, Written,
 };
 
 #[cfg(doctest)]

@@ -33,7 +33,7 @@ pub enum Event {
     Applied {
         /// The update id: the writer's replica id and a sequence number.
         update: Dot,
-        /// The peer that sent the update, or `None` for a write of this node.
+        /// The peer that sent the update or offered its change, or `None` for a write of this node.
         from: Option<PeerId>,
     },
     /// A state transfer began.
@@ -137,6 +137,14 @@ pub enum Event {
     ClockStep {
         /// The size of the step.
         back: Duration,
+    },
+    /// Two hosts have admitted different contents under the same dots of a checked guest. This node has removed these
+    /// entries. An honest page never causes this.
+    Voided {
+        /// The update with the removal.
+        update: Dot,
+        /// The users whose connections handed in the contents.
+        users: Vec<String>,
     },
     /// Older events were dropped because the application did not poll them.
     Lost {

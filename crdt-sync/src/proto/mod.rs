@@ -62,6 +62,7 @@
 // - `error`: all errors
 // - `rights`: which node should have the rights of bounded counters
 // - `config`: limits and intervals
+// - `checked`: the keys, conditions and answers of checked guests
 // - `document`: the access to a document of any type
 // - `wire`: numbers, ids and version vectors as bytes
 // - `log`: recent updates
@@ -79,6 +80,7 @@
 
 #[cfg(any(feature = "quic", feature = "sim"))]
 mod backoff;
+mod checked;
 mod config;
 mod document;
 mod engine;
@@ -108,6 +110,7 @@ mod wire;
 
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use backoff::Backoff;
+pub use checked::{Answer, Checks, GuestKey, MAX_UNANSWERED};
 #[cfg(feature = "quic")]
 pub(crate) use config::check;
 pub use config::{Config, StoreFormat};

@@ -257,6 +257,12 @@ pub struct Counters {
     pub rights_asked: u64,
     /// Updates of this node that only transferred rights.
     pub rights_given: u64,
+    /// Changes of checked guests that were refused.
+    pub changes_refused: u64,
+    /// Changes of checked guests that had to wait. A change counts each time that it is offered.
+    pub changes_put_off: u64,
+    /// Updates that removed entries of a checked guest, because it gave two contents one dot.
+    pub voids: u64,
     /// Events that were dropped because the application did not poll them.
     pub events_lost: u64,
 }
@@ -273,7 +279,7 @@ impl Counters {
             frames_in frames_out datagrams_in datagrams_out chatter_in writes applied held
             not_held in_groups duplicates unresolved sent trimmed compacted differences
             walks_in walks_in_complete walk_questions_in walks_out walk_overflows diverged drifts clock_steps
-            conflicts unreadable rights_asked rights_given events_lost
+            conflicts unreadable rights_asked rights_given changes_refused changes_put_off voids events_lost
         );
     }
 }

@@ -226,6 +226,22 @@ pub trait Store: Send {
         false
     }
 
+    /// Returns whether [`confirm`](Store::confirm) was called for this store, and not only for the original of a copy. A node
+    /// admits changes of checked guests without that only after an exchange with its peers.
+    ///
+    /// Default yes. A node with an empty store always needs that exchange.
+    fn is_confirmed(&mut self) -> bool {
+        true
+    }
+
+    /// Records that the store has lost no data of its node.
+    ///
+    /// # Errors
+    /// If the store cannot be written. The node tries again.
+    fn confirm(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// Returns how long a node may gather updates before it calls [`commit`](Store::commit), if no caller
     /// waits for them. Default zero: the node commits again as soon as the previous commit has returned.
     fn longest_wait(&self) -> Duration {

@@ -314,6 +314,16 @@ impl Store for RedbStore {
         self.options.is_moved()
     }
 
+    fn is_confirmed(&mut self) -> bool {
+        let place = Place::of(&self.path);
+        self.read(|read| starts::is_confirmed(read, place)).unwrap_or(false)
+    }
+
+    fn confirm(&mut self) -> Result<(), StoreError> {
+        let place = Place::of(&self.path);
+        self.write(&Batch::default(), |write| starts::confirm(write, place))
+    }
+
     fn longest_wait(&self) -> Duration {
         self.options.wait()
     }

@@ -110,10 +110,28 @@ pub(super) fn begin(write: &WriteTransaction, place: Place, is_moved: bool) -> R
     for (name, value) in [("starts", next), ("inode", place.inode), ("born", place.born)] {
         known.insert(name, value)?;
     }
+    if place.is_restored || place.counted > starts {
+        known.remove(CONFIRMED)?;
+    }
     if is_moved || !is_original {
         set_all(write, is_moved)?;
     }
     Ok(next)
+}
+
+/// The row with the identity of the file that had all data of its node.
+const CONFIRMED: &str = "confirmed";
+
+pub(super) fn confirm(write: &WriteTransaction, place: Place) -> Result<(), Error> {
+    write.open_table(PLACE)?.insert(CONFIRMED, place.inode ^ place.born)?;
+    Ok(())
+}
+
+pub(super) fn is_confirmed(read: &ReadTransaction, place: Place) -> Result<bool, Error> {
+    let known = read.open_table(PLACE)?;
+    let value = |name| Ok::<_, Error>(known.get(name)?.map(|value| value.value()));
+    let is_overwritten = place.is_restored || place.counted > value("starts")?.unwrap_or(0);
+    Ok(!is_overwritten && value(CONFIRMED)? == Some(place.inode ^ place.born))
 }
 
 /// Marks the file as a copy: the rights of all listed starts belong to the original.

@@ -277,6 +277,9 @@ impl Settings {
         ));
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         *hub.join.lock() = Join::new(is_empty, self.must_join);
+        let is_sure = !is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
+        hub.is_sure.store(is_sure, Ordering::Release);
+        hub.input(|engine, _| engine.set_sure(is_sure));
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
         hub.documents.assume(self.kept_type, self.value_check);
         if let Some(make) = self.assumed_type {

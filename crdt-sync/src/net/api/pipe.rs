@@ -17,7 +17,7 @@ use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::proto::{DeletionMark, Machine, Now, PeerError, PeerId};
+use crate::proto::{Checks, DeletionMark, Machine, Now, PeerError, PeerId};
 
 /// The size of a message if the engine can choose it.
 const MESSAGE: usize = 16 << 10;
@@ -70,6 +70,7 @@ pub struct Pipe {
     document: DocumentGuard,
     peer: PeerId,
     end: Arc<End>,
+    is_checked: bool,
 }
 
 /// This node's end of a pipe.
@@ -119,7 +120,23 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("browser", "websocket", "guest"))]
     pub fn attach(&self, name: &str) -> Result<Pipe, NodeError> {
-        Pipe::new(self.hub(), self.loaded(), name, true)
+        Pipe::new(self.hub(), self.loaded(), &mut |engine, peer, now| {
+            engine.connected_guest(peer, name, true, now)
+        })
+    }
+
+    /// Attaches a replica that nobody trusts, such as the page of any user who has signed up. The node
+    /// [checks](crate::proto::Engine::connected_checked) each of its changes. A replica of version 0.1.1 can only read.
+    ///
+    /// # Errors
+    /// As [`attach`](Node::attach).
+    pub fn attach_checked(&self, user: &str, checks: &Checks<T>) -> Result<Pipe, NodeError> {
+        let connect = &mut |engine: &mut Machine, peer, now| {
+            engine.connected_checked(peer, user, checks.terms.clone(), now)
+        };
+        let mut pipe = Pipe::new(self.hub(), self.loaded(), connect)?;
+        pipe.is_checked = true;
+        Ok(pipe)
     }
 
     /// Attaches a replica that may only read. Its first update fails with [`PeerError::ReadOnly`]. An engine of
@@ -128,12 +145,18 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// As [`attach`](Node::attach).
     pub fn attach_reader(&self, name: &str) -> Result<Pipe, NodeError> {
-        Pipe::new(self.hub(), self.loaded(), name, false)
+        Pipe::new(self.hub(), self.loaded(), &mut |engine, peer, now| {
+            engine.connected_guest(peer, name, false, now)
+        })
     }
 }
 
 impl Pipe {
-    fn new(hub: &Arc<Hub>, document: &Arc<Loaded>, name: &str, may_write: bool) -> Result<Self, NodeError> {
+    fn new(
+        hub: &Arc<Hub>,
+        document: &Arc<Loaded>,
+        connect: &mut dyn FnMut(&mut Machine, PeerId, Now),
+    ) -> Result<Self, NodeError> {
         hub.check_running()?;
         document.ask(|_| ())?;
         let state =
@@ -141,10 +164,8 @@ impl Pipe {
         let end = Arc::new(End { wake: Notify::new(), state: Mutex::new(state) });
         let document = DocumentGuard::new(document.clone());
         document.taken();
-        let pipe = Self { hub: hub.clone(), document, peer: hub.next_peer(), end };
-        pipe.document.attach(hub, pipe.peer, pipe.end.clone(), |engine, now| {
-            engine.connected_guest(pipe.peer, name, may_write, now);
-        });
+        let pipe = Self { hub: hub.clone(), document, peer: hub.next_peer(), end, is_checked: false };
+        pipe.document.attach(hub, pipe.peer, pipe.end.clone(), |engine, now| connect(engine, pipe.peer, now));
         Ok(pipe)
     }
 
@@ -199,7 +220,9 @@ impl Pipe {
     /// If the message is refused, or the link was refused before, or the node has stopped.
     pub async fn take(&self, message: &[u8]) -> Result<(), PipeError> {
         self.check()?;
+        let is_sure = self.is_checked.then(|| self.hub.check_sure()).filter(|_| !self.document.is_root());
         let (taken, pause) = self.document.input(&self.hub, |engine, now| {
+            is_sure.into_iter().for_each(|is_sure| engine.set_sure(is_sure));
             let taken = engine.handle_message(self.peer, message, now);
             self.screen(engine, now);
             (taken, engine.pause(self.peer, now))

@@ -246,6 +246,13 @@ impl Loaded {
                 hub.clock.stamp_ahead(*ahead);
                 tracing::warn!(document, ?ahead, "timestamp ahead of the local clock");
             }
+            Event::Voided { users, .. } => {
+                tracing::warn!(
+                    document,
+                    ?users,
+                    "a modified page gave two hosts different contents; both were removed"
+                );
+            }
             Event::NearLimit { limit, used, allowed } => {
                 tracing::warn!(document, limit, used, allowed, "80 % of a limit in use");
             }

@@ -8,6 +8,7 @@
 mod backlogs;
 mod catalog;
 mod engine;
+mod guests;
 mod port;
 
 use std::collections::BTreeMap;
@@ -103,6 +104,8 @@ pub(super) struct Hub {
     pub(super) reclaims_rights: AtomicBool,
     pub(super) is_stop_announced: AtomicBool,
     pub(super) join: Mutex<Join>,
+    /// Whether the host knows that it has lost no data.
+    pub(super) is_sure: AtomicBool,
     links: Mutex<Links>,
     /// The backlogs of former peers, by name.
     pub(super) absent: Mutex<BTreeMap<String, Backlog>>,
@@ -165,6 +168,7 @@ impl Hub {
             retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
+            is_sure: AtomicBool::new(false),
             is_stop_announced: AtomicBool::new(false),
             join: Mutex::default(),
             links: Mutex::default(),

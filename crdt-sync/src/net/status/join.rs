@@ -41,6 +41,11 @@ impl Join {
         Self { started_empty, has_cluster, ..Self::default() }
     }
 
+    /// Returns whether the host knows that it is not the first of its cluster.
+    pub(in crate::net) fn has_cluster(&self) -> bool {
+        self.has_cluster
+    }
+
     /// Returns the reason for a host that lacks documents, or that cannot know yet.
     pub(in crate::net) fn check(&mut self, sight: Sight) -> Option<Reason> {
         if self.is_over {

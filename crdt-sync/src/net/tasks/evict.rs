@@ -41,6 +41,10 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
     if document.read(|engine| engine.lacks_retired(&retired)) {
         document.input(hub, |engine, now| engine.retire_all(&retired, now));
     }
+    if document.read(Machine::needs_keepers) {
+        let keepers = hub.keepers(&document.name);
+        document.output(hub, |engine, _| engine.set_keepers(keepers));
+    }
     hub.track(&document);
     let name = document.name.as_str();
     let usage = Usage {

@@ -4,19 +4,21 @@
 //! has bytes, dots and timestamps only. [`Typed`] implements it for one document type.
 
 mod empty;
+pub(super) mod hosting;
 mod ruled;
+mod typed;
 #[cfg(feature = "quic")]
 pub(super) mod untyped;
 
-use std::mem;
-
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
+use crdt_core::codec::{DecodeError, EncodeError, Limits, Shape, Unreadable};
+use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
-use crdt_core::{Delta, Doc, Dot, Journal, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
+use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
 
 pub(crate) use self::empty::Nothing;
-use super::config::StoreFormat;
+use self::hosting::Hosting;
+pub(crate) use self::typed::Typed;
 use super::rights::Place;
 
 /// A document, the delta that it will merge next, and its state transfers.
@@ -98,10 +100,10 @@ pub(crate) trait Document {
 
     fn end_transfer(&mut self, transfer: TransferId);
 
-    /// See [`Walk::compare`].
+    /// See [`Walk::compare`](crdt_core::Walk::compare).
     fn compare(&mut self, transfer: TransferId, salt: u64, pieces: usize) -> Vec<Span>;
 
-    /// See [`Walk::narrow`].
+    /// See [`Walk::narrow`](crdt_core::Walk::narrow).
     fn narrow(&mut self, transfer: TransferId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span>;
 
     fn is_comparing(&self, transfer: TransferId) -> bool;
@@ -110,7 +112,7 @@ pub(crate) trait Document {
     fn is_overflown(&self, transfer: TransferId) -> bool;
 
     /// Returns the next chunk of a state transfer, with about this many entries and bytes. See
-    /// [`Walk::next_chunk`].
+    /// [`Walk::next_chunk`](crdt_core::Walk::next_chunk).
     fn next_chunk(
         &mut self,
         transfer: TransferId,
@@ -128,8 +130,17 @@ pub(crate) trait Document {
     fn has_tombstones(&self) -> bool;
 
     /// Stages the removal of about `most` dots of stable tombstones. Returns whether there are any. See
-    /// [`Doc::collect_removed_keys`].
+    /// [`Doc::collect_removed_keys`](crdt_core::Doc::collect_removed_keys).
     fn stage_collection(&mut self, stable: &CausalContext, most: usize) -> bool;
+
+    /// Returns the index of the receipts, if this document can admit the changes of checked guests.
+    fn ledger(&self) -> Option<&Ledger> {
+        None
+    }
+
+    fn hosting(&mut self) -> Option<&mut dyn Hosting> {
+        None
+    }
 
     /// Returns whether the document type can have rights that move between replicas.
     fn has_rights(&self) -> bool;
@@ -193,360 +204,9 @@ pub(crate) enum Form {
     Opaque,
 }
 
-/// The first byte of a delta whose entries have lengths: version 2 of the [format](crdt_core::codec).
-const WITH_LENGTHS: u8 = 2;
-
-/// A chunk in version 6 has this many times as many entries as another one.
-const COMPACT_CHUNK: usize = 256;
-
 /// Returns whether a delta is in version 6 of the format.
 pub(crate) fn is_tree(delta: &[u8]) -> bool {
     delta.first() == Some(&6)
-}
-
-/// A document of one type.
-pub(crate) struct Typed<T: Wire> {
-    form: Form,
-    is_compact: bool,
-    doc: Doc<T>,
-    staged: Delta<T>,
-    /// The merges since the application has last asked, if it does.
-    pub(crate) journal: Option<Box<Journal<T>>>,
-    /// The current state transfers, in the order of their start. There are only a few.
-    transfers: Vec<Passage<T>>,
-    last_transfer: u64,
-}
-
-/// A state transfer in progress.
-struct Passage<T: Wire> {
-    id: TransferId,
-    transfer: Walk<T>,
-    is_overflown: bool,
-    most: MaxChunk,
-    /// The bytes of keys and paths in the last chunk. The next one repeats many of them.
-    names: usize,
-}
-
-impl<T: Wire> Typed<T> {
-    /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
-    pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
-        let (doc, staged) = (Doc::with_key(key), Delta::default());
-        let is_compact = T::SHARES_PATHS && format == StoreFormat::Compact;
-        Self {
-            form: Form::Short,
-            is_compact,
-            doc,
-            staged,
-            journal: None,
-            transfers: Vec::new(),
-            last_transfer: 0,
-        }
-    }
-
-    pub(crate) fn set_form(&mut self, form: Form) {
-        self.form = form;
-    }
-
-    /// Returns `None` if the old format needs more than `max_bytes`.
-    fn encode(
-        &self,
-        delta: &Delta<T>,
-        is_compact: bool,
-        max_bytes: usize,
-    ) -> Result<Option<Vec<u8>>, EncodeError> {
-        let is_measured = self.form != Form::Short;
-        if T::SHARES_PATHS && is_compact {
-            return if is_measured { delta.encode_compact() } else { delta.encode() }.map(Some);
-        }
-        delta.encode_old_within(is_measured, max_bytes)
-    }
-
-    fn decode(&self, bytes: &[u8], limits: &Limits) -> Result<Delta<T>, DecodeError> {
-        match bytes.first() {
-            Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS && !is_tree(bytes) => {
-                Err(DecodeError::Version { found })
-            }
-            _ => Delta::decode(bytes, limits),
-        }
-    }
-
-    pub(crate) fn doc(&self) -> &Doc<T> {
-        &self.doc
-    }
-
-    /// Stages initial content, or an empty delta if the document has a history.
-    pub(crate) fn stage_initial(&mut self, content: Delta<T>) {
-        self.staged = if self.doc.is_new() { content } else { Delta::default() };
-    }
-
-    /// Stages the part of a delta that is new here.
-    pub(crate) fn stage_news(&mut self, delta: Delta<T>) {
-        self.staged = self.doc.news_in(delta);
-    }
-
-    /// Stages the result of an edit, or an empty delta if the edit returns false. `edit` is called once.
-    pub(crate) fn edit(
-        &mut self,
-        writer: &mut Replica,
-        observed: Option<&Observed>,
-        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
-    ) -> Vec<Drawn> {
-        let mut drawn = Vec::new();
-        let mut note = |at: T::Entry, lacking| drawn.extend(place::<T>(&at).map(|place| (place, lacking)));
-        self.staged = Delta::default();
-        self.doc.stage_by(writer, observed, &mut self.staged, &mut note, edit);
-        drawn
-    }
-
-    /// Returns the staged edit as a step of an undo log.
-    pub(crate) fn staged_step(&self) -> UndoStep<T> {
-        UndoStep::new(&self.doc, &self.staged)
-    }
-
-    /// Returns the number of current state transfers.
-    #[cfg(test)]
-    pub(crate) fn transfers(&self) -> usize {
-        self.transfers.len()
-    }
-
-    fn passage(&self, transfer: TransferId) -> &Passage<T> {
-        let passage = self.transfers.iter().find(|passage| passage.id == transfer);
-        passage.expect("the state transfer is still running")
-    }
-
-    /// Returns a state transfer and the document.
-    fn passing(&mut self, transfer: TransferId) -> (&mut Walk<T>, &Doc<T>) {
-        let passage = self.transfers.iter_mut().find(|passage| passage.id == transfer);
-        (&mut passage.expect("the state transfer is still running").transfer, &self.doc)
-    }
-}
-
-impl<T: Wire> Document for Typed<T> {
-    fn shape(&self) -> Shape {
-        T::shape()
-    }
-
-    fn is_compact(&self) -> bool {
-        self.is_compact
-    }
-
-    fn fingerprint(&self) -> u128 {
-        self.doc.fingerprint()
-    }
-
-    fn context(&self) -> CausalContext {
-        self.doc.context()
-    }
-
-    fn last_seen(&self, replica: ReplicaId) -> u64 {
-        self.doc.last_seen(replica)
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.doc.is_live(dot)
-    }
-
-    fn is_contested(&self, dot: Dot) -> bool {
-        self.doc.is_contested(dot)
-    }
-
-    fn answer(&self, past: &Past, questions: &[Span], pieces: usize, most: usize) -> Vec<Span> {
-        past.answer(&self.doc, questions, pieces, most)
-    }
-
-    fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        self.staged = self.decode(bytes, limits)?;
-        Ok(())
-    }
-
-    fn merge_stored(&mut self, bytes: &[u8], each: &mut dyn FnMut(Stamp)) -> Result<(), DecodeError> {
-        // Decoded entries take more memory than the document that they become.
-        if T::SHARES_PATHS && is_tree(bytes) && self.transfers.is_empty() {
-            return self.doc.merge_tree(bytes, &Limits::TRUSTED, each);
-        }
-        merge_staged(self, bytes, each)
-    }
-
-    fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let is_short =
-            self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS) && !is_tree(bytes);
-        is_short.then(|| self.encode_staged(usize::MAX).ok()?).flatten()
-    }
-
-    fn encode_staged(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError> {
-        self.encode(&self.staged, self.is_compact, max_bytes)
-    }
-
-    fn has_nothing_staged(&self) -> bool {
-        self.staged.is_empty()
-    }
-
-    fn in_old_format(&self, bytes: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
-        // Version 6 is not much longer than the old format. This saves decoding a large update for each old peer.
-        let delta = (bytes.len() / 4 <= max_bytes).then(|| self.decode(bytes, &Limits::TRUSTED).ok())??;
-        self.encode(&delta, false, max_bytes).ok()?
-    }
-
-    fn staged_dots(&self, to: &mut Vec<Dot>) {
-        to.extend(self.staged.first_dots());
-    }
-
-    fn staged_unreadable(&self) -> Option<(usize, Unreadable)> {
-        let count = self.staged.unreadable_len();
-        (count > 0).then(|| Some((count, self.staged.unreadable().into_iter().next()?))).flatten()
-    }
-
-    fn unreadable_len(&self) -> usize {
-        self.doc.unreadable_len()
-    }
-
-    fn staged_stamps(&self, each: &mut dyn FnMut(Stamp)) {
-        self.staged.stamps().for_each(each);
-    }
-
-    fn merge(&mut self) -> bool {
-        let delta = mem::take(&mut self.staged);
-        for passage in self.transfers.iter_mut().filter(|passage| !passage.is_overflown) {
-            passage.is_overflown = passage.transfer.before_merge(&self.doc, &delta).is_err();
-        }
-        if let Some(journal) = &mut self.journal {
-            journal.note(&self.doc, &delta);
-        }
-        self.doc.merge(delta)
-    }
-
-    fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        if is_tree(bytes) { Delta::<T>::check(bytes, limits) } else { self.decode(bytes, limits).map(drop) }
-    }
-
-    fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>> {
-        let decode = |bytes: &&[u8]| self.decode(bytes, limits).ok();
-        let joined = join_all(deltas.iter().map(decode).collect::<Option<_>>()?);
-        self.encode(&joined, self.is_compact, limits.max_bytes).ok()?
-    }
-
-    fn begin_transfer(
-        &mut self,
-        receiver: &CausalContext,
-        keep_at_most: usize,
-        most: MaxChunk,
-    ) -> TransferId {
-        self.last_transfer += 1;
-        let (id, transfer) = (TransferId(self.last_transfer), self.doc.walk(receiver, keep_at_most));
-        let transfer = if most.is_compact { transfer.in_runs() } else { transfer };
-        self.transfers.push(Passage { id, transfer, is_overflown: false, most, names: 0 });
-        id
-    }
-
-    fn end_transfer(&mut self, transfer: TransferId) {
-        self.transfers.retain(|passage| passage.id != transfer);
-    }
-
-    fn compare(&mut self, transfer: TransferId, salt: u64, pieces: usize) -> Vec<Span> {
-        self.passing(transfer).0.compare(salt, pieces)
-    }
-
-    fn narrow(&mut self, transfer: TransferId, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
-        self.passing(transfer).0.narrow(answers, pieces, most)
-    }
-
-    fn is_comparing(&self, transfer: TransferId) -> bool {
-        self.passage(transfer).transfer.is_comparing()
-    }
-
-    fn is_overflown(&self, transfer: TransferId) -> bool {
-        self.passage(transfer).is_overflown
-    }
-
-    fn next_chunk(
-        &mut self,
-        transfer: TransferId,
-        max_entries: usize,
-        max_bytes: usize,
-    ) -> Option<Result<Chunk, EncodeError>> {
-        let at = self.transfers.iter().position(|passage| passage.id == transfer)?;
-        let (Passage { transfer, most, names, .. }, doc) = (&mut self.transfers[at], &self.doc);
-        let is_compact = T::SHARES_PATHS && most.is_compact;
-        let (mut scale, mut bytes, room) =
-            (is_compact.then(Scale::default), Writer::default(), most.bytes / 4);
-        let weigh = |entry: &T::Entry| {
-            if let Some(scale) = scale.as_mut().filter(|_| T::SHARES_PATHS) {
-                let content = scale.add::<T>(entry);
-                return if scale.total() < room { content } else { room };
-            }
-            let before = bytes.len();
-            // This cannot fail, because the entry was decoded, or checked when it was written.
-            let _ = T::encode_entry(entry, &mut bytes);
-            bytes.len() - before
-        };
-        // With as much content as names, repeated paths cost a constant factor for any pattern of edits.
-        let compact =
-            (max_entries.saturating_mul(COMPACT_CHUNK).min(room / 8), max_bytes.max(*names).min(room));
-        let (max_entries, max_bytes) = if is_compact { compact } else { (max_entries, max_bytes) };
-        let delta = transfer.next_chunk(doc, max_entries, max_bytes, weigh)?;
-        let bytes = match self.encode(&delta, is_compact, usize::MAX) {
-            Ok(bytes) => bytes.unwrap_or_default(),
-            Err(error) => return Some(Err(error)),
-        };
-        // Half, because `content` is an estimate. Otherwise its error could add up from chunk to chunk.
-        self.transfers[at].names = scale.map_or(0, |scale| bytes.len().saturating_sub(scale.content()) / 2);
-        Some(Ok(Chunk { bytes, entries: delta.first_dots().len() }))
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.doc.stats().bytes
-    }
-
-    fn live_len(&self) -> usize {
-        self.doc.live_len()
-    }
-
-    fn has_tombstones(&self) -> bool {
-        !self.doc.collect_removed_keys(&self.doc.context(), 1).is_empty()
-    }
-
-    fn stage_collection(&mut self, stable: &CausalContext, most: usize) -> bool {
-        self.staged = self.doc.collect_removed_keys(stable, most);
-        !self.staged.is_empty()
-    }
-
-    fn has_rights(&self) -> bool {
-        T::has_rights(&self.doc)
-    }
-
-    fn gains_rights(&self) -> bool {
-        T::GAINS_RIGHTS
-    }
-
-    fn needs_order(&self) -> bool {
-        T::NEEDS_ORDER
-    }
-
-    fn rights_of(&self, holder: ReplicaId) -> Vec<Place> {
-        let mut places = Vec::new();
-        self.doc.rights_of(holder, &mut |at| places.extend(place::<T>(&at)));
-        places
-    }
-
-    fn check_place(&self, place: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        entry_at::<T>(place, limits).map(drop)
-    }
-
-    fn edit_rights(
-        &mut self,
-        writer: &mut Replica,
-        places: &[&[u8]],
-        limits: &Limits,
-        each: &mut dyn FnMut(usize, &dyn Rights),
-    ) -> Vec<Drawn> {
-        let entries: Vec<_> = places.iter().map(|place| entry_at::<T>(place, limits).ok()).collect();
-        self.edit(writer, None, &mut |editor| {
-            for (index, at) in entries.iter().enumerate() {
-                at.iter().for_each(|at| T::rights(&editor, at, &mut |rights| each(index, rights)));
-            }
-            true
-        })
-    }
 }
 
 fn merge_staged(
@@ -558,33 +218,4 @@ fn merge_staged(
     doc.staged_stamps(each);
     doc.merge();
     Ok(())
-}
-
-/// Returns the path of an entry as bytes.
-fn place<T: Wire>(at: &T::Entry) -> Option<Place> {
-    let mut place = Writer::default();
-    T::encode_entry(at, &mut place).ok()?;
-    Some(place.into_bytes())
-}
-
-/// Returns an entry with this path.
-fn entry_at<T: Wire>(place: &[u8], limits: &Limits) -> Result<T::Entry, DecodeError> {
-    let mut from = Reader::new(place, limits);
-    let at = T::decode_entry(&mut from)?;
-    from.finish().map(|()| at)
-}
-
-/// Merges the deltas in pairs, then the results in pairs, and so on. This copies each entry only O(log n)
-/// times.
-fn join_all<T: Wire>(mut deltas: Vec<Delta<T>>) -> Delta<T> {
-    while deltas.len() > 1 {
-        let mut rest = deltas.into_iter();
-        let pairs = std::iter::from_fn(|| {
-            let mut pair = rest.next()?;
-            rest.next().into_iter().for_each(|other| pair.merge(other));
-            Some(pair)
-        });
-        deltas = pairs.collect();
-    }
-    deltas.pop().unwrap_or_default()
 }

@@ -3,7 +3,8 @@
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, Observed, Offered, Replica};
 
-use super::{Drawn, Typed, place};
+use super::typed::place;
+use super::{Drawn, Typed};
 
 impl<T: Wire> Typed<T> {
     /// Stages an edit like [`edit`](Self::edit), or an empty delta if `accepts` returns false for its change.

@@ -1,5 +1,6 @@
 //! The public engine, typed by its document.
 
+mod checked;
 mod copies;
 mod guests;
 mod retire;

@@ -21,6 +21,9 @@
 //! - 16384: has no document, only the member list
 //! - 32768: accepts version 6 of the document format and the frame *stem*, if the bits 32 to 63 are equal on both sides.
 //!   They are a hash of the document's type. A node would keep an unknown field as one entry for each character.
+//! - 65536: is a guest that can send the frame *changes*, and accepts *answers*
+//! - 131072: accepts the frame *changes* from the receiver
+//! - 262144: started from an empty or copied store, and may still lack data
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -58,6 +61,12 @@ pub(crate) const ASKS_TO_SAVE: u64 = 4096;
 pub(crate) const IS_UNTYPED: u64 = 8192;
 /// The node only keeps the member list.
 pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
+/// The node is a guest that can offer changes.
+pub(crate) const OFFERS_CHANGES: u64 = 65536;
+/// The receiver of the hello may offer changes.
+pub(crate) const CHECKS_CHANGES: u64 = 131_072;
+/// The node may have lost data.
+pub(crate) const IS_UNSURE: u64 = 262_144;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_TREES: u64 = 32768;
@@ -76,6 +85,9 @@ const KNOWN: u64 = MOVES_RIGHTS
     | ASKS_TO_SAVE
     | IS_UNTYPED
     | HAS_NO_DOCUMENT
+    | OFFERS_CHANGES
+    | CHECKS_CHANGES
+    | IS_UNSURE
     | TAKES_TREES
     | TYPE_HASH;
 

@@ -36,6 +36,8 @@
 //! | 27 | buckets | hashes of the sender's version vector, see [`Buckets`] |
 //! | 28 | rest | the sender's version vector as the answer to *buckets*, see [`Rest`] |
 //! | 29 | stem | a frame of updates without the bytes that an earlier one had, see [`stems`] |
+//! | 30 | changes | changes of a checked guest, see [`changes`] |
+//! | 31 | answers | the verdicts of its host |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -43,6 +45,7 @@
 //! Frames 20 to 23 go only to nodes with separate limits for each link. These nodes answer *ask* with *news*.
 //! *Buckets* and *rest* go once to a peer that has announced them, if a version vector is too long for a hello.
 
+pub(super) mod changes;
 mod digest;
 mod fragments;
 pub(super) mod group;
@@ -61,8 +64,9 @@ use crdt_core::{ReplicaId, Span};
 pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
-    ASKS_TO_SAVE, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER,
-    LIMITS_EACH_LINK, MOVES_RIGHTS, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, tree_features,
+    ASKS_TO_SAVE, CHECKS_CHANGES, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS,
+    KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS,
+    VECTOR_FOLLOWS, tree_features,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
@@ -113,6 +117,8 @@ pub(super) enum Kind {
     Buckets = 27,
     Rest = 28,
     Stem = 29,
+    Changes = 30,
+    Answers = 31,
 }
 
 impl Kind {
@@ -147,6 +153,8 @@ impl Kind {
             Self::Buckets => "buckets",
             Self::Rest => "rest",
             Self::Stem => "stem",
+            Self::Changes => "changes",
+            Self::Answers => "answers",
         }
     }
 
@@ -180,12 +188,14 @@ impl Kind {
             27 => Self::Buckets,
             28 => Self::Rest,
             29 => Self::Stem,
+            30 => Self::Changes,
+            31 => Self::Answers,
             other => return Err(FrameError::Kind(other)),
         })
     }
 }
 
-/// Any frame except the hello and the frames with updates.
+/// Any frame except the hello, and the frames with updates, changes or answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame<'a> {
     /// The sender has applied these updates.
@@ -406,7 +416,13 @@ impl<'a> Frame<'a> {
             Kind::Roster => Self::Roster(from.rest()),
             Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
             Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
-            Kind::Hello | Kind::Updates | Kind::Group | Kind::Stem | Kind::Digest => {
+            Kind::Hello
+            | Kind::Updates
+            | Kind::Group
+            | Kind::Stem
+            | Kind::Digest
+            | Kind::Changes
+            | Kind::Answers => {
                 return Err(PeerError::Unexpected { frame: kind.name() });
             }
         };

@@ -27,7 +27,7 @@ impl Machine {
         {
             let (number, from) = (held.number, held.from);
             left = left.saturating_sub(held.cost);
-            let news = self.will_apply(number, held.group.as_ref(), now);
+            let news = self.will_apply(Some(number), held.group.as_ref(), now);
             self.state.apply_deferred(&held);
             self.has_applied(number, news.as_ref(), from);
         }

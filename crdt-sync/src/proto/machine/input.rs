@@ -38,6 +38,9 @@ impl Machine {
             self.fail(peer, now);
         }
         self.hand_on_rights(now);
+        if CAN_BE_MEMBER {
+            self.void_forks(now);
+        }
         self.seek_transfer(now);
         taken
     }
@@ -77,6 +80,8 @@ impl Machine {
         match kind {
             Kind::Updates | Kind::Group => self.handle_updates(id, (kind, body), now),
             Kind::Stem => self.handle_stem(id, body, now),
+            Kind::Changes if CAN_BE_MEMBER => self.handle_changes(id, body, now),
+            Kind::Answers => self.handle_answers(id, body),
             _ => self.handle_other(id, Frame::decode(kind, body)?, now),
         }
     }
@@ -226,7 +231,7 @@ impl Machine {
             self.defer(update, from);
             return Ok(());
         }
-        let news = self.will_apply(update.number, update.group, now);
+        let news = self.will_apply(Some(update.number), update.group, now);
         self.state.apply(update);
         self.has_applied(update.number, news.as_ref(), from);
         Ok(())
@@ -235,11 +240,11 @@ impl Machine {
     /// Prepares to apply the staged update of another node. Returns which update ids of a group are new.
     pub(super) fn will_apply(
         &mut self,
-        number: Dot,
+        number: Option<Dot>,
         group: Option<&CausalContext>,
         now: Now,
     ) -> Option<CausalContext> {
-        self.observe(group.is_none().then_some(number), now);
+        self.observe(number.filter(|_| group.is_none()), now);
         self.brought.clear();
         let doc = self.state.doc();
         doc.staged_dots(&mut self.brought);
@@ -461,6 +466,10 @@ impl Machine {
     pub(super) fn compare_states(&mut self, id: PeerId, theirs: u128, their_parts: bool) {
         let (ours, partial) = (self.state.doc().fingerprint(), self.state.is_partial() || their_parts);
         let Some(peer) = self.peers.get_mut(&id) else { return };
+        // The changes of a checked guest are in its state, and in no vector.
+        if peer.checked.is_some() || self.offering.as_ref().is_some_and(|offering| offering.is_ahead) {
+            return;
+        }
         if ours == theirs {
             (peer.transfers.diverged, peer.transfers.diverged_reported) = (false, false);
             self.exchange.found_equal(&self.config);

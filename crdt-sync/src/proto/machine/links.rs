@@ -5,8 +5,8 @@ use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, HAS_NO_DOCUMENT, Hello, IS_UNTYPED, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS,
-    TAKES_GROUPS, VECTOR_FOLLOWS,
+    ASKS_TO_SAVE, CHECKS_CHANGES, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED, LIMITS_EACH_LINK,
+    OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -40,6 +40,7 @@ impl Machine {
     pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
         self.cut_transfers(peer, now);
+        self.forget_answers(peer);
         if CAN_BE_MEMBER {
             self.rights.forget(peer);
             self.members.disconnected(peer, now.mono, &self.config);
@@ -105,6 +106,9 @@ impl Machine {
         peer.phase = Phase::Live;
         peer.greeted = true;
         peer.takes_updates = hello.features & READ_ONLY == 0;
+        peer.checks_changes = hello.features & CHECKS_CHANGES != 0 && self.offering.is_some();
+        peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
+        peer.is_unsure = hello.features & IS_UNSURE != 0;
         peer.partial = hello.partial;
         peer.takes_groups = hello.features & TAKES_GROUPS != 0;
         peer.takes_trees = self.state.doc().is_compact() && hello.takes_trees(&self.state.doc().shape());
@@ -130,8 +134,12 @@ impl Machine {
             self.agree_on_rights(id, hello.features, now);
         } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Guest) {
             self.roster.admit_guests();
+        } else if CAN_BE_MEMBER {
+            self.greet_checked(id, now);
         }
-        if hello.features & VECTOR_FOLLOWS == 0 && hello.updates == **self.state.applied() {
+        // A guest that expects checks can have changes that are in no update yet.
+        if hello.features & (VECTOR_FOLLOWS | OFFERS_CHANGES) == 0 && hello.updates == **self.state.applied()
+        {
             self.compare_states(id, hello.fingerprint, hello.partial);
         }
         self.exchange.changed(&self.config, now.mono, &mut self.rng);

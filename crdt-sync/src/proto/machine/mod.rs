@@ -7,11 +7,13 @@ mod clones;
 mod first_rights;
 mod freeze;
 mod guests;
+mod hosting;
 mod input;
 mod limits;
 mod lineage;
 mod links;
 mod members;
+mod offering;
 mod output;
 mod persist;
 mod query;
@@ -35,7 +37,9 @@ use crdt_core::{Delta, Doc, Dot};
 use rand::rngs::ChaCha12Rng;
 use rand::{Rng, SeedableRng};
 
+use self::hosting::Hosting;
 pub(crate) use self::lineage::Lineage;
+use self::offering::Offering;
 use self::unreadable::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use self::write::ParkedWriter;
@@ -89,6 +93,9 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     roster: Roster,
     content: Content,
     stability: Stability,
+    hosting: Hosting,
+    /// Set for a guest that can offer changes.
+    offering: Option<Box<Offering>>,
     unreported: Unreported,
     /// The time for the next report of applied updates.
     report_at: Option<Duration>,
@@ -214,6 +221,8 @@ impl<D> Machine<D> {
             roster,
             content: Content::Readable,
             stability: Stability { due, ..Stability::default() },
+            hosting: Hosting::default(),
+            offering: None,
             unreported: Unreported::default(),
             report_at: None,
             events: Events::default(),

@@ -7,12 +7,12 @@ use crdt_core::codec::stem_of;
 
 use super::Machine;
 use super::vectors::sample;
-use crate::proto::config::Config;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, Digest, Frame, Hello, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, UpdatesWriter,
-    VECTOR_FOLLOWS, group, is_told_by_short, tree_features,
+    ASKS_TO_SAVE, CHECKS_CHANGES, Digest, Frame, Hello, IS_UNSURE, LIMITS_EACH_LINK, OFFERS_CHANGES,
+    READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group, is_told_by_short, tree_features,
 };
 use crate::proto::log::Update;
 use crate::proto::peer::{Next, Peer, Phase, Role};
@@ -76,6 +76,8 @@ impl Machine {
         // The roster lists the replica ids of a start before any peer can transfer rights to them.
         let first = self.roster_frame(id).or_else(|| self.vector_frame(id));
         let small = first.or_else(|| self.control(id)).or_else(|| self.members_frame(id));
+        let small = small.or_else(|| self.changes_frame(id));
+        let small = if CAN_BE_MEMBER { small.or_else(|| self.answers_frame(id)) } else { small };
         small.or_else(|| self.updates(id, budget)).or_else(|| self.next_piece(id, budget, now))
     }
 
@@ -91,6 +93,7 @@ impl Machine {
         peer.told = if follows { CausalContext::default() } else { updates.clone() };
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
+        let checks = if peer.checked.is_some() { CHECKS_CHANGES } else { 0 };
         let doc = self.state.doc();
         let hello = Hello {
             features: self.features()
@@ -101,6 +104,9 @@ impl Machine {
                 | self.content.feature()
                 | LIMITS_EACH_LINK
                 | TAKES_BUCKETS
+                | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
+                | if self.hosting.is_unsure { IS_UNSURE } else { 0 }
+                | checks
                 | follows
                 | access,
             nonce: self.nonce,

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crdt_core::clock::CausalContext;
 
 use super::{Content, Machine};
-use crate::proto::config::StoreFormat;
+use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
 use crate::proto::error::RecoverError;
 use crate::proto::log::Position;
 use crate::proto::persist::snapshot::Saved;
@@ -255,6 +255,9 @@ impl Machine {
         self.roster.saved(true);
         if self.disk.as_mut().is_some_and(Disk::written) {
             self.peers.values_mut().for_each(|peer| peer.waiting.durable = true);
+        }
+        for peer in self.peers.values_mut().filter(|_| CAN_BE_MEMBER) {
+            peer.waiting.answers |= peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty());
         }
     }
 

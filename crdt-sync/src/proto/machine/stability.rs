@@ -39,6 +39,7 @@ impl Machine {
         if self.content == Content::Readable {
             self.close_retirements();
             self.count_stranded(now);
+            self.void_forks(now);
         }
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
@@ -54,12 +55,17 @@ impl Machine {
             return self.stability_pause();
         }
         let blockers = self.blockers().into_iter().filter(|blocker| *blocker != Blocker::Guests);
-        let missing: Vec<Option<String>> = blockers
+        let mut missing: Vec<Option<String>> = blockers
             .map(|blocker| match blocker {
                 Blocker::Away { name } => Some(name),
                 _ => None,
             })
             .collect();
+        if self.guests_need_stability() {
+            missing.extend(
+                self.missing_keepers().map_or(vec![None], |names| names.into_iter().map(Some).collect()),
+            );
+        }
         if !missing.is_empty() {
             self.stability.round = None;
             self.stability.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();
@@ -67,6 +73,9 @@ impl Machine {
         }
         let roster = self.roster.hash();
         self.stability.round.take_if(|round| round.roster != roster);
+        if self.stability.round.is_none() {
+            self.begin_guests_round();
+        }
         self.stability.round.get_or_insert_with(|| {
             Box::new(Round {
                 updates: self.state.applied().clone(),
@@ -84,7 +93,9 @@ impl Machine {
         let round = self.stability.round.take();
         self.take_over_all_retired(now);
         self.take_over_stranded(now);
-        self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| self.is_collector());
+        self.end_guests_round();
+        let collects = self.is_collector() || self.collects_receipts();
+        self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| collects);
         NEXT
     }
 
@@ -98,7 +109,10 @@ impl Machine {
     fn needs_stability(&self) -> bool {
         let is_heir = self.content == Content::Readable && !self.roster.retirements().is_empty();
         let reclaims = self.rights.stranded.transfer_id.is_some();
-        is_heir || reclaims || self.is_collector() && self.state.doc().has_tombstones()
+        is_heir
+            || reclaims
+            || self.guests_need_stability()
+            || self.is_collector() && self.state.doc().has_tombstones()
     }
 
     /// Makes a node with few links visit the members that have not agreed yet, some at a time.
@@ -165,14 +179,15 @@ impl Machine {
         peer.holdings.has_answered(question) && peer.holdings.beyond(self.state.held()) == 0
     }
 
-    /// Removes some of the tombstones that all members have seen. Returns whether there were any.
+    /// Removes some of the receipts and tombstones that all members have seen. Returns whether there were any.
     fn collect(&mut self, stable: &CausalContext, now: Now) -> bool {
         if self.begin_write(now).is_err() {
             return false;
         }
         // State transfers and snapshots keep the removed entries that they have not sent yet.
         let most = (self.config.walk_stash / 2).min(self.config.max_update_bytes / 32).max(1);
-        let (doc, _) = self.state.writing();
-        doc.stage_collection(stable, most) && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
+        let is_staged = self.stage_spare_receipts(stable, most)
+            || self.is_collector() && self.state.doc_mut().stage_collection(stable, most);
+        is_staged && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
     }
 }

@@ -321,13 +321,13 @@ impl Machine {
         }
     }
 
-    /// Compacts the log, unless a connected peer does not support groups. Such a peer would need state
+    /// Compacts the log, unless a connected member does not support groups. Such a peer would need state
     /// transfers.
     ///
     /// Updates that are not in the store yet stay separate, because the store needs each one with its own
     /// position.
     fn compact(&mut self) {
-        if self.peers.values().any(|peer| peer.is_live() && !peer.takes_groups) {
+        if self.peers.values().any(|peer| peer.is_live() && peer.is_member() && !peer.takes_groups) {
             return;
         }
         let before = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);

@@ -7,6 +7,7 @@ use crdt_core::{Delta, Dot, Journal, Observed, ReplicaId};
 use rand::Rng;
 
 use super::Machine;
+use crate::proto::checked::GuestKey;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::event::Event;
@@ -148,6 +149,10 @@ impl Machine {
     }
 
     fn commit(&mut self, drawn: Vec<Drawn>, max_bytes: usize, now: Now) -> Result<Option<Dot>, UpdateError> {
+        if let Some(offering) = self.offering.as_mut().filter(|offering| offering.makes_changes) {
+            offering.changes.extend(self.state.commit_change(max_bytes, &self.config)?);
+            return Ok(None);
+        }
         let written = self.state.commit_edit(now, max_bytes, &self.config);
         if let Ok(Some(update)) = written {
             self.counters.writes += 1;
@@ -164,8 +169,13 @@ impl Machine {
 
     /// Ensures that this start has a replica id.
     pub(super) fn ready_writer(&mut self, now: Now) {
-        let rng = &mut self.rng;
+        let (rng, offering) = (&mut self.rng, &mut self.offering);
         let mint = || {
+            if let Some(offering) = offering {
+                let key = offering.key.insert(GuestKey([0; 32]));
+                rng.fill_bytes(&mut key.0);
+                return key.id();
+            }
             let mut id = [0; 16];
             rng.fill_bytes(&mut id);
             ReplicaId::from_bytes(id)

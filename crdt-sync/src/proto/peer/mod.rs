@@ -1,6 +1,7 @@
 //! The state of one connection.
 
 pub(in crate::proto) mod anti_entropy;
+pub(in crate::proto) mod checked;
 pub(in crate::proto) mod disconnected;
 pub(in crate::proto) mod known_updates;
 pub(in crate::proto) mod rate_limit;
@@ -17,6 +18,7 @@ use crdt_core::{Dot, ReplicaId, Span};
 use super::config::PeerLimits;
 use super::frame::{AbortReason, Parts, Stems};
 use super::log::{Log, Position, Update};
+use super::peer::checked::CheckedLink;
 use super::peer::known_updates::Holdings;
 use super::peer::rate_limit::Meter;
 use super::peer::relay::Relay;
@@ -31,6 +33,12 @@ pub(super) struct Peer {
     pub(super) role: Role,
     /// Whether the peer accepts updates from this node. A node tells a guest with read access that it does not.
     pub(super) takes_updates: bool,
+    /// Whether it is a host that accepts changes from this guest.
+    pub(super) checks_changes: bool,
+    /// Set if it is a guest whose changes this host accepts.
+    pub(super) checked: Option<Box<CheckedLink>>,
+    /// Whether its hello said that it may have lost data.
+    pub(super) is_unsure: bool,
     pub(super) phase: Phase,
     /// Whether its hello was valid.
     pub(super) greeted: bool,
@@ -180,6 +188,10 @@ pub(super) struct Waiting {
     pub(super) writer: bool,
     /// The rights to request from the peer.
     pub(super) wants: Vec<Want>,
+    /// The next frame of changes for a host, or nothing.
+    pub(super) changes: Vec<u8>,
+    /// Whether an answer for a checked guest may be ready.
+    pub(super) answers: bool,
 }
 
 /// The peer's part in the transfer of rights.
@@ -230,6 +242,9 @@ impl Peer {
             name: name.to_owned(),
             role,
             takes_updates: true,
+            checks_changes: false,
+            checked: None,
+            is_unsure: false,
             phase: Phase::Greeting { deadline },
             greeted: false,
             asks_to_save: false,
@@ -473,10 +488,13 @@ impl Waiting {
             abort,
             writer,
             wants,
+            changes,
+            answers,
         } = self;
-        let is_flagged = hello | buckets | ask | ask_all | limits | applied | durable | offer | writer;
+        let is_flagged =
+            hello | buckets | ask | ask_all | limits | applied | durable | offer | writer | answers;
         let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
-        let has_message = digest.is_some() | request.is_some() | abort.is_some();
+        let has_message = digest.is_some() | request.is_some() | abort.is_some() | !changes.is_empty();
         is_flagged | has_answer | has_message | !(save.is_empty() && prune.is_empty() && wants.is_empty())
     }
 }

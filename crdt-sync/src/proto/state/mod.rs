@@ -206,6 +206,20 @@ impl State {
         Ok(Some(number))
     }
 
+    /// Merges the staged edit of a checked guest, without an update id. Returns its bytes, unless it is empty.
+    pub(super) fn commit_change(
+        &mut self,
+        max_bytes: usize,
+        config: &Config,
+    ) -> Result<Option<Vec<u8>>, UpdateError> {
+        if self.doc.has_nothing_staged() {
+            return Ok(None);
+        }
+        let bytes = encode_update(&self.doc, max_bytes, config)?;
+        self.doc.merge();
+        Ok(Some(bytes))
+    }
+
     /// Decodes a delta of a peer into the staging area.
     pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
         if is_tree(bytes) && !self.doc.is_compact() {

@@ -1,0 +1,286 @@
+//! The host's side of checked guests: verdicts, voids, and the agreements that they need.
+//!
+//! A guest writes no updates. It offers changes, and the host writes their accepted parts as updates of its own. So a refusal
+//! leaves no gap (I13). The entries keep the dots of the guest, so a change that reaches two hosts counts once.
+
+use std::time::Duration;
+
+use crdt_core::Objection;
+use crdt_core::clock::{CausalContext, Stamp};
+use crdt_core::guest::Ledger;
+
+use super::{Content, Machine};
+use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED, Terms};
+use crate::proto::document::hosting::{Offer, Rejection};
+use crate::proto::error::PeerError;
+use crate::proto::event::Event;
+use crate::proto::frame::{Kind, changes};
+use crate::proto::log::Position;
+use crate::proto::peer::checked::CheckedLink;
+use crate::proto::peer::{Peer, Role};
+use crate::proto::peer_id::PeerId;
+use crate::proto::persist::Disk;
+use crate::proto::time::Now;
+use crate::proto::wire::Reader;
+
+/// A guest offers a change again after a second at the earliest. Its following changes arrive within this time.
+const HOLD_BACK: Duration = Duration::from_millis(500);
+
+const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
+
+/// The knowledge of a host that its checked guests depend on.
+#[derive(Debug, Default)]
+pub(super) struct Hosting {
+    /// Whether the node may have lost data. It could then admit a second content under a dot whose receipt is gone.
+    pub(super) is_unsure: bool,
+    /// Whether a checked guest was connected since the document is in memory.
+    had_guests: bool,
+    /// For a named document, the members that may admit guests to it. The roster has only those that have exchanged it.
+    pub(super) keepers: Keepers,
+}
+
+#[derive(Debug, Default)]
+pub(super) enum Keepers {
+    #[default]
+    Roster,
+    Unknown,
+    Named(Vec<String>),
+}
+
+impl Machine {
+    pub(crate) fn connected_checked(&mut self, id: PeerId, user: &str, terms: Terms, now: Now) {
+        self.connected_as(id, (user, Role::Reader), now);
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.checked = Some(Box::new(CheckedLink::new(terms)));
+        }
+    }
+
+    /// Handles the hello of a guest that can offer changes. Any other one stays a reader.
+    pub(super) fn greet_checked(&mut self, id: PeerId, now: Now) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(link) = &mut peer.checked else { return };
+        link.answers.push_back((Answer::Welcome { user: peer.name.clone(), wall_ms: now.wall_ms }, 0));
+        peer.waiting.answers = true;
+        self.hosting.had_guests = true;
+        self.roster.admit_guests();
+    }
+
+    /// Returns whether one of the changes was new.
+    pub(super) fn handle_changes(
+        &mut self,
+        id: PeerId,
+        mut from: Reader<'_>,
+        now: Now,
+    ) -> Result<bool, PeerError> {
+        let before = self.counters.applied;
+        while !from.is_empty() {
+            let (keys, delta) = changes::read_change(&mut from)?;
+            let link = self.peers.get(&id).and_then(|peer| peer.checked.as_ref());
+            let link = link.ok_or(PeerError::Unexpected { frame: Kind::Changes.name() })?;
+            // Two answers can be about no change.
+            if link.answers.len() >= MAX_UNANSWERED + 2 {
+                let (found, allowed) = (MAX_UNANSWERED as u64 + 1, MAX_UNANSWERED as u64);
+                return Err(PeerError::LimitExceeded { limit: "changes without a verdict", found, allowed });
+            }
+            let admitted = self.admit(id, &keys, delta, now);
+            self.give_verdict(id, admitted, now);
+        }
+        Ok(self.counters.applied > before)
+    }
+
+    /// Returns whether the document has all of the change now.
+    fn admit(&mut self, id: PeerId, keys: &[GuestKey], delta: &[u8], now: Now) -> Result<bool, Rejection> {
+        let later = |reason: &str| Rejection::from(Objection::Later(reason.to_owned()));
+        if self.hosting.is_unsure {
+            return Err(later(NOT_SURE));
+        }
+        self.begin_write(now).map_err(|error| later(&error.to_string()))?;
+        let guest = self.peers.get(&id).and_then(|peer| Some((&peer.name, peer.checked.as_ref()?)));
+        let (doc, host) = self.state.writing();
+        let ((user, link), doc) =
+            guest.zip(doc.hosting()).ok_or_else(|| later("this server lacks the type"))?;
+        let drift = u64::try_from(self.config.max_drift.as_millis()).unwrap_or(u64::MAX);
+        let held_back = link.held_back.as_ref().filter(|(until, _)| now.mono < *until);
+        let offer = Offer {
+            user,
+            keys,
+            delta,
+            terms: &link.terms,
+            limits: &self.config.update_limits(),
+            latest: Stamp::from_millis(now.wall_ms.saturating_add(drift)),
+            now: now.mono,
+            held_back: held_back.map(|(_, reason)| reason.as_str()),
+        };
+        let is_whole = doc.stage_offer(&offer, host)?;
+        self.will_apply(None, None, now);
+        let written = self.state.commit_edit(now, self.config.max_update_bytes, &self.config);
+        if let Some(update) = written.map_err(|error| Objection::from(error.to_string()))? {
+            self.has_applied(update, None, id);
+            self.grown(now);
+        }
+        Ok(is_whole)
+    }
+
+    fn give_verdict(&mut self, id: PeerId, admitted: Result<bool, Rejection>, now: Now) {
+        let end = self.state.log().end();
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(link) = &mut peer.checked else { return };
+        let answer = match admitted {
+            Ok(is_whole) => (if is_whole { Answer::Taken } else { Answer::Part }, end),
+            Err(Rejection { objection: Objection::Later(reason), is_of_rule }) => {
+                self.counters.changes_put_off += 1;
+                let reason = changes::shortened(&reason);
+                if is_of_rule {
+                    link.held_back = Some((now.mono + HOLD_BACK, reason.clone()));
+                }
+                (Answer::Later(reason), 0)
+            }
+            Err(Rejection { objection, .. }) => {
+                self.counters.changes_refused += 1;
+                (Answer::Refused(changes::shortened(&objection.to_string())), 0)
+            }
+        };
+        if let Some(disk) = &mut self.disk {
+            disk.flush(answer.1);
+        }
+        link.changes += 1;
+        link.answers.push_back(answer);
+        peer.waiting.answers = true;
+    }
+
+    /// Returns the answers that need not wait for the store.
+    pub(super) fn answers_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let peer = self.peers.get_mut(&id).filter(|peer| peer.waiting.answers)?;
+        peer.waiting.answers = false;
+        let answers = &mut peer.checked.as_mut()?.answers;
+        let ready = answers.iter().take_while(|(_, until)| *until <= stored).count();
+        changes::encode_answers(answers.drain(..ready).map(|(answer, _)| answer))
+    }
+
+    /// Removes the dots that two hosts have admitted with different contents.
+    pub(super) fn void_forks(&mut self, now: Now) {
+        if !self.state.doc().ledger().is_some_and(Ledger::may_void) || !self.may_repair() {
+            return;
+        }
+        // A document without forks must not get a replica id.
+        let Some(users) = self.state.doc_mut().hosting().and_then(|doc| doc.stage_void()) else { return };
+        if self.begin_write(now).is_ok()
+            && let Ok(Some(update)) = self.finish_write(Vec::new(), now)
+        {
+            self.counters.voids += 1;
+            self.tell(Event::Voided { update, users });
+        }
+    }
+
+    /// Returns whether this node is a member whose updates reach the others.
+    fn may_repair(&self) -> bool {
+        let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member()).peekable();
+        let is_heard = members.peek().is_none() || members.any(|peer| peer.takes_updates);
+        self.content == Content::Readable && self.offering.is_none() && !self.state.is_frozen() && is_heard
+    }
+
+    /// Returns whether guests or receipts wait for an agreement. The host of the guests seeks it, before the document rests.
+    pub(super) fn guests_need_stability(&self) -> bool {
+        let waits = |peer: &Peer| {
+            let has_more = || peer.holdings.beyond(self.state.held()) > 0;
+            let link = peer.checked.as_ref().filter(|_| peer.is_live());
+            link.is_some_and(|link| {
+                link.changes > link.agreed.unwrap_or(0) || link.agreed.is_none() && has_more()
+            })
+        };
+        self.collects_receipts() || self.hosting.had_guests && self.peers.values().any(waits)
+    }
+
+    pub(super) fn collects_receipts(&self) -> bool {
+        let is_first = || self.roster.others().all(|name| name > self.roster.own());
+        let has_spare = self.state.doc().ledger().is_some_and(Ledger::has_spare);
+        has_spare && (self.hosting.had_guests || is_first()) && self.may_repair()
+    }
+
+    /// Returns whether the driver must tell this machine the [keepers](Self::set_keepers) of its document.
+    pub(crate) fn needs_keepers(&self) -> bool {
+        self.hosting.had_guests || self.state.doc().ledger().is_some_and(Ledger::has_spare)
+    }
+
+    pub(crate) fn set_keepers(&mut self, names: Vec<String>) {
+        self.hosting.keepers = Keepers::Named(names);
+    }
+
+    /// Returns the members that may admit guests and are not on the roster. Returns `None` if they are not known.
+    pub(super) fn missing_keepers(&self) -> Option<Vec<String>> {
+        match &self.hosting.keepers {
+            Keepers::Roster => Some(Vec::new()),
+            Keepers::Unknown => None,
+            Keepers::Named(names) => {
+                Some(names.iter().filter(|name| !self.roster.has(name)).cloned().collect())
+            }
+        }
+    }
+
+    pub(super) fn begin_guests_round(&mut self) {
+        for peer in self.peers.values_mut() {
+            let is_known = peer.is_live() && !peer.vector_follows;
+            peer.checked.iter_mut().for_each(|link| link.in_round = is_known.then_some(link.changes));
+        }
+    }
+
+    /// Tells the guests about a complete agreement.
+    pub(super) fn end_guests_round(&mut self) {
+        for peer in self.peers.values_mut() {
+            let Some(link) = &mut peer.checked else { continue };
+            let Some(changes) = link.in_round.take().filter(|changes| link.agreed != Some(*changes)) else {
+                continue;
+            };
+            let has_lost_updates = peer.holdings.beyond(self.state.held()) > 0;
+            link.agreed = Some(changes);
+            link.answers.retain(|(answer, _)| !matches!(answer, Answer::Agreed { .. }));
+            link.answers.push_back((Answer::Agreed { changes, has_lost_updates }, 0));
+            peer.waiting.answers = true;
+        }
+    }
+
+    /// Stages the removal of some receipts that all members have. Returns whether there are any.
+    pub(super) fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool {
+        let may_collect =
+            self.collects_receipts() && self.missing_keepers().is_some_and(|names| names.is_empty());
+        let doc = self.state.doc_mut().hosting().filter(|_| may_collect);
+        doc.is_some_and(|doc| doc.stage_spare_receipts(stable, most))
+    }
+
+    pub(crate) fn set_sure(&mut self, is_sure: bool) {
+        self.hosting.is_unsure = !is_sure;
+    }
+
+    /// Returns whether the node knows that it has lost no data. It learns that from one member that knows it, or from all.
+    ///
+    /// `documents` tells whether the named documents of a member have arrived, and whether that member keeps all that this
+    /// node does. A node is alone if it has no members and `expects_peers` is false.
+    pub(crate) fn check_sure(
+        &mut self,
+        expects_peers: bool,
+        documents: &dyn Fn(&str) -> (bool, bool),
+    ) -> bool {
+        if self.hosting.is_unsure && !self.state.is_partial() {
+            let has_all = |peer: &&Peer| {
+                let has_root =
+                    self.content == Content::Nothing || peer.holdings.beyond(self.state.held()) == 0;
+                peer.is_member()
+                    && peer.is_live()
+                    && !peer.vector_follows
+                    && has_root
+                    && documents(&peer.name).0
+            };
+            let donors: Vec<&Peer> = self.peers.values().filter(has_all).collect();
+            let is_enough = |peer: &&Peer| {
+                !peer.is_unsure
+                    && documents(&peer.name).1
+                    && (self.content == Content::Nothing || !peer.has_no_document)
+            };
+            let has_heard_all = self.roster.others().all(|name| donors.iter().any(|peer| peer.name == name));
+            self.hosting.is_unsure =
+                !(donors.iter().any(is_enough) || has_heard_all && !(expects_peers && donors.is_empty()));
+        }
+        !self.hosting.is_unsure
+    }
+}

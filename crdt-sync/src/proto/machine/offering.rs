@@ -1,0 +1,103 @@
+//! The side of a guest that can offer its changes to a host that checks them.
+
+use std::collections::VecDeque;
+
+use crdt_core::codec::{DecodeError, Limits};
+use rand::Rng;
+
+use super::Machine;
+use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED};
+use crate::proto::error::{PeerError, UpdateError};
+use crate::proto::frame::{Kind, changes};
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+use crate::proto::wire::Reader;
+
+#[derive(Debug, Default)]
+pub(super) struct Offering {
+    /// The key of the present replica id.
+    pub(super) key: Option<GuestKey>,
+    /// Whether writes become changes instead of updates.
+    pub(super) makes_changes: bool,
+    /// The changes that the application has not taken yet.
+    pub(super) changes: VecDeque<Vec<u8>>,
+    /// Whether the document has changes that the host may lack. Equal vectors then say nothing about the states.
+    pub(super) is_ahead: bool,
+    answers: VecDeque<Answer>,
+}
+
+impl Machine {
+    pub(crate) fn use_keys(&mut self, makes_changes: bool) {
+        self.offering.get_or_insert_default().makes_changes = makes_changes;
+    }
+
+    pub(crate) fn key(&self) -> Option<GuestKey> {
+        self.offering.as_ref()?.key
+    }
+
+    pub(crate) fn set_ahead(&mut self, is_ahead: bool) {
+        self.offering.iter_mut().for_each(|offering| offering.is_ahead = is_ahead);
+    }
+
+    pub(crate) fn draw_seed(&mut self) -> [u8; 32] {
+        let mut seed = [0; 32];
+        self.rng.fill_bytes(&mut seed);
+        seed
+    }
+
+    pub(crate) fn poll_change(&mut self) -> Option<Vec<u8>> {
+        self.offering.as_mut()?.changes.pop_front()
+    }
+
+    pub(crate) fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
+        self.state.doc_mut().stage(change, &Limits::TRUSTED)?;
+        self.state.observe(now, &self.config);
+        self.state.merge_part();
+        Ok(())
+    }
+
+    pub(crate) fn publish(&mut self, change: &[u8], now: Now) -> Result<(), UpdateError> {
+        self.begin_write(now)?;
+        let staged = self.state.doc_mut().stage(change, &Limits::TRUSTED);
+        staged.map_err(|error| UpdateError::Unencodable { reason: error.to_string() })?;
+        self.finish_edit(Vec::new(), true, now).map(drop)
+    }
+
+    pub(crate) fn is_checked_at(&self, peer: PeerId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.checks_changes)
+    }
+
+    pub(crate) fn offer_change(&mut self, peer: PeerId, keys: &[GuestKey], change: &[u8]) {
+        if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.checks_changes) {
+            changes::put_change(&mut peer.waiting.changes, keys, change);
+        }
+    }
+
+    pub(super) fn changes_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        Some(std::mem::take(&mut self.peers.get_mut(&id)?.waiting.changes)).filter(|frame| !frame.is_empty())
+    }
+
+    pub(super) fn handle_answers(&mut self, id: PeerId, mut from: Reader<'_>) -> Result<bool, PeerError> {
+        let is_expected = self.is_checked_at(id);
+        let unexpected = PeerError::Unexpected { frame: Kind::Answers.name() };
+        let Some(offering) = self.offering.as_mut().filter(|_| is_expected) else { return Err(unexpected) };
+        while !from.is_empty() {
+            if offering.answers.len() > 2 * MAX_UNANSWERED {
+                return Err(unexpected);
+            }
+            offering.answers.push_back(changes::read_answer(&mut from)?);
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn poll_answer(&mut self) -> Option<Answer> {
+        self.offering.as_mut()?.answers.pop_front()
+    }
+
+    /// Drops the answers of a link that ends.
+    pub(super) fn forget_answers(&mut self, id: PeerId) {
+        if self.peers.get(&id).is_some_and(|peer| peer.checks_changes) {
+            self.offering.iter_mut().for_each(|offering| offering.answers.clear());
+        }
+    }
+}
