@@ -121,7 +121,7 @@ export class Document extends Replica {
 
   replaced(previous, keeps) {
     if (keeps) {
-      this.core.importBytes(previous.save());
+      this.core.adopt(previous);
     } else {
       this.#writer.managers.forEach((manager) => manager.clear());
       // After `discard`, this can be the next document of the name.

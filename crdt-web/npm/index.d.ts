@@ -2,7 +2,7 @@ import type { At, Found, Item, MergePatch, Path } from "./paths.js";
 import { Address, Options, Replica } from "./replica.js";
 
 export type { At, Found, Item, MergePatch, Path } from "./paths.js";
-export type { Address, Options, Other, Presence, SavedOptions, Status } from "./replica.js";
+export type { Address, Options, Other, Presence, Refusal, SavedOptions, Status } from "./replica.js";
 export { bindText, type TextOptions } from "./text-field.js";
 
 /** A JSON value. */

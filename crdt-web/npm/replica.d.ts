@@ -69,8 +69,25 @@ export interface Status {
   readonly unsent?: number;
   /** Whether the browser has stored everything. */
   readonly stored: boolean;
-  /** The present problem, or `null`. A refusal has a `code` from 4400 to 4499, such as 4401 for a wrong token. */
+  /** The reason why the server does not take a change yet, such as a quota. The page offers it again by itself. */
+  readonly waiting?: string;
+  /**
+   * The present problem, or `null`. A refusal has a `code` from 4400 to 4499, such as 4401 for a wrong token. A refused change
+   * stays here until the next edit.
+   */
   readonly error: (Error & { readonly code?: number }) | null;
+}
+
+/** A change that the server has refused. The message is its reason. The document no longer has the change. */
+export interface Refusal extends Error {
+  readonly code: 4422;
+  /**
+   * The edits of the change, such as `[["set", "/title", "Garden"]]`. They are missing for an undo, an import, initial content,
+   * and edits from before the first link to a server that checks them.
+   */
+  readonly operations?: readonly (readonly unknown[])[];
+  /** The value of the document with the change. It is `undefined` for a Rust type of your own. */
+  readonly value: any;
 }
 
 /** A document of any type. `Core` is a class that the Rust macro `crdt_web::replica!` has exported. */
@@ -94,6 +111,8 @@ export declare class Replica<Core = any> {
   edit<R>(edit: (core: Core) => R): R;
   /** Calls `listener` after each change of the document or its status. Returns a function that ends this. */
   subscribe(listener: (replica: this) => void): () => void;
+  /** Calls `listener` for each change that the server has refused. Returns a function that ends this. */
+  onRefused(listener: (refusal: Refusal) => void): () => void;
   /** Ends the link, and waits until the local store has everything. */
   close(): Promise<void>;
   /** Gives a local document a server, and waits as `open` does. If the server refuses it, the document stays local. */
@@ -104,13 +123,13 @@ export declare class Replica<Core = any> {
    */
   saved(options?: SavedOptions): Promise<void>;
   /**
-   * Drops the edits that the server refuses, in all tabs, and shows the document of the server. It waits for the server. It
+   * Drops the edits that the server refuses or that wait, in all tabs, and shows the document of the server. It waits for the server. It
    * keeps edits that the server accepts.
    */
   discard(): Promise<void>;
   /** Runs after each call of the Rust object that may have changed the document and was no `edit`. */
   protected merged(): void;
-  /** Runs after `core` became another object. With `keeps`, it moves the content of `previous` over, which is freed afterwards. */
+  /** Runs after `core` became another object, or got another document without `previous`. With `keeps`, it moves the content of `previous` over, which is freed afterwards. */
   protected replaced(previous: Core | undefined, keeps: boolean): void;
 }
 

@@ -17,6 +17,8 @@ const CONFIRMATION = 500;
 const isRefusal = (code) => code >= 4400 && code < 4500;
 /** The close codes for a busy server, for a copy that the server cannot take, and for a copy of a deleted document. */
 const [AGAIN, CONFLICT, DELETED] = [1013, 4409, 4410];
+/** The code of the error for one refused change. */
+const REFUSED = 4422;
 /** After these events, the network may work again. */
 const HINTS = ["online", "pageshow", "visibilitychange"];
 
@@ -58,10 +60,13 @@ export class Replica {
   #storage;
   #presence = createPresence();
   #subscribers = new Listeners();
+  #refusalListeners = new Listeners();
+  /** The rebuild that has begun: the value before it, and the calls of `discard` that wait for it. */
+  #rebuild = { value: undefined, isPending: false, ends: [] };
   #state = "connecting";
   #access;
   /** The present problems by their source. Each goes when its source works again. */
-  #errors = { link: null, edits: null, tabs: null, presence: null };
+  #errors = { link: null, edits: null, refused: null, tabs: null, presence: null };
   #status = {};
   /** The status that the subscribers know. */
   #told;
@@ -125,13 +130,14 @@ export class Replica {
   }
 
   get status() {
-    const { link, edits, tabs, presence } = this.#errors;
+    const { link, edits, refused, tabs, presence } = this.#errors;
     const status = {
       state: this.#state,
       access: this.#access,
       unsent: this.#state === "online" ? this.#core.unsent() : undefined,
       stored: Boolean(this.#core && !this.#isLocal && !this.#isEdited && this.#storage?.isStored),
-      error: link ?? edits ?? this.#storage?.error ?? tabs ?? presence,
+      waiting: this.#state === "closed" ? undefined : this.#core?.waitReason?.(),
+      error: link ?? edits ?? this.#storage?.error ?? refused ?? tabs ?? presence,
     };
     if (Object.keys(status).some((key) => status[key] !== this.#status[key])) {
       this.#status = status;
@@ -154,6 +160,7 @@ export class Replica {
       return edit(this.#core);
     } finally {
       this.#changed();
+      this.#errors.refused = null;
       if (!this.#isEdited) {
         this.#isEdited = true;
         queueMicrotask(this.#flush);
@@ -179,6 +186,11 @@ export class Replica {
   subscribe(listener) {
     this.#told ??= this.status;
     return this.#subscribers.add(listener);
+  }
+
+  /** Calls `listener` for each change that the server has refused. Returns a function that ends this. */
+  onRefused(listener) {
+    return this.#refusalListeners.add(listener);
   }
 
   /** Gives a local document a server. If the server refuses it, the document stays local. */
@@ -228,6 +240,7 @@ export class Replica {
     this.#isClosed = true;
     this.#settle?.(new Error("the document is closed"));
     this.#discarding?.fresh.close();
+    this.#rebuild.ends.splice(0).forEach((end) => end(false));
     await this.#stop();
     this.#tell("closed");
   }
@@ -381,10 +394,51 @@ export class Replica {
   #onLink(step) {
     try {
       step();
+      this.#beginRebuild();
     } catch (error) {
       this.#closed({ error });
     }
     this.#flush();
+  }
+
+  /** Fetches the document again if it has changes that the server refuses. The Rust object does that on a new link. */
+  #beginRebuild() {
+    const isConversion = this.#core?.wantsRebuild?.();
+    if (isConversion === undefined || this.#rebuild.isPending) {
+      return;
+    }
+    const begin = () => {
+      this.#rebuild.isPending = false;
+      if (this.#state === "online" && this.#core.wantsRebuild() !== undefined) {
+        this.#rebuild.value = this.value;
+        this.#core.beginRebuild();
+        this.#disconnect();
+        this.#connect();
+      }
+    };
+    this.#rebuild.isPending = true;
+    if (isConversion && this.#storage) {
+      this.#storage.tabs.takeTurn(begin);
+    } else {
+      begin();
+    }
+  }
+
+  /** The Rust object has replaced its document. */
+  #rebuilt(refused) {
+    const { value, ends } = this.#rebuild;
+    this.#rebuild.value = undefined;
+    this.#changed();
+    this.replaced(undefined, false);
+    const errors = refused.map(([reason, note]) => {
+      return Object.assign(new Error(reason), { code: REFUSED, operations: note ? JSON.parse(note) : undefined, value });
+    });
+    if (errors.length > 0 || ends.length > 0) {
+      this.#waiters.reject(errors[0] ?? new Error("the edits were discarded"), "server");
+    }
+    this.#errors.refused = errors[0] ?? this.#errors.refused;
+    ends.splice(0).forEach((end) => end(true));
+    errors.forEach((error) => queueMicrotask(() => this.#refusalListeners.call(error)));
   }
 
   /** The server has accepted the token. */
@@ -434,7 +488,10 @@ export class Replica {
       this.#cancel("refusal");
       this.#errors.edits = null;
     }
-    if (isChanged) {
+    const refused = isChanged && core.takeRebuilt?.();
+    if (refused) {
+      this.#rebuilt(refused);
+    } else if (isChanged) {
       this.#merged();
     }
   }
@@ -457,6 +514,7 @@ export class Replica {
   /** The link has ended, or cannot continue. */
   #closed({ code, reason, error }) {
     this.#disconnect();
+    this.#rebuild.ends.splice(0).forEach((end) => end(Promise.reject(new Error("the link has ended; call `discard` again"))));
     if (code === DELETED && this.#core && !this.#isLocal) {
       this.#storage?.note("isDeleted", true);
       this.#storage?.flush(true);
@@ -524,6 +582,8 @@ export class Replica {
     }
     if (isEdited) {
       [this.#isConfirmed, this.#isUnshared] = [false, true];
+      // An import needs a conversion.
+      this.#beginRebuild();
     }
     // The store repeats failed writes by itself, so the Rust object need not wait.
     for (let changes; storage && (changes = core.nextChanges()); core.stored(true)) {
@@ -608,7 +668,13 @@ export class Replica {
       throw new Error(this.#isClosed ? "the document is closed" : "the document has no server");
     }
     if (this.#state === "online" && this.#access === "write") {
-      return false;
+      if (!this.#core.dropWaiting?.()) {
+        return false;
+      }
+      return new Promise((resolve) => {
+        this.#rebuild.ends.push(resolve);
+        this.#onLink(() => {});
+      });
     }
     if (!this.#discarding) {
       const { token, WebSocket } = this.#options;

@@ -82,9 +82,12 @@ export class Waiters {
     }
   }
 
-  /** @param {Error} error */
-  reject(error) {
-    this.#waiters.forEach(({ settle }) => settle(error));
+  /**
+   * @param {Error} error
+   * @param {"server"} [only]
+   */
+  reject(error, only) {
+    this.#waiters.forEach(({ check, settle }) => (only && check !== onServer) || settle(error));
   }
 }
 

@@ -12,6 +12,8 @@ import { closeTabs, joinTabs, lockArea, stillOpen } from "./tabs.js";
 
 /** The prefixes and keys of `crdt-web/src/key_value.rs`. */
 const [RECORD, STATE] = ["record/", "state"];
+/** The prefix of `crdt-web/src/client/outbox.rs`. These entries come and go one by one, and are stored among the notes. */
+const OUTBOX = "outbox/";
 /** Beyond this many running transactions, edits wait for one of them, or for the end of the page. */
 const MAX_RUNNING = 64;
 /** The pause after the first failed transaction, and the longest one, in milliseconds. */
@@ -20,6 +22,7 @@ const [FIRST_PAUSE, LONGEST_PAUSE] = [250, 30_000];
 /** Version 0.1.1 refuses unknown keys among the entries, so notes have their own name. No address has this ending. */
 const notesName = (name) => `${name}#notes`;
 const below = (...prefix) => IDBKeyRange.bound(prefix, [...prefix, []]);
+const isOfOutbox = ([key]) => key.startsWith(OUTBOX);
 const hasStore = () => Boolean(globalThis.indexedDB && globalThis.navigator?.locks);
 /** The user has blocked the data of this site. */
 const isBlocked = (error) => error?.name === "SecurityError";
@@ -57,7 +60,7 @@ class Storage {
   #name;
   #changed;
   #releases = [];
-  /** The records that are in no transaction yet. */
+  /** The records and the entries of the outbox that are in no transaction yet. One without a value was removed. */
   #records = [];
   /** The areas whose content this one has. The next whole write deletes them. */
   #adopted = [];
@@ -114,7 +117,8 @@ class Storage {
     const records = all.filter(([key]) => key.startsWith(RECORD));
     const hasState = all.some(([key]) => key === STATE);
     const lost = new Set(records.filter((record, at) => !hasState || index(record) !== index(records[0]) + at));
-    return { entries: all.filter((entry) => !lost.has(entry)), notes: Object.fromEntries(notes), isCut: lost.size > 0 };
+    const entries = [...all.filter((entry) => !lost.has(entry)), ...notes.filter(isOfOutbox)];
+    return { entries, notes: Object.fromEntries(notes.filter((note) => !isOfOutbox(note))), isCut: lost.size > 0 };
   }
 
   get isStored() {
@@ -124,11 +128,14 @@ class Storage {
   /** Takes changes for the next `flush`: `[key, value]` sets a value, and `[from, until]` removes a range of keys. */
   add(changes) {
     // Beside new records, the Rust object only removes those of failed writes, and it never learns of one.
-    const isAppended = changes.every(([key]) => key.startsWith(RECORD));
+    const isAppended = changes.every((change) => change[0].startsWith(RECORD) || isOfOutbox(change));
     for (const [key, value] of changes) {
       if (typeof value !== "string") {
         this.entries.set(key, value);
         this.#records.push([key, value]);
+      } else if (key.startsWith(OUTBOX)) {
+        this.entries.delete(key);
+        this.#records.push([key]);
       } else if (!isAppended) {
         [...this.entries.keys()].filter((old) => old >= key && old < value).forEach((old) => this.entries.delete(old));
       }
@@ -206,7 +213,10 @@ class Storage {
       for (const old of isWhole ? [{ area }, ...adopted] : []) {
         [name, notesName(name)].forEach((name) => store.delete(below(name, old.area)));
       }
-      entries.forEach(([key, value]) => store.put(value, [name, area, key]));
+      for (const [key, value] of entries) {
+        const place = [key.startsWith(OUTBOX) ? notesName(name) : name, area, key];
+        void (value ? store.put(value, place) : store.delete(place));
+      }
       notes.forEach(([key, value]) => store.put(value, [notesName(name), area, key]));
     });
     const succeeded = () => {

@@ -4,6 +4,8 @@ import { DATABASE } from "./database.js";
 
 /** The milliseconds in which other tabs must close a document for `forget`, and between two requests to do so. */
 const [PATIENCE, REPEAT] = [5_000, 200];
+/** The milliseconds in which a change of one tab reaches all servers, if they have links. */
+const TURN = 15_000;
 
 /** @typedef {{ changed?: string, discard?: boolean, forget?: boolean }} TabMessage `changed` names an area */
 
@@ -50,6 +52,14 @@ export async function joinTabs(name, receive) {
   };
   return {
     post: (/** @type {TabMessage} */ message) => left.signal.aborted || channel.postMessage(message),
+    /** Calls `act` when no other tab has done so for some time. */
+    takeTurn(/** @type {() => void} */ act) {
+      const hold = () => {
+        act();
+        return new Promise((resolve) => setTimeout(resolve, TURN));
+      };
+      navigator.locks.request(`${DATABASE}/${name}#turn`, { signal: left.signal }, hold).catch(() => {});
+    },
     leave() {
       left.abort();
       channel.close();

@@ -1,6 +1,9 @@
 //! One document in a browser: its engine, its link to a node, and its store.
 
+mod checked;
 mod copies;
+mod offers;
+mod outbox;
 
 use std::fmt;
 use std::time::Duration;
@@ -8,10 +11,14 @@ use std::time::Duration;
 use crdt_core::Doc;
 use crdt_core::codec::Wire;
 use crdt_sync::proto::{
-    Config, Engine, Event, Now, PeerError, PeerId, PeerState, RecoverError, Token, TryUpdateError,
+    Config, Engine, Event, GuestKey, Now, PeerError, PeerId, PeerState, RecoverError, Token, TryUpdateError,
     UpdateError,
 };
 
+pub use self::checked::{Rebuild, Refused};
+use self::checked::{Rebuilding, merge_item};
+use self::offers::Offers;
+use self::outbox::{Name, Outbox};
 use crate::key_value::{Change, DamagedStore, Entry, Layout};
 
 /// The size of a message if the engine can choose it.
@@ -23,7 +30,8 @@ const MERGE_LIMIT: Duration = Duration::from_secs(600);
 ///
 /// The JavaScript of the page provides the WebSocket, the clocks, random numbers and the store. After each call with
 /// `now`, it sends all messages of [`next_message`](Client::next_message), writes the changes of
-/// [`next_changes`](Client::next_changes), and sets its timer to [`due_in`](Client::due_in).
+/// [`next_changes`](Client::next_changes), and sets its timer to [`due_in`](Client::due_in). If the node checks changes, it
+/// also asks [`wants_rebuild`](Client::wants_rebuild) and [`take_rebuilt`](Client::take_rebuilt).
 pub struct Client<T: Wire> {
     engine: Engine<T>,
     layout: Layout,
@@ -37,6 +45,23 @@ pub struct Client<T: Wire> {
     written: Token,
     /// The value of `written` at the last [`checkpoint`](Client::checkpoint).
     checkpoint: Token,
+    /// The end of the outbox at that time.
+    checkpoint_name: Name,
+    outbox: Outbox,
+    offers: Offers,
+    /// The item with the key of this start's updates, and the change of the last write.
+    marker: Option<(Name, GuestKey)>,
+    last_change: Option<Name>,
+    /// Whether the host of this link has named the user.
+    is_welcome: bool,
+    /// Whether the document has data that no host will get.
+    is_spoiled: bool,
+    rebuilding: Option<Box<Rebuilding<T>>>,
+    rebuilt: Option<Vec<Refused>>,
+    /// The changes that replace the stored document after a rebuild, until the store has them.
+    replacement: Vec<Change>,
+    /// The content of the running transaction: a batch of the engine, and this many changes of the replacement.
+    saving: Option<(bool, usize)>,
 }
 
 impl<T: Wire> fmt::Debug for Client<T> {
@@ -68,20 +93,36 @@ impl<T: Wire> Client<T> {
     ///
     /// # Errors
     /// If the store is damaged, or has a document of another type or cluster. Nothing was changed.
-    pub fn open(cluster: &str, seed: [u8; 32], now: Now, store: Vec<Entry>) -> Result<Self, OpenError> {
+    pub fn open(cluster: &str, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<Self, OpenError> {
+        let tag = GuestKey(seed).id().as_u128() as u64;
+        let outbox = Outbox::load(&mut store, tag)?;
+        let now = Now { wall_ms: now.wall_ms.saturating_add_signed(outbox.terms().clock_lead_ms), ..now };
         let (layout, stored) = Layout::load(store)?;
-        let engine = Engine::recover(config(cluster), seed, now, &stored)?;
-        let written = engine.token();
-        let checkpoint = written.clone();
+        let mut engine = Engine::recover(config(cluster), seed, now, &stored)?;
+        engine.use_keys(outbox.terms().is_checked);
+        outbox.items().iter().try_for_each(|(name, item)| merge_item(&mut engine, (*name, item), now))?;
+        let mut offers = Offers::default();
+        offers.restart(&outbox);
         Ok(Self {
+            written: engine.token(),
+            checkpoint: engine.token(),
+            checkpoint_name: outbox.end(),
             engine,
             layout,
             link: None,
             links: 0,
             ahead: Duration::ZERO,
             now: now.mono,
-            written,
-            checkpoint,
+            outbox,
+            offers,
+            marker: None,
+            last_change: None,
+            is_welcome: false,
+            is_spoiled: false,
+            rebuilding: None,
+            rebuilt: None,
+            replacement: Vec::new(),
+            saving: None,
         })
     }
 
@@ -91,11 +132,20 @@ impl<T: Wire> Client<T> {
     ///
     /// # Errors
     /// As [`open`](Client::open). The document may then have a part of the other store, which must stay.
-    pub fn merge(&mut self, seed: [u8; 32], now: Now, store: Vec<Entry>) -> Result<(), OpenError> {
+    pub fn merge(&mut self, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<(), OpenError> {
+        let outbox = Outbox::load(&mut store, 0)?;
+        if self.outbox.terms().user.is_empty() && self.doc().is_new() {
+            self.outbox.set_terms(outbox.terms().clone());
+            self.engine.use_keys(outbox.terms().is_checked);
+        }
         let mut now = self.time(now);
         let (_, stored) = Layout::load(store)?;
         let mut other = Engine::<T>::recover(self.engine.config().clone(), seed, now, &stored)?;
+        if !outbox.terms().is_checked && !self.engine.covers(&other.token()) {
+            self.set_checked(false);
+        }
         let link = self.new_link();
+        self.engine.set_ahead(true);
         self.engine.connected(link, "store", now);
         // As a reader, this replica sends nothing to the other one, which is dropped afterwards.
         other.connected_guest(link, "document", false, now);
@@ -103,7 +153,7 @@ impl<T: Wire> Client<T> {
         self.engine.disconnected(link, now);
         (self.ahead, self.now) = (self.ahead + now.mono.saturating_sub(self.now), now.mono);
         self.written = self.engine.token();
-        merged
+        self.merge_outbox(&outbox, now).and(merged)
     }
 
     /// Returns the document. It dereferences to the value.
@@ -120,6 +170,7 @@ impl<T: Wire> Client<T> {
         let now = self.time(now);
         let written = self.engine.update(now, edit)?;
         self.written = written.token;
+        self.note_write();
         Ok(written.value)
     }
 
@@ -135,6 +186,7 @@ impl<T: Wire> Client<T> {
         let now = self.time(now);
         let written = self.engine.try_update(now, edit)?;
         self.written = written.token;
+        self.note_write();
         Ok(written.value)
     }
 
@@ -144,7 +196,9 @@ impl<T: Wire> Client<T> {
     /// As [`update`](Client::update).
     pub fn initialize(&mut self, now: Now, content: crdt_core::Delta<T>) -> Result<(), UpdateError> {
         let now = self.time(now);
+        let bytes = (self.doc().is_new() && !content.is_empty()).then(|| content.encode());
         self.written = self.engine.initialize(now, content)?.token;
+        bytes.and_then(Result::ok).into_iter().for_each(|bytes| self.note_initial(bytes));
         Ok(())
     }
 
@@ -153,14 +207,18 @@ impl<T: Wire> Client<T> {
         self.disconnected(now);
         let (link, now) = (self.new_link(), self.time(now));
         self.link = Some(link);
-        self.engine.connected(link, node, now);
+        self.check_rebuild(now);
+        self.engine.set_ahead(self.offers.len() > 0);
+        self.linked_mut().connected(link, node, now);
     }
 
     /// Reports that the link is closed.
     pub fn disconnected(&mut self, now: Now) {
         let now = self.time(now);
         if let Some(link) = self.link.take() {
-            self.engine.disconnected(link, now);
+            self.linked_mut().disconnected(link, now);
+            (self.rebuilding, self.is_welcome) = (None, false);
+            self.offers.restart(&self.outbox);
         }
     }
 
@@ -171,14 +229,17 @@ impl<T: Wire> Client<T> {
     pub fn receive(&mut self, message: &[u8], now: Now) -> Result<bool, PeerError> {
         let now = self.time(now);
         let Some(link) = self.link else { return Ok(false) };
-        self.engine.handle_message(link, message, now)?;
-        Ok(self.take_events())
+        self.linked_mut().handle_message(link, message, now)?;
+        let is_changed = self.take_events() && self.rebuilding.is_none();
+        self.follow_host(link, now)?;
+        Ok(is_changed || self.rebuilt.is_some())
     }
 
     /// Returns the next message for the node.
     pub fn next_message(&mut self, now: Now) -> Option<Vec<u8>> {
-        let now = self.time(now);
-        self.engine.poll_message(self.link?, MESSAGE, now)
+        let (now, link) = (self.time(now), self.link?);
+        self.offer(link, now);
+        self.linked_mut().poll_message(link, MESSAGE, now)
     }
 
     /// Runs the timers that are due. Returns an error if the link must be closed.
@@ -187,8 +248,11 @@ impl<T: Wire> Client<T> {
     /// If the node does not answer.
     pub fn timeout(&mut self, now: Now) -> Result<(), PeerError> {
         let now = self.time(now);
-        self.engine.handle_timeout(now);
-        match self.engine.poll_refused() {
+        self.linked_mut().handle_timeout(now);
+        if let Some(link) = self.link {
+            self.offer(link, now);
+        }
+        match self.linked_mut().poll_refused() {
             Some((link, error)) if Some(link) == self.link => Err(error),
             _ => Ok(()),
         }
@@ -197,60 +261,103 @@ impl<T: Wire> Client<T> {
     /// Returns the time until the next call of [`timeout`](Client::timeout).
     #[must_use]
     pub fn due_in(&self, now: Now) -> Option<Duration> {
-        Some(self.engine.poll_timeout()?.saturating_sub(now.mono + self.ahead))
+        let due = self.linked().poll_timeout().into_iter().chain(self.offers.due()).min();
+        Some(due?.saturating_sub(now.mono + self.ahead))
     }
 
     /// Returns the next changes for the local store. They belong to one transaction. Report its end with
     /// [`stored`](Client::stored).
     pub fn next_changes(&mut self) -> Option<Vec<Change>> {
-        let batch = self.engine.poll_persist()?;
-        Some(self.layout.changes(batch))
+        if self.saving.is_some() {
+            return None;
+        }
+        let (batch, mut changes) = (self.engine.poll_persist(), self.replacement.clone());
+        let saving = (batch.is_some(), changes.len());
+        changes.extend(batch.into_iter().flat_map(|batch| self.layout.changes(batch)));
+        self.outbox.save(&mut changes);
+        self.saving = (saving.0 || !changes.is_empty()).then_some(saving);
+        self.saving.map(|_| changes)
     }
 
     /// Reports whether the last changes are in the store. The changes of a failed transaction are repeated.
     pub fn stored(&mut self, is_stored: bool, now: Now) {
         let now = self.time(now);
-        if is_stored { self.engine.persisted(now) } else { self.engine.persist_failed(now) }
+        let Some((has_batch, replaced)) = self.saving.take() else { return };
+        self.outbox.saved(is_stored);
+        self.replacement.drain(..if is_stored { replaced } else { 0 });
+        match (has_batch, is_stored) {
+            (true, true) => self.engine.persisted(now),
+            (true, false) => self.engine.persist_failed(now),
+            (false, _) => {}
+        }
+    }
+
+    /// Lets the next transaction replace the stored document by that of a new engine.
+    fn replace_store(&mut self, now: Now) {
+        self.saving = self.saving.map(|_| (false, 0));
+        self.replacement = self.layout.clear();
+        while let Some(batch) = self.engine.poll_persist() {
+            self.replacement.extend(self.layout.changes(batch));
+            self.engine.persisted(now);
+        }
     }
 
     /// Returns whether the local store has the whole document.
     #[must_use]
     pub fn is_stored(&self) -> bool {
-        self.engine.is_stored()
+        self.engine.is_stored() && self.outbox.is_stored() && self.replacement.is_empty()
     }
 
     /// Returns whether the node accepts changes from this replica. Returns `None` while there is no link.
     #[must_use]
     pub fn may_write(&self) -> Option<bool> {
-        self.engine.may_write_at(self.link?)
+        let (engine, link) = (self.linked(), self.link?);
+        Some(engine.may_write_at(link)? || engine.is_checked_at(link))
     }
 
-    /// Returns the number of updates that the node lacks. It becomes 0 when the node has *stored* all changes of this
+    /// Returns the number of updates or changes that the node lacks. It becomes 0 when the node has *stored* all changes of this
     /// replica, so that they survive a crash of the node. Returns `None` while there is no link.
     #[must_use]
     pub fn unsent(&self) -> Option<u64> {
-        let status = self.engine.status();
-        let lag = status.peers.iter().find(|peer| Some(peer.peer) == self.link)?.lag_updates?;
-        let is_stored = self.engine.replicas_covering(&self.written) > 0;
-        Some(if is_stored { 0 } else { lag.max(1) })
+        let (lag, changes) = (self.lag(self.link?)?, self.offers.len() as u64);
+        Some(changes + if self.are_updates_saved(&self.written) { 0 } else { lag.max(1) })
+    }
+
+    /// Returns the number of updates that the node lacks.
+    fn lag(&self, link: PeerId) -> Option<u64> {
+        self.linked().status().peers.iter().find(|peer| peer.peer == link)?.lag_updates
+    }
+
+    fn are_updates_saved(&self, written: &Token) -> bool {
+        self.outbox.terms().is_checked || self.engine.replicas_covering(written) > 0
+    }
+
+    /// Returns the engine of the link.
+    fn linked(&self) -> &Engine<T> {
+        self.rebuilding.as_ref().map_or(&self.engine, |rebuilding| &rebuilding.engine)
+    }
+
+    fn linked_mut(&mut self) -> &mut Engine<T> {
+        self.rebuilding.as_mut().map_or(&mut self.engine, |rebuilding| &mut rebuilding.engine)
     }
 
     /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved).
     pub fn checkpoint(&mut self) {
-        self.checkpoint = self.written.clone();
+        (self.checkpoint, self.checkpoint_name) = (self.written.clone(), self.outbox.end());
     }
 
     /// Returns whether the node has stored all changes before the last [`checkpoint`](Client::checkpoint). Unlike
     /// [`unsent`](Client::unsent), it does not wait for later ones.
     #[must_use]
     pub fn is_checkpoint_saved(&self) -> bool {
-        self.engine.replicas_covering(&self.checkpoint) > 0
+        let has_changes = self.offers.has_open_before(self.checkpoint_name);
+        self.link.is_some() && !has_changes && self.are_updates_saved(&self.checkpoint)
     }
 
     /// Returns whether this replica has all data that the node had at the start of the link.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        let status = self.engine.status();
+        let status = self.linked().status();
         let node = status.peers.iter().find(|peer| Some(peer.peer) == self.link);
         !status.partial
             && node.is_some_and(|node| node.state != PeerState::Greeting && node.missing_updates == Some(0))
@@ -264,13 +371,14 @@ impl<T: Wire> Client<T> {
     /// Returns the time for the engine. It never goes back, even if the clock of the browser does.
     fn time(&mut self, now: Now) -> Now {
         self.now = self.now.max(now.mono + self.ahead);
-        Now { mono: self.now, ..now }
+        Now { mono: self.now, wall_ms: now.wall_ms.saturating_add_signed(self.outbox.terms().clock_lead_ms) }
     }
 
     /// Drops the events. Returns whether one of them reported a change of the document.
     fn take_events(&mut self) -> bool {
         let mut changed = false;
-        while let Some(event) = self.engine.poll_event() {
+        while let Some(event) = self.linked_mut().poll_event() {
+            self.is_spoiled |= matches!(event, Event::Diverged { .. }) && self.outbox.terms().is_checked;
             changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. } | Event::Lost { .. });
         }
         changed

@@ -86,6 +86,13 @@ impl Layout {
         changes
     }
 
+    /// Returns the changes that remove the state and the records.
+    pub(crate) fn clear(&mut self) -> Vec<Change> {
+        *self = Self::default();
+        let all = |prefix: &str| Change::Remove(prefix.to_owned(), after(prefix));
+        vec![all("piece/"), all("record/"), all(STATE)]
+    }
+
     fn save(&mut self, snapshot: Snapshot, changes: &mut Vec<Change>) {
         if snapshot.first {
             (self.number, self.pieces) = (self.number + 1, 0);

@@ -16,7 +16,7 @@ mod page;
 #[cfg(feature = "server")]
 pub mod server;
 
-pub use client::{Client, OpenError};
+pub use client::{Client, OpenError, Rebuild, Refused};
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub use js_sys;

@@ -54,6 +54,12 @@ impl<T: Wire> Page<T> {
         Some(pairs.collect())
     }
 
+    /// Returns the refused changes if a rebuild has ended, each as `[reason, note]`.
+    pub fn take_rebuilt(&mut self) -> Option<Array> {
+        let refused = self.0.take_rebuilt()?.into_iter();
+        Some(refused.map(|refused| Array::of2(&refused.reason.into(), &refused.note.into())).collect())
+    }
+
     /// Returns the milliseconds until the next timer.
     #[must_use]
     pub fn due_in(&self) -> Option<f64> {
@@ -169,6 +175,32 @@ macro_rules! replica {
             #[wasm_bindgen(js_name = isCheckpointSaved)]
             pub fn is_checkpoint_saved(&self) -> bool {
                 self.page.0.is_checkpoint_saved()
+            }
+
+            #[wasm_bindgen(js_name = waitReason)]
+            pub fn wait_reason(&self) -> Option<String> {
+                self.page.0.waiting().map(str::to_owned)
+            }
+
+            #[wasm_bindgen(js_name = dropWaiting)]
+            pub fn drop_waiting(&mut self) -> bool {
+                self.page.0.drop_waiting()
+            }
+
+            /// The value says whether the rebuild is a conversion.
+            #[wasm_bindgen(js_name = wantsRebuild)]
+            pub fn wants_rebuild(&self) -> Option<bool> {
+                self.page.0.wants_rebuild().map(|reason| reason == $crate::Rebuild::Conversion)
+            }
+
+            #[wasm_bindgen(js_name = beginRebuild)]
+            pub fn begin_rebuild(&mut self) {
+                self.page.0.begin_rebuild($crate::now());
+            }
+
+            #[wasm_bindgen(js_name = takeRebuilt)]
+            pub fn take_rebuilt(&mut self) -> Option<$crate::js_sys::Array> {
+                self.page.take_rebuilt()
             }
 
             #[wasm_bindgen(js_name = isCurrent)]

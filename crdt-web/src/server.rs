@@ -25,7 +25,7 @@ use axum::body::Bytes;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use crdt_sync::proto::Fault;
-use crdt_sync::{DeletionMark, Node, Pipe, PipeError, Presence, Replicated};
+use crdt_sync::{Checks, DeletionMark, Node, Pipe, PipeError, Presence, Replicated};
 use futures_util::{SinkExt, StreamExt};
 use serde::Deserialize;
 use tokio::time::{interval, timeout};
@@ -58,6 +58,28 @@ pub struct Guest<T: Replicated> {
     /// Ends the link when the application wants that, for example because the user has other rights. It is dropped
     /// with the link, so it can own a permit of the application's limit for connections.
     pub until: Option<Until>,
+}
+
+/// A guest, and the checks of its changes if there are any.
+#[derive(Debug)]
+pub struct Admitted<T: Replicated> {
+    guest: Guest<T>,
+    checks: Option<Checks<T>>,
+}
+
+impl<T: Replicated> Guest<T> {
+    /// Lets the node [check each change](Node::attach_checked) of this guest, for [`serve_checked`] and [`serve_many`]. Without
+    /// that, a modified page with the right to write can damage the document on all nodes.
+    #[must_use]
+    pub fn checked(self, checks: Checks<T>) -> Admitted<T> {
+        Admitted { guest: self, checks: Some(checks) }
+    }
+}
+
+impl<T: Replicated> From<Guest<T>> for Admitted<T> {
+    fn from(guest: Guest<T>) -> Self {
+        Self { guest, checks: None }
+    }
 }
 
 /// Ends a link with this refusal. With the code 1012, the page connects again.
@@ -116,6 +138,38 @@ where
     A: FnOnce(String) -> F + Send + 'static,
     F: Future<Output = Result<Guest<T>, Refusal>> + Send,
 {
+    serve_checked(upgrade, async move |token| admit(token).await.map(Admitted::from))
+}
+
+/// Like [`serve`], for users that nobody trusts. `admit` returns a [checked](Guest::checked) guest.
+///
+/// ```no_run
+/// use axum::{Router, extract::WebSocketUpgrade, routing::get};
+/// use crdt_core::Json;
+/// use crdt_sync::{Checks, Node};
+/// use crdt_web::server::{Guest, Refusal, serve_checked};
+///
+/// # fn user_of(_: &str) -> Option<String> { None }
+/// # fn route(node: Node<Json>) -> Router {
+/// let route = get(move |upgrade: WebSocketUpgrade| async move {
+///     serve_checked(upgrade, async move |token| {
+///         let name = user_of(&token).ok_or_else(|| Refusal::new(4401, "the token is wrong"))?;
+///         let checks = Checks::new().rule(|change, _| match change.bytes() {
+///             ..=10_000 => Ok(()),
+///             _ => Err("a change may have 10,000 bytes".into()),
+///         });
+///         Ok(Guest { node, name, may_write: true, until: None }.checked(checks))
+///     })
+/// });
+/// Router::new().route("/board", route)
+/// # }
+/// ```
+pub fn serve_checked<T, A, F>(upgrade: WebSocketUpgrade, admit: A) -> Response
+where
+    T: Replicated + 'static,
+    A: FnOnce(String) -> F + Send + 'static,
+    F: Future<Output = Result<Admitted<T>, Refusal>> + Send,
+{
     limited(upgrade).on_upgrade(async move |socket| {
         attend(socket, |greeting| admit(greeting.token), None).await;
     })
@@ -140,7 +194,7 @@ impl fmt::Debug for Admission {
     }
 }
 
-/// Like [`serve`], but the page can open further documents on the same socket.
+/// Like [`serve_checked`], but the page can open further documents on the same socket. For a guest without checks, call `into`.
 ///
 /// Pages share a socket if the address of each document ends with `/replicas/` and its name. `document` is the name in the
 /// address of this request. `admit` runs for each document, with the token for that document. Checks of a proxy or of a
@@ -149,7 +203,7 @@ pub fn serve_many<T, A, F>(upgrade: WebSocketUpgrade, document: String, admit: A
 where
     T: Replicated + 'static,
     A: Fn(Admission) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<Guest<T>, Refusal>> + Send + 'static,
+    F: Future<Output = Result<Admitted<T>, Refusal>> + Send + 'static,
 {
     limited(upgrade).on_upgrade(async move |socket| {
         let admit = Arc::new(admit);
@@ -216,7 +270,7 @@ struct Further {
 async fn attend<T, F>(mut socket: WebSocket, admit: impl FnOnce(Greeting) -> F, further: Option<Further>)
 where
     T: Replicated,
-    F: Future<Output = Result<Guest<T>, Refusal>>,
+    F: Future<Output = Result<Admitted<T>, Refusal>>,
 {
     let ended = async {
         let greeting = greeting(&mut socket).await?;
@@ -265,11 +319,15 @@ fn read_greeting(json: &[u8]) -> Result<Greeting, Refusal> {
 async fn admitted<T, F>(greeting: Greeting, admit: impl FnOnce(Greeting) -> F) -> Result<Link, Refusal>
 where
     T: Replicated,
-    F: Future<Output = Result<Guest<T>, Refusal>>,
+    F: Future<Output = Result<Admitted<T>, Refusal>>,
 {
     let last = greeting.deletions.as_deref().map(read_mark).transpose()?;
-    let Guest { node, name, may_write, until } = admit(greeting).await?;
-    let pipe = if may_write { node.attach(&name) } else { node.attach_reader(&name) };
+    let Admitted { guest: Guest { node, name, may_write, until }, checks } = admit(greeting).await?;
+    let pipe = match checks {
+        _ if !may_write => node.attach_reader(&name),
+        Some(checks) => node.attach_checked(&name, &checks),
+        None => node.attach(&name),
+    };
     let pipe = pipe.map_err(|error| Refusal::new(close_code::RESTART, error.to_string()))?;
     let mut welcome = serde_json::json!({ "cluster": node.cluster(), "node": node.name() });
     if !may_write {

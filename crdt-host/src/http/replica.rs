@@ -79,7 +79,7 @@ pub(super) async fn attach(
         let (after, share) =
             if asked.is_first { (after.clone(), 1.0) } else { (asked.after, FURTHER_DOCUMENT) };
         let socket = socket.clone();
-        async move { admit(&socket, asked.document, &asked.token, after, share).await }
+        async move { admit(&socket, asked.document, &asked.token, after, share).await.map(Into::into) }
     }))
 }
 

@@ -26,6 +26,7 @@ impl<T: Wire> Client<T> {
         let now = self.time(now);
         let written = self.engine.update_as_step(now, is_undo, edit)?;
         self.written = written.token;
+        self.note_write();
         Ok(written.value)
     }
 
@@ -35,6 +36,8 @@ impl<T: Wire> Client<T> {
     /// As [`update`](Client::update).
     pub fn import(&mut self, now: Now, delta: Delta<T>) -> Result<(), UpdateError> {
         let now = self.time(now);
+        // The entries have the ids of other writers, so a host that checks gets them with a conversion.
+        self.set_checked(false);
         self.written = self.engine.import(now, delta)?.token;
         Ok(())
     }

@@ -111,8 +111,10 @@ impl JsonReplica {
     /// As [`run`](Self::run). If the kinds are not valid.
     #[wasm_bindgen(js_name = runWithKinds)]
     pub fn run_with_kinds(&mut self, operations: &str, kinds: Option<String>) -> Result<(), JsError> {
-        let operations = Operations::parse(operations, kinds.as_deref())?;
-        self.write(&mut |doc| operations.run(doc))
+        let parsed = Operations::parse(operations, kinds.as_deref())?;
+        self.write(&mut |doc| parsed.run(doc))?;
+        self.page.0.annotate(&|| operations.to_owned());
+        Ok(())
     }
 
     /// Works like [`run`](Self::run) with one operation `text`, and is faster.
@@ -128,7 +130,9 @@ impl JsonReplica {
     ) -> Result<(), JsError> {
         self.write(&mut |doc| {
             doc.edit_at(pointer, |doc, pointer| operation::splice(doc.at(pointer)?, at, removed, inserted))
-        })
+        })?;
+        self.page.0.annotate(&|| serde_json::json!([["text", pointer, at, removed, inserted]]).to_string());
+        Ok(())
     }
 
     /// Returns what a read at a route would find after these operations, and writes nothing.
@@ -168,6 +172,16 @@ impl JsonReplica {
         let delta = Delta::decode(bytes, &Limits::default())
             .map_err(|error| JsError::new(&format!("the bytes are no saved document: {error}")))?;
         Ok(self.page.0.import(crate::now(), delta)?)
+    }
+
+    /// Merges a replica without a server, and takes its keys.
+    ///
+    /// # Errors
+    /// If a value cannot be encoded.
+    pub fn adopt(&mut self, local: &Self) -> Result<(), JsError> {
+        self.page.0.import(crate::now(), local.page.0.doc().to_delta())?;
+        self.page.0.adopt(&local.page.0);
+        Ok(())
     }
 
     fn write(&mut self, edit: &mut dyn FnMut(JsonEditor<'_>) -> Result<(), Refusal>) -> Result<(), JsError> {

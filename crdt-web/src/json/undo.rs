@@ -54,12 +54,13 @@ impl JsonReplica {
     /// As [`run_with_kinds`](Self::run_with_kinds).
     #[wasm_bindgen(js_name = runAsStep)]
     pub fn run_as_step(&mut self, operations: &str, kinds: Option<String>) -> Result<Step, JsError> {
-        let (operations, mut result) = (Operations::parse(operations, kinds.as_deref())?, Ok(()));
+        let (parsed, mut result) = (Operations::parse(operations, kinds.as_deref())?, Ok(()));
         let step = self.page.0.update_as_step(crate::now(), false, &mut |doc| {
-            result = operations.run(doc);
+            result = parsed.run(doc);
             result.is_ok()
         });
         result?;
+        self.page.0.annotate(&|| operations.to_owned());
         Ok(Step(step?))
     }
 

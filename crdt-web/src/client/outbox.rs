@@ -1,0 +1,178 @@
+//! The changes that a page keeps for a host that checks them, and their form in the store.
+//!
+//! | key | value |
+//! |---|---|
+//! | `outbox/terms` | 1 if the last host checked changes, the lead of its clock in milliseconds (8 bytes), the user |
+//! | `outbox/NAME` | 1 if it is in an update too, then each with its length (4 bytes): keys, user, note, delta |
+//!
+//! A name has 32 hexadecimal digits. Numbers in values are little-endian.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crdt_sync::proto::GuestKey;
+
+use crate::key_value::{Change, DamagedStore, Entry};
+
+const PREFIX: &str = "outbox/";
+/// The terms have the name that no change has.
+const TERMS: Name = 0;
+
+/// A count in the upper half, so that a change follows all that its writer knew. The lower half is random for each start.
+pub(super) type Name = u128;
+
+/// The facts from the last link.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Terms {
+    /// Whether writes become changes. Otherwise they become updates, and the outbox has only their keys.
+    pub(super) is_checked: bool,
+    pub(super) clock_lead_ms: i64,
+    /// It is empty before the first link to a host that checks.
+    pub(super) user: String,
+}
+
+/// A change, or only the key of updates.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Item {
+    pub(super) keys: Vec<GuestKey>,
+    pub(super) delta: Vec<u8>,
+    /// The user who made it, or nothing if that was not known.
+    pub(super) user: String,
+    /// The application's description.
+    pub(super) note: String,
+    /// Whether an update of this page has the same content.
+    pub(super) is_update: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    terms: Terms,
+    items: BTreeMap<Name, Item>,
+    /// The highest count so far, and the random half of new names.
+    count: u64,
+    tag: u64,
+    /// The names whose entries the store lacks, and those of the running transaction.
+    unsaved: BTreeSet<Name>,
+    saving: BTreeSet<Name>,
+}
+
+impl Outbox {
+    /// Takes its entries out of a store.
+    pub(super) fn load(store: &mut Vec<Entry>, tag: u64) -> Result<Self, DamagedStore> {
+        let mut outbox = Self { tag, ..Self::default() };
+        for (key, value) in store.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
+            outbox.read(&key[PREFIX.len()..], value).ok_or_else(|| DamagedStore { key: key.clone() })?;
+        }
+        store.retain(|(key, _)| !key.starts_with(PREFIX));
+        Ok(outbox)
+    }
+
+    fn read(&mut self, name: &str, value: &[u8]) -> Option<()> {
+        let (flag, mut rest) = value.split_first()?;
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+        if name == "terms" {
+            let (lead, user) = rest.split_first_chunk()?;
+            self.terms =
+                Terms { is_checked: *flag == 1, clock_lead_ms: i64::from_le_bytes(*lead), user: text(user)? };
+            return Some(());
+        }
+        let mut field = || {
+            let (len, after) = rest.split_first_chunk()?;
+            let field;
+            (field, rest) = after.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+            Some(field)
+        };
+        let keys = field()?.as_chunks().0.iter().copied().map(GuestKey).collect();
+        let (user, note, delta) = (text(field()?)?, text(field()?)?, field()?.to_vec());
+        let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
+        self.keep(name, Item { keys, delta, user, note, is_update: *flag == 1 });
+        Some(())
+    }
+
+    fn keep(&mut self, name: Name, item: Item) {
+        self.count = self.count.max((name >> 64) as u64);
+        self.items.insert(name, item);
+    }
+
+    pub(super) fn terms(&self) -> &Terms {
+        &self.terms
+    }
+
+    pub(super) fn set_terms(&mut self, terms: Terms) {
+        if terms != self.terms {
+            self.terms = terms;
+            self.unsaved.insert(TERMS);
+        }
+    }
+
+    pub(super) fn items(&self) -> &BTreeMap<Name, Item> {
+        &self.items
+    }
+
+    /// Returns a name behind those of all items so far.
+    pub(super) fn end(&self) -> Name {
+        Name::from(self.count) << 64 | Name::from(u64::MAX)
+    }
+
+    pub(super) fn push(&mut self, item: Item) -> Name {
+        let name = Name::from(self.count.saturating_add(1)) << 64 | Name::from(self.tag);
+        self.insert(name, item);
+        name
+    }
+
+    pub(super) fn insert(&mut self, name: Name, item: Item) {
+        self.keep(name, item);
+        self.unsaved.insert(name);
+    }
+
+    pub(super) fn change(&mut self, name: Name, change: &mut dyn FnMut(&mut Item)) {
+        if let Some(item) = self.items.get_mut(&name) {
+            change(item);
+            self.unsaved.insert(name);
+        }
+    }
+
+    pub(super) fn remove(&mut self, name: Name) -> Option<Item> {
+        self.unsaved.insert(name);
+        self.items.remove(&name)
+    }
+
+    pub(super) fn is_stored(&self) -> bool {
+        self.unsaved.is_empty() && self.saving.is_empty()
+    }
+
+    /// Adds the changes for the next transaction.
+    pub(super) fn save(&mut self, to: &mut Vec<Change>) {
+        self.saving = std::mem::take(&mut self.unsaved);
+        for name in &self.saving {
+            let key = format!("{PREFIX}{name:032x}");
+            to.push(match self.items.get(name) {
+                _ if *name == TERMS => {
+                    let Terms { is_checked, clock_lead_ms, user } = &self.terms;
+                    let value = [&[u8::from(*is_checked)][..], &clock_lead_ms.to_le_bytes(), user.as_bytes()]
+                        .concat();
+                    Change::Put(format!("{PREFIX}terms"), value)
+                }
+                Some(item) => Change::Put(key, item.bytes()),
+                None => Change::Remove(key.clone(), key + "0"),
+            });
+        }
+    }
+
+    pub(super) fn saved(&mut self, is_stored: bool) {
+        for name in std::mem::take(&mut self.saving).into_iter().filter(|_| !is_stored) {
+            self.unsaved.insert(name);
+        }
+    }
+}
+
+impl Item {
+    fn bytes(&self) -> Vec<u8> {
+        let keys: Vec<u8> = self.keys.iter().flat_map(|key| key.0).collect();
+        let mut bytes = vec![u8::from(self.is_update)];
+        for field in [&keys, self.user.as_bytes(), self.note.as_bytes(), &self.delta] {
+            bytes.extend_from_slice(&(field.len() as u32).to_le_bytes());
+            bytes.extend_from_slice(field);
+        }
+        bytes
+    }
+}

@@ -1,0 +1,6 @@
+//! Checked guests with real engines and clients, in virtual time.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
+
+mod forged;
+mod pages;
+mod world;

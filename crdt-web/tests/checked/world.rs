@@ -1,0 +1,360 @@
+//! Hosts with stores, honest pages, and a guest that sends what a test tells it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crdt_core::json::{Content, Error, Value};
+use crdt_core::{Delta, Doc, Json, JsonEditor, Replica};
+use crdt_sync::proto::{Answer, Checks, Config, Engine, Event, GuestKey, Now, PeerId, Stored};
+use crdt_web::{Change, Client, Refused};
+
+pub(super) const A: usize = 0;
+pub(super) const B: usize = 1;
+const NAMES: [&str; 2] = ["a", "b"];
+/// The link between the hosts.
+const BETWEEN: PeerId = PeerId(0);
+
+pub(super) type Edit<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
+
+/// A store, with its roster.
+pub(super) type Disk = (Stored, Vec<u8>);
+
+pub(super) struct Host {
+    pub(super) engine: Engine<Json>,
+    pub(super) disk: Disk,
+    pub(super) is_disk_blocked: bool,
+    /// The checks for new links. Without them, the host is open.
+    pub(super) checks: Option<Checks<Json>>,
+    pub(super) voided: Vec<String>,
+}
+
+pub(super) struct Page {
+    pub(super) client: Client<Json>,
+    pub(super) store: BTreeMap<String, Vec<u8>>,
+    pub(super) user: &'static str,
+    pub(super) link: Option<(usize, PeerId)>,
+    /// Whether the messages of the host get lost.
+    pub(super) is_deaf: bool,
+    pub(super) clock_lead_ms: u64,
+    pub(super) refused: Vec<Refused>,
+    pub(super) rebuilds: usize,
+}
+
+pub(super) struct World {
+    pub(super) hosts: Vec<Host>,
+    pub(super) pages: Vec<Page>,
+    pub(super) now: Now,
+    is_linked: bool,
+    count: u64,
+}
+
+/// Refuses the string `bad`.
+pub(super) fn checks() -> Checks<Json> {
+    Checks::new().rule(|change, _| {
+        let bad =
+            change.writes().find(|write| !write.is_removal && write.content == Content::Value("bad".into()));
+        bad.map_or(Ok(()), |write| Err(format!("{} is bad", write.path).into()))
+    })
+}
+
+impl World {
+    /// Starts two linked hosts.
+    pub(super) fn new() -> Self {
+        let now = Now { mono: Duration::ZERO, wall_ms: 1_800_000_000_000 };
+        let mut world = Self { hosts: Vec::new(), pages: Vec::new(), now, is_linked: false, count: 0 };
+        for host in [A, B] {
+            let engine = world.engine(host, &Disk::default());
+            let (disk, checks) = (Disk::default(), Some(checks()));
+            world.hosts.push(Host { engine, disk, is_disk_blocked: false, checks, voided: Vec::new() });
+        }
+        world.link();
+        world.run(1);
+        world
+    }
+
+    fn next(&mut self) -> u64 {
+        self.count += 1;
+        self.count
+    }
+
+    fn seed(&mut self) -> [u8; 32] {
+        let mut seed = [0; 32];
+        seed[..8].copy_from_slice(&self.next().to_le_bytes());
+        seed
+    }
+
+    fn engine(&mut self, host: usize, (stored, roster): &Disk) -> Engine<Json> {
+        let mut config = Config::new("shop");
+        config.name = NAMES[host].to_owned();
+        let mut engine = Engine::recover(config, self.seed(), self.now, stored).unwrap();
+        engine.recall(roster).unwrap();
+        engine
+    }
+
+    pub(super) fn link(&mut self) {
+        for host in [A, B] {
+            self.hosts[host].engine.connected(BETWEEN, NAMES[1 - host], self.now);
+        }
+        self.is_linked = true;
+    }
+
+    pub(super) fn cut(&mut self) {
+        self.hosts.iter_mut().for_each(|host| host.engine.disconnected(BETWEEN, self.now));
+        self.is_linked = false;
+    }
+
+    /// Starts a host again, without links. With a `copy`, it has lost its own store.
+    pub(super) fn restart(&mut self, host: usize, copy: Option<Disk>) {
+        self.cut();
+        for page in 0..self.pages.len() {
+            if self.pages[page].link.is_some_and(|(at, _)| at == host) {
+                self.disconnect(page);
+            }
+        }
+        let disk = copy.clone().unwrap_or_else(|| self.hosts[host].disk.clone());
+        let mut engine = self.engine(host, &disk);
+        if copy.is_some() {
+            engine.lose_certainty();
+        }
+        let host = &mut self.hosts[host];
+        (host.engine, host.disk, host.is_disk_blocked) = (engine, disk, false);
+    }
+
+    /// Opens a page with this store.
+    pub(super) fn open(&mut self, user: &'static str, store: BTreeMap<String, Vec<u8>>) -> usize {
+        let client =
+            Client::open("shop", self.seed(), self.now, store.clone().into_iter().collect()).unwrap();
+        let refused = Vec::new();
+        self.pages.push(Page {
+            client,
+            store,
+            user,
+            link: None,
+            is_deaf: false,
+            clock_lead_ms: 0,
+            refused,
+            rebuilds: 0,
+        });
+        self.pages.len() - 1
+    }
+
+    /// Opens a page that has the document of a host, and stays connected.
+    pub(super) fn visit(&mut self, user: &'static str, host: usize) -> usize {
+        let page = self.open(user, BTreeMap::new());
+        self.connect(page, host);
+        self.run(1);
+        page
+    }
+
+    /// Adds the store of another tab to a page.
+    pub(super) fn merge(&mut self, page: usize, other: usize) {
+        let (seed, store) = (self.seed(), self.pages[other].store.clone().into_iter().collect());
+        self.pages[page].client.merge(seed, self.now, store).unwrap();
+    }
+
+    fn attach(&mut self, host: usize, user: &str) -> PeerId {
+        let (link, host) = (PeerId(self.next()), &mut self.hosts[host]);
+        match host.checks.clone() {
+            Some(checks) => host.engine.connected_checked(link, user, checks, self.now),
+            None => host.engine.connected_guest(link, user, true, self.now),
+        }
+        link
+    }
+
+    pub(super) fn connect(&mut self, page: usize, host: usize) {
+        self.disconnect(page);
+        let link = self.attach(host, self.pages[page].user);
+        let page = &mut self.pages[page];
+        page.client.connected(NAMES[host], page.clock(self.now));
+        (page.link, page.is_deaf) = (Some((host, link)), false);
+    }
+
+    pub(super) fn disconnect(&mut self, page: usize) {
+        let page = &mut self.pages[page];
+        if let Some((host, link)) = page.link.take() {
+            self.hosts[host].engine.disconnected(link, self.now);
+            page.client.disconnected(page.clock(self.now));
+        }
+    }
+
+    pub(super) fn edit(&mut self, page: usize, edit: Edit<'_>) {
+        let page = &mut self.pages[page];
+        page.client.try_update(page.clock(self.now), edit).unwrap();
+        page.save(self.now);
+    }
+
+    pub(super) fn write(&mut self, host: usize, edit: Edit<'_>) {
+        self.hosts[host].engine.try_update(self.now, edit).unwrap();
+    }
+
+    pub(super) fn run(&mut self, seconds: u64) {
+        for _ in 0..4 * seconds {
+            while self.step() {}
+            self.now = self.now.after(Duration::from_millis(250));
+            for host in &mut self.hosts {
+                host.engine.handle_timeout(self.now);
+                host.engine.check_sure();
+            }
+            for page in self.pages.iter_mut().filter(|page| page.link.is_some()) {
+                if page.client.due_in(self.now) == Some(Duration::ZERO) {
+                    page.client.timeout(page.clock(self.now)).unwrap();
+                }
+            }
+        }
+        while self.step() {}
+    }
+
+    /// Moves all messages once. Returns whether there were any.
+    fn step(&mut self) -> bool {
+        let (mut is_busy, now) = (false, self.now);
+        for from in [A, B] {
+            self.hosts[from].save(now);
+            while self.is_linked
+                && let Some(message) = self.hosts[from].engine.poll_message(BETWEEN, 16 << 10, now)
+            {
+                self.hosts[1 - from].engine.handle_message(BETWEEN, &message, now).unwrap();
+                is_busy = true;
+            }
+        }
+        for index in 0..self.pages.len() {
+            let page = &mut self.pages[index];
+            let Some((host, link)) = page.link else { continue };
+            is_busy |= page.exchange(&mut self.hosts[host].engine, link, now);
+            if page.client.wants_rebuild().is_some() {
+                page.client.begin_rebuild(page.clock(now));
+                self.connect(index, host);
+                is_busy = true;
+            }
+        }
+        is_busy
+    }
+
+    /// Hands a change of the user `mallory` to a host, and returns the verdict.
+    pub(super) fn offer(&mut self, host: usize, keys: &[GuestKey], change: &Delta<Json>) -> Answer {
+        self.offer_as("mallory", host, keys, &change.encode().unwrap())
+    }
+
+    pub(super) fn offer_as(&mut self, user: &str, host: usize, keys: &[GuestKey], change: &[u8]) -> Answer {
+        let (link, now) = (self.attach(host, user), self.now);
+        let mut config = Config::new("shop");
+        config.move_rights = false;
+        let mut guest = Engine::<Json>::new(config, self.seed(), now).unwrap();
+        guest.use_keys(true);
+        guest.connected(link, NAMES[host], now);
+        let host = &mut self.hosts[host];
+        for _ in 0..3 {
+            while let Some(message) = guest.poll_message(link, 16 << 10, now) {
+                host.engine.handle_message(link, &message, now).unwrap();
+            }
+            host.save(now);
+            while let Some(message) = host.engine.poll_message(link, 16 << 10, now) {
+                guest.handle_message(link, &message, now).unwrap();
+            }
+            match guest.poll_answer() {
+                Some(Answer::Welcome { .. }) => guest.offer_change(link, keys, change),
+                Some(verdict) => {
+                    host.engine.disconnected(link, now);
+                    return verdict;
+                }
+                None => {}
+            }
+        }
+        unreachable!("each change gets a verdict")
+    }
+
+    pub(super) fn doc(&self, host: usize) -> &Doc<Json> {
+        self.hosts[host].engine.doc()
+    }
+
+    /// Checks that all hosts and connected pages show this JSON, and have nothing left to do.
+    #[track_caller]
+    pub(super) fn assert_all(&self, json: &str) {
+        let expected: Value = serde_json::from_str(json).unwrap();
+        for (index, host) in self.hosts.iter().enumerate() {
+            assert_eq!(host.engine.doc().value(), expected, "host {index}");
+            assert_eq!(host.engine.fingerprint(), self.hosts[A].engine.fingerprint());
+            assert_eq!(host.engine.status().counters.diverged, 0);
+        }
+        for (index, page) in self.pages.iter().enumerate().filter(|(_, page)| page.link.is_some()) {
+            assert_eq!(page.client.doc().value(), expected, "page {index}");
+            assert_eq!(page.client.doc().fingerprint(), self.hosts[A].engine.fingerprint(), "page {index}");
+            assert_eq!((page.client.unsent(), page.client.waiting()), (Some(0), None), "page {index}");
+            let stored =
+                Client::<Json>::open("shop", [9; 32], self.now, page.store.clone().into_iter().collect());
+            assert_eq!(stored.unwrap().doc().value(), expected, "the store of page {index}");
+        }
+    }
+}
+
+impl Host {
+    fn save(&mut self, now: Now) {
+        while !self.is_disk_blocked
+            && let Some(batch) = self.engine.poll_persist()
+        {
+            self.disk.0.apply(&batch);
+            self.disk.1 = batch.members.unwrap_or(std::mem::take(&mut self.disk.1));
+            self.engine.persisted(now);
+        }
+        while let Some(event) = self.engine.poll_event() {
+            if let Event::Voided { users, .. } = event {
+                self.voided.extend(users);
+            }
+        }
+    }
+}
+
+impl Page {
+    fn clock(&self, now: Now) -> Now {
+        Now { wall_ms: now.wall_ms + self.clock_lead_ms, ..now }
+    }
+
+    fn exchange(&mut self, host: &mut Engine<Json>, link: PeerId, now: Now) -> bool {
+        let mut is_busy = false;
+        while let Some(message) = self.client.next_message(self.clock(now)) {
+            host.handle_message(link, &message, now).unwrap();
+            is_busy = true;
+        }
+        while !self.is_deaf
+            && let Some(message) = host.poll_message(link, 16 << 10, now)
+        {
+            self.client.receive(&message, self.clock(now)).unwrap();
+            is_busy = true;
+        }
+        if let Some(refused) = self.client.take_rebuilt() {
+            self.refused.extend(refused);
+            self.rebuilds += 1;
+        }
+        self.save(now);
+        is_busy
+    }
+
+    fn save(&mut self, now: Now) {
+        while let Some(changes) = self.client.next_changes() {
+            for change in changes {
+                match change {
+                    Change::Put(key, value) => drop(self.store.insert(key, value)),
+                    Change::Remove(from, until) => {
+                        let keys: Vec<String> =
+                            self.store.range(from..until).map(|(key, _)| key.clone()).collect();
+                        keys.iter().for_each(|key| drop(self.store.remove(key)));
+                    }
+                }
+            }
+            self.client.stored(true, self.clock(now));
+        }
+    }
+
+    pub(super) fn reasons(&self) -> Vec<&str> {
+        self.refused.iter().map(|refused| refused.reason.as_str()).collect()
+    }
+
+    /// Returns the number of changes and keys in the store.
+    pub(super) fn outbox(&self) -> usize {
+        self.store.keys().filter(|key| key.starts_with("outbox/0")).count()
+    }
+}
+
+/// Returns the delta of an edit of this document under any id.
+pub(super) fn forge(doc: &Doc<Json>, writer: &mut Replica, edit: Edit<'_>) -> Delta<Json> {
+    doc.stage(writer, edit).unwrap().1
+}
