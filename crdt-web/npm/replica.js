@@ -19,6 +19,8 @@ const isRefusal = (code) => code >= 4400 && code < 4500;
 const [AGAIN, CONFLICT, DELETED] = [1013, 4409, 4410];
 /** The code of the error for one refused change. */
 const REFUSED = 4422;
+/** The close code for an invalid token, and the number of times that a function gets to correct it at once. */
+const [UNAUTHORIZED, RENEWALS] = [4401, 2];
 /** After these events, the network may work again. */
 const HINTS = ["online", "pageshow", "visibilitychange"];
 
@@ -71,6 +73,8 @@ export class Replica {
   /** The status that the subscribers know. */
   #told;
   #attempts = 0;
+  /** The refused tokens since the last accepted one. */
+  #renewals = 0;
   #timers = {};
   /** The time at which the timer of the Rust object fires. */
   #due = Infinity;
@@ -445,6 +449,7 @@ export class Replica {
   #welcome({ cluster, node, access, deletions, channels }) {
     const channel = this.#channel;
     this.#offered = deletions;
+    this.#renewals = 0;
     if (this.#isLocal && access === "read") {
       this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
     } else if (!this.#core || this.#isLocal) {
@@ -522,6 +527,10 @@ export class Replica {
       this.#settle?.();
       this.#tell("deleted");
       return;
+    }
+    // A cache can return an expired token, for example after the device has slept.
+    if (code === UNAUTHORIZED && typeof this.#options.token === "function" && !this.#settle && this.#renewals++ < RENEWALS) {
+      code = undefined;
     }
     if (isRefusal(code) || code === AGAIN) {
       error ??= Object.assign(new Error(reason || `refused with code ${code}`), { code });

@@ -48,6 +48,19 @@ test("a page renews its token without an error or a lost edit, also if it gets t
   assert.deepEqual(errors, []);
 });
 
+test("a function can return a token beyond the leeway twice before the status shows the refusal", async (t) => {
+  const stale = signed("joe", -600);
+  const tokens = [signed("joe", 2), stale, stale, signed("joe", 600)];
+  const errors = [];
+  const token = () => tokens.shift() ?? stale;
+  const document = await opened(t, "users/joe/notes", { token, onStatus: ({ error }) => error && errors.push(error) });
+  await until(() => tokens.length === 0 && document.status.state === "online");
+  assert.deepEqual(errors, []);
+  await host.stop();
+  await host.start();
+  await until(() => document.status.error?.code === 4401);
+});
+
 test("the status of a page with a fixed token names its end, and the edits stay", async (t) => {
   const document = await opened(t, "users/bob/notes", { token: signed("bob", 1) });
   const { code, message } = await until(() => document.status.error);
