@@ -7,6 +7,7 @@ mod journal;
 mod kinds;
 mod merging;
 mod numbers;
+mod offers;
 mod patches;
 mod removals;
 mod rust_values;

@@ -29,6 +29,27 @@ fn a_closure_that_changes_nothing_makes_no_update() {
 }
 
 #[test]
+fn a_write_that_a_rule_refuses_leaves_no_update_and_no_gap() {
+    let mut lab = SetLab::new(&["a"], &config());
+    lab.insert("a", 1);
+    let now = lab.now;
+    let replace = |set: OrSetEditor<'_, _>| Ok((set.remove(&1), set.insert(2)));
+    let refused = lab.engine("a").try_update_if(now, replace, |change, doc| {
+        Err((change.added().len(), change.removed().len(), doc.contains(&2)))
+    });
+    assert!(matches!(refused, Err(TryUpdateError::Closure((1, 1, false)))));
+    let unchanged = lab.engine("a").try_update_if(now, |set| Ok(set.remove(&3)), |_, _| Err(()));
+    assert!(unchanged.is_ok_and(|written| written.update.is_none()));
+
+    let insert = |set: OrSetEditor<'_, _>| Ok::<_, ()>((set.insert(3), set.len()));
+    let written = lab.engine("a").try_update_if(now, insert, |_, _| Ok(()));
+    assert_eq!(written.expect("the rule accepts it").update.map(|update| update.seq), Some(2));
+    let doc = lab.engine("a").doc();
+    assert!(doc.contains(&1) && !doc.contains(&2) && doc.contains(&3));
+    assert_eq!((doc.context().len(), doc.context().runs()), (2, 1));
+}
+
+#[test]
 fn a_token_covers_all_updates_that_its_writer_had_seen() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
