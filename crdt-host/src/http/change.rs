@@ -1,13 +1,14 @@
 //! One change of a document, from its request to its answer.
 
 pub(super) mod acknowledgement;
+mod rules;
 
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use crdt_core::json::{Kind, Kinds, Value};
-use crdt_core::{Delta, Json, JsonEditor, Observed};
+use crdt_core::{Delta, Doc, Json, JsonEditor, Observed};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
 use serde_json::json;
@@ -40,6 +41,7 @@ pub(super) struct Change {
     /// The state that the client has read. The change replaces and removes nothing newer.
     pub(super) seen: Option<Seen>,
     pub(super) dependence: Dependence,
+    /// Those of the header, and those of the rules. The rules refuse a value of another kind.
     kinds: Kinds,
     /// The user and the `Idempotency-Key`.
     pub(super) key: Option<Vec<u8>>,
@@ -60,6 +62,9 @@ impl Change {
     pub(super) fn new(call: Call, headers: &HeaderMap) -> Result<Self, Problem> {
         call.caller.check(&call.name, Right::Write)?;
         check_name(&call.name)?;
+        if call.parameters.expires.is_some() {
+            call.app.rules.check_deletion(&call.name, &call.caller.0)?;
+        }
         let invalid = |text: String| Problem::new(StatusCode::BAD_REQUEST, text);
         if let Some(name) =
             [KINDS, KEY, seen::SEEN].into_iter().find(|name| headers.get_all(*name).iter().count() > 1)
@@ -71,6 +76,7 @@ impl Change {
         let kinds = kinds
             .map_err(|error| invalid(format!("the header {KINDS} is not valid: {error}")))?
             .unwrap_or_default();
+        let kinds = call.app.rules.kinds(&call.name).unwrap_or_default().overridden_by(&kinds);
         let key = headers.get(KEY).map(HeaderValue::as_bytes);
         if key.is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
             return Err(invalid(format!("the header {KEY} needs 1 to {MAX_KEY_BYTES} bytes")));
@@ -125,12 +131,15 @@ impl Change {
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         let write = |json: JsonEditor<'_>| Ok::<_, Problem>(json.with_kinds(&self.kinds).set(value.clone())?);
-        let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write))?;
+        let locate = |problem| self.locate(problem, &Doc::new(), &|json, _| Ok(json.set(value.clone())?));
+        let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
         self.wait().await?;
         let (node, written) = loop {
             let node = app.documents.open_draft(name).await?;
-            match heavy::run(self.is_heavy, || node.initialize(content.clone())) {
-                Err(NodeError::Deleted) => {}
+            let initialize =
+                || node.initialize_if(content.clone(), |change, doc| self.check_rules(change, doc));
+            match heavy::run(self.is_heavy, initialize) {
+                Err(TryError::Node(NodeError::Deleted)) => {}
                 written => break (node, written?),
             }
         };
@@ -166,6 +175,9 @@ impl Change {
                 {
                     let _ = timeout(RIGHTS.1, node.subscribe().changed()).await;
                 }
+                Err(TryError::Closure(problem)) => {
+                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(problem, doc, edit)))?);
+                }
                 written => break (node, written?),
             }
         };
@@ -183,14 +195,14 @@ impl Change {
     fn update(&self, node: &Node<Json>, edit: Edit<'_>) -> Result<Written<Outcome>, TryError<Problem>> {
         let (at, plain) = (&self.call.parameters.at, |json: JsonEditor<'_>| self.edit(json, edit));
         let read = match &self.seen {
-            None => return node.try_update(|json| self.guard(json, &plain)),
+            None => return self.try_update(node, None, |json| self.guard(json, &plain)),
             Some(Seen::Dots(observed)) => {
-                return node.try_update_observed(observed, |json| self.guard(json, &plain));
+                return self.try_update(node, Some(observed), |json| self.guard(json, &plain));
             }
             Some(Seen::Read(read)) => read,
         };
         let observed = node.read(|doc| read.observed(doc)).map_err(TryError::Node)?;
-        let first = node.try_update(|json| {
+        let first = self.try_update(node, None, |json| {
             self.guard(json, &|json| self.edit_present(json, read, observed.as_ref(), edit))
         });
         let is_stale = matches!(&first, Err(TryError::Closure(problem)) if *problem == seen::refusal());
@@ -206,7 +218,7 @@ impl Change {
             if is_safe { Ok(()) } else { Err(seen::refusal()) }
         };
         // The editor does not see the whole new value, so the answer has no `ETag`.
-        node.try_update_observed(&observed, |json| {
+        self.try_update(node, Some(&observed), |json| {
             Ok(Outcome { digest: None, ..self.guard(json, &as_read)? })
         })
     }
@@ -275,10 +287,14 @@ impl Change {
         // The time only gives timestamps their usual size.
         let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
         let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
-        match engine.map_err(|error| failed(error.to_string()))?.try_update(now, |json| self.edit(json, edit))
-        {
+        let mut engine = engine.map_err(|error| failed(error.to_string()))?;
+        match engine.try_update_if(
+            now,
+            |json| self.edit(json, edit),
+            |change, doc| self.check_rules(change, doc),
+        ) {
             Ok(written) => Ok(written.update.is_some()),
-            Err(TryUpdateError::Closure(problem)) => Err(problem),
+            Err(TryUpdateError::Closure(problem)) => Err(self.locate(problem, &Doc::new(), edit)),
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
             Err(error) => Err(failed(format!("{error:?}"))),
         }

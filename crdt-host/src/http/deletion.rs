@@ -58,6 +58,7 @@ async fn delete(change: &Change) -> Result<Option<Response>, Problem> {
         let text = "a deleted document cannot expire; leave out the parameter `expires`";
         return Err(Problem::new(StatusCode::BAD_REQUEST, text));
     }
+    call.app.rules.check_deletion(&call.name, &call.caller.0)?;
     let host = call.app.documents.host();
     let deleted = if conditions.is_empty() && seen.is_none() {
         host.delete(&call.name).await

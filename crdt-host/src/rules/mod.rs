@@ -1,15 +1,31 @@
-//! The rules of the application, from the file of `--rules`.
+//! The rules of the application, from the file of `--rules`. `docs/rules.md` describes it.
 
+mod document;
+mod file;
+mod names;
+mod schema;
+mod violation;
+
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use crdt_core::json::{Kinds, SizeMeter};
 use crdt_core::{Doc, Json, Objection, Offered};
 
+use self::document::DocumentRules;
+pub(crate) use self::violation::{Violation, misfit};
 use crate::access::User;
+
+/// The host keeps the sizes of this many documents. It reads another document again for its next change.
+const METERS: usize = 10_000;
 
 /// The rules for changes of documents. The default has no file, and accepts every change.
 #[derive(Debug, Default)]
 pub struct Rules {
     path: Option<PathBuf>,
+    documents: RwLock<Vec<Arc<DocumentRules>>>,
+    meters: Mutex<HashMap<String, SizeMeter>>,
 }
 
 impl Rules {
@@ -18,7 +34,7 @@ impl Rules {
     /// # Errors
     /// If the file cannot be read or is invalid. The text names the place and the reason.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let rules = Self { path: Some(path.to_owned()) };
+        let rules = Self { path: Some(path.to_owned()), ..Self::default() };
         rules.reload().map(|()| rules)
     }
 
@@ -27,23 +43,69 @@ impl Rules {
     /// # Errors
     /// As [`Rules::load`].
     pub fn reload(&self) -> Result<(), String> {
-        self.path
-            .as_ref()
-            .map_or(Ok(()), |path| Err(format!("{}: this build reads no rules", path.display())))
+        let Some(path) = &self.path else { return Ok(()) };
+        let bytes = std::fs::read(path)
+            .map_err(|error| format!("cannot read the rules in {}: {error}", path.display()))?;
+        let new = file::parse(bytes).map_err(|error| format!("{}: {error}", path.display()))?;
+        *self.documents.write().unwrap_or_else(PoisonError::into_inner) =
+            new.into_iter().map(Arc::new).collect();
+        Ok(())
     }
 
-    /// Checks a change of a user before it is merged. `bytes` is the size of the encoded change.
+    /// Checks a change of a user before it is merged. Call it under the lock of the document.
     ///
     /// # Errors
-    /// If the change breaks a rule.
+    /// If the change breaks a rule. The reason names the path and the rule.
     pub fn check(
         &self,
-        _document: &str,
-        _user: &User,
-        _change: &Offered<'_, Json>,
-        _doc: &Doc<Json>,
-        _bytes: usize,
+        document: &str,
+        user: &User,
+        change: &Offered<'_, Json>,
+        doc: &Doc<Json>,
     ) -> Result<(), Objection> {
-        Ok(())
+        self.check_change(document, user, change, doc)
+            .map_err(|violation| Objection::Refused(violation.reason))
+    }
+
+    /// Works like [`check`](Self::check), and tells a missing right from a wrong value.
+    pub(crate) fn check_change(
+        &self,
+        document: &str,
+        user: &User,
+        change: &Offered<'_, Json>,
+        doc: &Doc<Json>,
+    ) -> Result<(), Violation> {
+        let Some(rules) = self.of(document) else { return Ok(()) };
+        rules.check(document, user, change, doc, |most| self.is_within(document, doc, most))
+    }
+
+    /// Checks that a user may delete a document, now or by an expiry.
+    pub(crate) fn check_deletion(&self, document: &str, user: &User) -> Result<(), Violation> {
+        self.of(document).map_or(Ok(()), |rules| rules.check_deletion(document, user))
+    }
+
+    /// Returns the declared kinds of a document, or `None` if it has no rules.
+    pub(crate) fn kinds(&self, document: &str) -> Option<Kinds> {
+        Some(self.of(document)?.kinds.clone())
+    }
+
+    fn of(&self, document: &str) -> Option<Arc<DocumentRules>> {
+        let all = self.documents.read().unwrap_or_else(PoisonError::into_inner);
+        let matching = all.iter().filter_map(|rules| Some((rules.names.rank(document)?, rules)));
+        matching.max_by_key(|(rank, _)| *rank).map(|(_, rules)| rules.clone())
+    }
+
+    /// A measurement can take long, so it runs outside the lock of the table.
+    fn is_within(&self, document: &str, doc: &Doc<Json>, most: u64) -> bool {
+        let meters = || self.meters.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = meters().remove_entry(document);
+        let (name, mut meter) = known.unwrap_or_else(|| (document.to_owned(), SizeMeter::default()));
+        let is_within = meter.is_within(doc, most);
+        let mut meters = meters();
+        if meters.len() >= METERS {
+            meters.clear();
+        }
+        meters.insert(name, meter);
+        is_within
     }
 }

@@ -17,6 +17,7 @@ mod quotas;
 mod regions;
 mod replicas;
 mod routes;
+mod rules;
 mod sign_in;
 mod sizes;
 mod status;

@@ -1,0 +1,172 @@
+//! The rules of one document, and the check of a change.
+//!
+//! Each added entry is checked by itself, whether it would show or not. So no merge can uncover a value that breaks a rule.
+
+use crdt_core::json::{Content, Growth, Kind, Kinds, PathPattern, Step, Value, Write};
+use crdt_core::{Doc, Json, Offered};
+
+use super::names::Names;
+use super::schema::{Id, ROOT, Schema};
+use super::violation::{Fault, Violation, key_of, place};
+use crate::access::User;
+
+/// The rules for the documents of one pattern.
+#[derive(Debug)]
+pub(super) struct DocumentRules {
+    pub(super) names: Names,
+    pub(super) kinds: Kinds,
+    pub(super) schema: Schema,
+    pub(super) write: Vec<(Writers, PathPattern)>,
+    pub(super) max_bytes: Option<u64>,
+}
+
+/// The users who may write a path.
+#[derive(Clone, Debug)]
+pub(super) enum Writers {
+    Everyone,
+    /// The user in the name of the document.
+    Owner,
+    Role(String),
+    User(String),
+}
+
+/// The rules for one place of a document.
+pub(super) struct Place {
+    /// A value must fit all of them.
+    schemas: Vec<Id>,
+    pub(super) kinds: Kinds,
+}
+
+impl DocumentRules {
+    /// Checks a change. `is_within` compares the present size of the document with a number of bytes.
+    pub(super) fn check(
+        &self,
+        document: &str,
+        user: &User,
+        change: &Offered<'_, Json>,
+        doc: &Doc<Json>,
+        is_within: impl FnOnce(u64) -> bool,
+    ) -> Result<(), Violation> {
+        let paths: Vec<&PathPattern> = self.paths(document, user).collect();
+        // A missing right comes first, because a user cannot repair it with another value.
+        let mut checked = Ok(());
+        for write in change.writes() {
+            if !paths.iter().any(|path| path.permits(&write, doc, &user.name)) {
+                return Err(Violation::forbidden(format_args!("change {}", place(write.path.steps(), doc))));
+            }
+            checked = checked.and_then(|()| self.check_write(&write, doc));
+        }
+        checked?;
+        let growth = change.growth(doc);
+        self.check_lengths(&growth, doc)?;
+        match (self.max_bytes, u64::try_from(growth.bytes)) {
+            (Some(most), Ok(added @ 1..)) if !most.checked_sub(added).is_some_and(is_within) => {
+                Err(Fault::new("maxBytes", format!("it would exceed {most} bytes; remove something first"))
+                    .at(&[], doc))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_deletion(&self, document: &str, user: &User) -> Result<(), Violation> {
+        if self.paths(document, user).any(|path| path.steps().is_empty()) {
+            return Ok(());
+        }
+        Err(Violation::forbidden("change the whole document, as a deletion or an expiry does"))
+    }
+
+    /// Returns the rules at a path. An error has the number of steps to the place that permits no such path.
+    pub(super) fn place(&self, steps: &[Step<'_>]) -> Result<Place, (usize, Fault)> {
+        let mut place = Place { schemas: vec![ROOT], kinds: self.kinds.clone() };
+        for (depth, step) in steps.iter().enumerate() {
+            let containers = self.container(&place, step.container()).map_err(|fault| (depth, fault))?;
+            let schemas =
+                self.schema.below(&containers, key_of(*step)).map_err(|fault| (depth + 1, fault))?;
+            place = Place { schemas, kinds: place.kinds.below(key_of(*step)) };
+        }
+        Ok(place)
+    }
+
+    fn paths<'a>(&'a self, document: &'a str, user: &'a User) -> impl Iterator<Item = &'a PathPattern> {
+        let includes_user = move |writers: &Writers| match writers {
+            Writers::Everyone => true,
+            Writers::Owner => self.names.owner(document) == Some(&user.name),
+            Writers::Role(role) => user.has_role(role),
+            Writers::User(name) => *name == *user.name,
+        };
+        self.write.iter().filter(move |(writers, _)| includes_user(writers)).map(|(_, path)| path)
+    }
+
+    /// Removals always fit, so a document that breaks a newer rule can shrink.
+    fn check_write(&self, write: &Write<'_>, doc: &Json) -> Result<(), Violation> {
+        let steps = write.path.steps();
+        let container = |kind| self.at(steps, doc, |place| self.container(place, kind).map(drop));
+        match &write.content {
+            Content::Marker if write.is_removal => {
+                Err(Fault::new("schema", "the change would bring back removed values").at(steps, doc))
+            }
+            _ if write.is_removal => Ok(()),
+            Content::Value(value) => self.at(steps, doc, |place| self.check_value(place, value)),
+            Content::Container(kind) => container(*kind),
+            Content::Characters(_) => container(Kind::Text),
+            Content::Amount => container(Kind::Counter),
+            Content::Units => container(Kind::Stock),
+            Content::Position => self.at(steps, doc, |_| Ok(())),
+            Content::Reset | Content::Receipt | Content::Marker | Content::Note => Ok(()),
+            _ => Err(Fault::new("schema", "this host does not know such an entry").at(steps, doc)),
+        }
+    }
+
+    fn check_lengths(&self, growth: &Growth<'_>, doc: &Json) -> Result<(), Violation> {
+        for longer in &growth.longer {
+            self.at(longer.path.steps(), doc, |place| {
+                self.schema.check_length(&self.container(place, longer.kind)?, longer.kind, longer.len)
+            })?;
+        }
+        for item in &growth.empty_items {
+            self.at(item.steps(), doc, |place| self.check_value(place, &Value::Null))?;
+        }
+        Ok(())
+    }
+
+    /// Runs a check with the rules at a path.
+    fn at(
+        &self,
+        steps: &[Step<'_>],
+        doc: &Json,
+        check: impl FnOnce(&Place) -> Result<(), Fault>,
+    ) -> Result<(), Violation> {
+        let place = self.place(steps).map_err(|(depth, fault)| fault.at(&steps[..depth], doc))?;
+        check(&place).map_err(|fault| fault.at(steps, doc))
+    }
+
+    /// Checks that a place may be a container of this kind, and returns the schemas that apply to it then.
+    fn container(&self, place: &Place, kind: Kind) -> Result<Vec<Id>, Fault> {
+        let declared = place.kinds.kind();
+        if let Some(declared) = declared.filter(|declared| *declared != kind) {
+            return Err(Fault::declared(declared));
+        }
+        let schemas = self.schema.container(&place.schemas, kind)?;
+        // Concurrent edits can exceed the length of a text. So the file must ask for one.
+        if kind == Kind::Text
+            && declared.is_none()
+            && self.schema.check_length(&schemas, kind, usize::MAX).is_err()
+        {
+            return Err(Fault::new("maxLength", "it must be a plain value, and not a text"));
+        }
+        Ok(schemas)
+    }
+
+    fn check_value(&self, place: &Place, value: &Value) -> Result<(), Fault> {
+        let is_whole = matches!(value, Value::List(_) | Value::Map(_));
+        match place.kinds.kind() {
+            Some(Kind::Value) => {}
+            Some(declared) if *value != Value::Null => return Err(Fault::declared(declared)),
+            None if is_whole && place.kinds.next_steps().next().is_some() => {
+                return Err(Fault::new("kinds", "it cannot be `whole`, because places in it have kinds"));
+            }
+            _ => {}
+        }
+        place.schemas.iter().try_for_each(|schema| self.schema.validate(*schema, value))
+    }
+}

@@ -1,0 +1,55 @@
+//! The documents to which rules apply.
+
+const USER: &str = "{user}";
+
+/// A pattern for names, as in the rights of a token. `{user}` matches one part of a name, whoever the writer is.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Names {
+    start: String,
+    /// The text after `{user}`, if the pattern has that.
+    rest: Option<String>,
+    is_exact: bool,
+}
+
+impl Names {
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+        let exact = text.strip_prefix("exact:");
+        let pattern = exact.unwrap_or_else(|| text.strip_suffix('*').unwrap_or(text));
+        if exact.is_none() && pattern.contains('*') || exact == Some("") {
+            return Err("a pattern for names is `START`, `START*` or `exact:NAME`, and has no other `*`");
+        }
+        let (start, rest) =
+            pattern.split_once(USER).map_or((pattern, None), |(start, rest)| (start, Some(rest)));
+        if start.contains('{') || rest.is_some_and(|rest| rest.contains('{')) {
+            return Err("a pattern for names can have one `{user}`, and no other `{`");
+        }
+        if rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
+            return Err("`{user}` must be at the end, or before a `/`");
+        }
+        Ok(Self { start: start.to_owned(), rest: rest.map(str::to_owned), is_exact: exact.is_some() })
+    }
+
+    pub(super) fn has_owner(&self) -> bool {
+        self.rest.is_some()
+    }
+
+    /// Returns the part of a name in the place of `{user}`.
+    pub(super) fn owner<'a>(&self, document: &'a str) -> Option<&'a str> {
+        self.rest.as_ref()?;
+        document.strip_prefix(&self.start)?.split('/').next().filter(|owner| !owner.is_empty())
+    }
+
+    /// Returns `None` for another name. Of several patterns, that with the highest rank decides: an exact name, then the
+    /// longest match, then the latest `{user}`.
+    pub(super) fn rank(&self, document: &str) -> Option<(bool, usize, usize)> {
+        let mut after = document.strip_prefix(&self.start)?;
+        if let Some(rest) = &self.rest {
+            after = after[self.owner(document)?.len()..].strip_prefix(rest)?;
+        }
+        (!self.is_exact || after.is_empty()).then_some((
+            self.is_exact,
+            document.len() - after.len(),
+            self.start.len(),
+        ))
+    }
+}

@@ -1,0 +1,118 @@
+//! Finds the parts of a schema that cannot hold for documents with the declared kinds.
+
+use std::collections::{BTreeSet, HashSet};
+
+use crdt_core::json::{Kind, Kinds};
+
+use super::read::refusal;
+use super::{Id, Keyword, ROOT, Schema, Type};
+
+pub(super) fn check(schema: &Schema, kinds: &Kinds) -> Result<(), String> {
+    let mut audit = Audit { schema, visited: HashSet::new() };
+    for id in 0..schema.nodes.len() {
+        audit.refuse_circle(id, &mut Vec::new())?;
+    }
+    audit.visited.clear();
+    audit.place(ROOT, kinds)
+}
+
+struct Audit<'a> {
+    schema: &'a Schema,
+    visited: HashSet<Id>,
+}
+
+impl Audit<'_> {
+    /// Refuses a subschema that applies itself to the same value.
+    fn refuse_circle(&mut self, id: Id, way: &mut Vec<Id>) -> Result<(), String> {
+        let node = &self.schema.nodes[id];
+        if way.contains(&id) {
+            return Err(refusal(
+                &node.place,
+                "$ref",
+                "leads back to this schema without a step into the value",
+            ));
+        }
+        if !self.visited.insert(id) {
+            return Ok(());
+        }
+        way.push(id);
+        for (_, keyword) in &node.keywords {
+            let others = match keyword {
+                Keyword::AllOf(all) | Keyword::AnyOf(all) | Keyword::OneOf(all) => all.clone(),
+                Keyword::Not(other) => vec![*other],
+                Keyword::If(condition, then, otherwise) => {
+                    [Some(*condition), *then, *otherwise].into_iter().flatten().collect()
+                }
+                _ => continue,
+            };
+            others.into_iter().try_for_each(|other| self.refuse_circle(other, way))?;
+        }
+        way.pop();
+        Ok(())
+    }
+
+    /// Checks a subschema for each container that a writer makes at its place.
+    fn place(&mut self, id: Id, kinds: &Kinds) -> Result<(), String> {
+        let containers = match kinds.kind() {
+            Some(Kind::Value) => return Ok(()),
+            Some(declared) => vec![declared],
+            // Below all declarations, a schema that contains itself has nothing new.
+            None if kinds.next_steps().next().is_none() && !self.visited.insert(id) => return Ok(()),
+            None => vec![Kind::Map, Kind::List],
+        };
+        for kind in containers {
+            match self.schema.excluding(id, Type::of_kind(kind)) {
+                None => self.container(id, kind, kinds)?,
+                Some((name, keyword)) if kinds.kind().is_some() && !matches!(keyword, Keyword::Never) => {
+                    let reason = format!("permits no {kind}, but `kinds` declares one for this place");
+                    return Err(refusal(&self.schema.nodes[id].place, name, &reason));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn container(&mut self, id: Id, kind: Kind, kinds: &Kinds) -> Result<(), String> {
+        let (schema, mut all) = (self.schema, Vec::new());
+        let unkept = |(id, name): (Id, &str)| refusal(&schema.nodes[id].place, name, &why_unkept(name, kind));
+        schema.expand(id, kind, &mut all).map_err(unkept)?;
+        let declared: BTreeSet<&str> = kinds.next_steps().filter(|step| *step != "*").collect();
+        for node in all.iter().map(|id| &schema.nodes[*id]) {
+            if let (Kind::List, Some(items)) = (kind, node.items) {
+                self.place(items, &kinds.below(None))?;
+            }
+            if kind != Kind::Map {
+                continue;
+            }
+            for key in node.properties.keys().map(String::as_str).chain(declared.iter().copied()) {
+                node.of_key(key).into_iter().try_for_each(|id| self.place(id, &kinds.below(Some(key))))?;
+            }
+            for id in node.pattern_properties.iter().map(|(_, id)| *id).chain(node.additional_properties) {
+                self.place(id, &kinds.below(None))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn why_unkept(name: &str, kind: Kind) -> String {
+    let cause = match name {
+        "required" | "minProperties" | "minItems" | "minLength" | "contains" => {
+            "a merge of two valid changes can lack a part"
+        }
+        "uniqueItems" => "two hosts can insert equal items",
+        "prefixItems" => "a concurrent insertion shifts the items",
+        _ if matches!(kind, Kind::Counter | Kind::Stock) => "additions on different hosts add up",
+        _ => "a merge of two valid values can give another one",
+    };
+    let remedy = match (kind, name) {
+        (Kind::Map | Kind::List, "anyOf" | "oneOf" | "not" | "if") => {
+            format!("exclude a {kind} with `type`, or declare the place as `whole` in `kinds`")
+        }
+        (Kind::Map | Kind::List, _) => "remove it, or declare the place as `whole` in `kinds`".to_owned(),
+        (Kind::Counter, "minimum") => "remove it, or declare a `stock`, which never falls below 0".to_owned(),
+        _ => "remove it, or take the place out of `kinds`".to_owned(),
+    };
+    format!("cannot hold for a {kind}, because {cause}; {remedy}")
+}

@@ -1,0 +1,224 @@
+//! Reads the keywords of a schema.
+
+use std::collections::HashMap;
+
+use crdt_core::json::Value;
+
+use super::validate::canonical;
+use super::{Bound, Id, Keyword, Node, Type, count, pattern};
+use crate::rules::violation::{escaped, short};
+
+/// Keywords without an effect on values.
+const ANNOTATIONS: [&str; 7] =
+    ["$schema", "$comment", "title", "description", "default", "examples", "deprecated"];
+/// Keywords of the standard that this host does not check.
+const UNSUPPORTED: [&str; 15] = [
+    "$id",
+    "$anchor",
+    "$dynamicAnchor",
+    "$dynamicRef",
+    "$vocabulary",
+    "additionalItems",
+    "contentEncoding",
+    "contentMediaType",
+    "contentSchema",
+    "maxContains",
+    "minContains",
+    "unevaluatedItems",
+    "unevaluatedProperties",
+    "writeOnly",
+    "$recursiveRef",
+];
+/// The most characters of a schema in a reason.
+const QUOTED: usize = 100;
+
+/// Returns all subschemas. The first one is the root.
+pub(super) fn nodes(root: &Value) -> Result<Vec<Node>, String> {
+    let mut reader = Reader { root, ids: HashMap::new(), places: Vec::new() };
+    reader.id(String::new());
+    let mut nodes = Vec::new();
+    while let Some(place) = reader.places.get(nodes.len()).cloned() {
+        nodes.push(reader.node(place)?);
+    }
+    Ok(nodes)
+}
+
+/// Returns an error about a keyword.
+pub(super) fn refusal(place: &str, name: &str, reason: &str) -> String {
+    format!("schema at \"#{place}\": `{name}` {reason}")
+}
+
+struct Reader<'a> {
+    root: &'a Value,
+    ids: HashMap<String, Id>,
+    /// The pointers of the subschemas that were named so far, by their ids.
+    places: Vec<String>,
+}
+
+impl Reader<'_> {
+    fn id(&mut self, place: String) -> Id {
+        *self.ids.entry(place).or_insert_with_key(|place| {
+            self.places.push(place.clone());
+            self.places.len() - 1
+        })
+    }
+
+    fn node(&mut self, place: String) -> Result<Node, String> {
+        let mut node = Node { place, ..Node::default() };
+        match self.root.pointer(&node.place) {
+            Some(Value::Bool(true)) => {}
+            Some(Value::Bool(false)) => {
+                let parent =
+                    ["additionalProperties", "items"].into_iter().find(|name| node.place.ends_with(name));
+                node.keywords.push((parent.unwrap_or("schema").to_owned(), Keyword::Never));
+            }
+            Some(Value::Map(keywords)) => {
+                for (name, value) in keywords {
+                    let keyword = self
+                        .keyword(&mut node, name, value)
+                        .map_err(|reason| refusal(&node.place, name, &reason))?;
+                    node.keywords.extend(keyword.map(|keyword| (name.clone(), keyword)));
+                }
+            }
+            _ => return Err(format!("schema at \"#{}\": a schema is an object, true or false", node.place)),
+        }
+        // A wrong type is the best reason.
+        node.keywords.sort_by_key(|(name, _)| name != "type");
+        Ok(node)
+    }
+
+    /// Reads a keyword. It puts the subschemas for keys and items into the node, and returns an assertion.
+    fn keyword(&mut self, node: &mut Node, name: &str, value: &Value) -> Result<Option<Keyword>, String> {
+        let (root, at) = (self.root, format!("{}/{}", node.place, escaped(name)));
+        let sibling =
+            |name: &str| Some(format!("{}/{name}", node.place)).filter(|at| root.pointer(at).is_some());
+        match name {
+            "$ref" => return Ok(Some(Keyword::AllOf(vec![self.reference(value)?]))),
+            "allOf" => return Ok(Some(Keyword::AllOf(self.list(&at, value)?))),
+            "anyOf" => return Ok(Some(Keyword::AnyOf(self.list(&at, value)?))),
+            "oneOf" => return Ok(Some(Keyword::OneOf(self.list(&at, value)?))),
+            "not" => return Ok(Some(Keyword::Not(self.id(at)))),
+            "contains" => return Ok(Some(Keyword::Contains(self.id(at)))),
+            "if" => {
+                let [then, otherwise] = ["then", "else"].map(|name| sibling(name).map(|at| self.id(at)));
+                return Ok(Some(Keyword::If(self.id(at), then, otherwise)));
+            }
+            "then" | "else" if sibling("if").is_none() => return Err("has no effect without `if`".to_owned()),
+            "then" | "else" => {}
+            "prefixItems" => {
+                node.prefix_items = self.list(&at, value)?;
+                return Ok(Some(Keyword::PrefixItems));
+            }
+            "items" if matches!(value, Value::List(_)) => {
+                return Err("takes one schema; use `prefixItems`".to_owned());
+            }
+            "items" => node.items = Some(self.id(at)),
+            "additionalProperties" => node.additional_properties = Some(self.id(at)),
+            "propertyNames" => node.property_names = Some(self.id(at)),
+            "properties" => node.properties = self.map(&at, value)?.into_iter().collect(),
+            "patternProperties" => {
+                for (text, id) in self.map(&at, value)? {
+                    node.pattern_properties.push((pattern::compile(&text)?, id));
+                }
+            }
+            "$defs" | "definitions" => _ = self.map(&at, value)?,
+            "$id" if node.place.is_empty() => {}
+            _ if ANNOTATIONS.contains(&name) => {}
+            _ => return assertion(name, value),
+        }
+        Ok(None)
+    }
+
+    fn list(&mut self, at: &str, value: &Value) -> Result<Vec<Id>, &'static str> {
+        match value {
+            Value::List(all) if !all.is_empty() => {
+                Ok((0..all.len()).map(|index| self.id(format!("{at}/{index}"))).collect())
+            }
+            _ => Err("needs a list of schemas"),
+        }
+    }
+
+    fn map(&mut self, at: &str, value: &Value) -> Result<Vec<(String, Id)>, &'static str> {
+        let Value::Map(all) = value else { return Err("needs an object of schemas") };
+        Ok(all.keys().map(|key| (key.clone(), self.id(format!("{at}/{}", escaped(key))))).collect())
+    }
+
+    fn reference(&mut self, value: &Value) -> Result<Id, String> {
+        let fragment = if let Value::String(uri) = value { uri.strip_prefix('#') } else { None };
+        let fragment = fragment.ok_or("needs a place in this schema, such as \"#/$defs/card\"")?;
+        let query = fragment.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
+        let place: String = form_urlencoded::parse(query.as_bytes()).map(|(place, _)| place).collect();
+        match self.root.pointer(&place) {
+            Some(_) => Ok(self.id(place)),
+            None => Err(format!("names \"#{fragment}\", which this schema does not have")),
+        }
+    }
+}
+
+/// Reads a keyword without subschemas. Returns `None` if it permits everything.
+fn assertion(name: &str, value: &Value) -> Result<Option<Keyword>, String> {
+    let number = || if let Value::Number(number) = value { Ok(*number) } else { Err("needs a number") };
+    let length = || count(value).ok_or("needs a whole number");
+    let keyword = match (name, value) {
+        ("type", Value::List(names)) if !names.is_empty() => {
+            Keyword::Type(names.iter().map(type_of).collect::<Result<_, _>>()?)
+        }
+        ("type", _) => Keyword::Type(vec![type_of(value)?]),
+        ("enum", Value::List(values)) => one_of(values),
+        ("const", _) => one_of(std::slice::from_ref(value)),
+        ("minimum", _) => Keyword::Bound(Bound::AtLeast, number()?),
+        ("exclusiveMinimum", _) => Keyword::Bound(Bound::Above, number()?),
+        ("maximum", _) => Keyword::Bound(Bound::AtMost, number()?),
+        ("exclusiveMaximum", _) => Keyword::Bound(Bound::Below, number()?),
+        ("multipleOf", Value::Number(unit)) if unit.as_f64() > 0.0 => Keyword::MultipleOf(*unit),
+        ("minLength" | "minItems" | "minProperties", _) if length()? == 0 => return Ok(None),
+        ("minLength", _) => Keyword::MinLength(Type::String, length()?),
+        ("minItems", _) => Keyword::MinLength(Type::Array, length()?),
+        ("minProperties", _) => Keyword::MinLength(Type::Object, length()?),
+        ("maxLength", _) => Keyword::MaxLength(Type::String, length()?),
+        ("maxItems", _) => Keyword::MaxLength(Type::Array, length()?),
+        ("maxProperties", _) => Keyword::MaxLength(Type::Object, length()?),
+        ("pattern", Value::String(text)) => {
+            Keyword::Pattern(pattern::compile(text)?, format!("{:?}", short(text, QUOTED)))
+        }
+        ("uniqueItems", Value::Bool(true)) => Keyword::UniqueItems,
+        ("uniqueItems" | "readOnly", Value::Bool(false)) => return Ok(None),
+        ("required", Value::List(keys)) if keys.is_empty() => return Ok(None),
+        ("required", Value::List(keys)) => {
+            let text = |key: &Value| {
+                if let Value::String(key) = key { Ok(key.clone()) } else { Err("needs a list of keys") }
+            };
+            Keyword::Required(keys.iter().map(text).collect::<Result<_, _>>()?)
+        }
+        _ => return Err(fault_of(name).to_owned()),
+    };
+    Ok(Some(keyword))
+}
+
+/// Returns the reason why a keyword was not read.
+fn fault_of(name: &str) -> &'static str {
+    match name {
+        "enum" | "required" => "needs a list",
+        "multipleOf" => "needs a number above 0",
+        "pattern" => "needs a string",
+        "uniqueItems" => "needs true or false",
+        "format" => "is not checked by this host; use `pattern`, or remove it",
+        "readOnly" => "is not checked by this host; leave the place out of `write`",
+        "nullable" => "is unknown; add \"null\" to `type`",
+        "dependencies" | "dependentRequired" | "dependentSchemas" => {
+            "is about several keys, and a merge cannot keep it; in a `whole` value, use `if`"
+        }
+        _ if UNSUPPORTED.contains(&name) => "is not supported",
+        _ => "is unknown",
+    }
+}
+
+fn type_of(name: &Value) -> Result<Type, &'static str> {
+    let found = Type::ALL.into_iter().find(|one| matches!(name, Value::String(name) if name == one.name()));
+    found.ok_or("needs \"null\", \"boolean\", \"integer\", \"number\", \"string\", \"array\", \"object\" or a list of them")
+}
+
+fn one_of(values: &[Value]) -> Keyword {
+    let text = short(&serde_json::to_string(values).unwrap_or_default(), QUOTED);
+    Keyword::Enum(values.iter().map(canonical).collect(), values.iter().map(Type::of).collect(), text)
+}

@@ -1,0 +1,156 @@
+//! Validates a plain or whole value.
+
+use std::collections::HashSet;
+
+use crdt_core::json::Value;
+
+use super::{Bound, Id, Keyword, Node, Schema, Type, numbers};
+use crate::rules::violation::Fault;
+
+/// A validation may apply each subschema this often to each part of a value, on average. Alternatives that contain each other
+/// would otherwise take exponential time.
+const VISITS: usize = 8;
+
+impl Schema {
+    pub(in crate::rules) fn validate(&self, id: Id, value: &Value) -> Result<(), Fault> {
+        let left = (VISITS * self.nodes.len()).saturating_mul(parts(value)) + 1;
+        let mut run = Validation { schema: self, left };
+        let result = run.validate(id, value);
+        if run.left == 0 {
+            Err(Fault::new("schema", "the value is nested too deeply for the alternatives"))
+        } else {
+            result
+        }
+    }
+}
+
+struct Validation<'a> {
+    schema: &'a Schema,
+    /// The remaining visits. At 0, the result has no meaning.
+    left: usize,
+}
+
+impl Validation<'_> {
+    fn validate(&mut self, id: Id, value: &Value) -> Result<(), Fault> {
+        let Some(left) = self.left.checked_sub(1) else { return Ok(()) };
+        self.left = left;
+        let node = &self.schema.nodes[id];
+        for (name, keyword) in &node.keywords {
+            if let (Keyword::Required(keys), Value::Map(map)) = (keyword, value)
+                && let Some(key) = keys.iter().find(|key| !map.contains_key(*key))
+            {
+                return Err(Fault::new(name, keyword.demand()).below(key));
+            }
+            if !self.holds(keyword, value)? {
+                return Err(Fault::new(name, keyword.demand()));
+            }
+        }
+        self.validate_parts(node, value)
+    }
+
+    fn validate_parts(&mut self, node: &Node, value: &Value) -> Result<(), Fault> {
+        match value {
+            Value::List(items) => items.iter().enumerate().try_for_each(|(index, item)| {
+                let Some(id) = node.prefix_items.get(index).copied().or(node.items) else { return Ok(()) };
+                self.validate(id, item).map_err(|fault| fault.below(index))
+            }),
+            Value::Map(map) => map.iter().try_for_each(|(key, value)| {
+                if let Some(names) = node.property_names {
+                    self.validate(names, &Value::from(key.as_str()))
+                        .map_err(|fault| fault.of_key().below(key))?;
+                }
+                node.of_key(key)
+                    .into_iter()
+                    .try_for_each(|id| self.validate(id, value))
+                    .map_err(|fault| fault.below(key))
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn fits(&mut self, id: Id, value: &Value) -> bool {
+        self.validate(id, value).is_ok()
+    }
+
+    /// Returns whether a keyword holds, or the fault of a subschema that says more.
+    fn holds(&mut self, keyword: &Keyword, value: &Value) -> Result<bool, Fault> {
+        Ok(match (keyword, value) {
+            (Keyword::Never, _) => false,
+            (Keyword::Type(types), _) => Type::of(value).is_among(types),
+            (Keyword::Enum(values, types, _), _) => {
+                types.contains(&Type::of(value)) && values.contains(&canonical(value))
+            }
+            (Keyword::Bound(bound, limit), Value::Number(number)) => {
+                let order = numbers::compare(*number, *limit);
+                match bound {
+                    Bound::AtLeast => order.is_ge(),
+                    Bound::Above => order.is_gt(),
+                    Bound::AtMost => order.is_le(),
+                    Bound::Below => order.is_lt(),
+                }
+            }
+            (Keyword::MultipleOf(unit), Value::Number(number)) => numbers::is_multiple(*number, *unit),
+            (Keyword::MinLength(of, least), _) if *of == Type::of(value) => length(value) >= *least,
+            (Keyword::MaxLength(of, most), _) if *of == Type::of(value) => length(value) <= *most,
+            (Keyword::Pattern(pattern, _), Value::String(text)) => pattern.is_match(text),
+            (Keyword::UniqueItems, Value::List(items)) => {
+                items.iter().map(canonical).collect::<HashSet<_>>().len() == items.len()
+            }
+            (Keyword::Contains(id), Value::List(items)) => items.iter().any(|item| self.fits(*id, item)),
+            (Keyword::AllOf(all), _) => {
+                all.iter().try_for_each(|id| self.validate(*id, value)).map(|()| true)?
+            }
+            (Keyword::AnyOf(any) | Keyword::OneOf(any), _) => {
+                let open: Vec<Id> =
+                    any.iter().copied().filter(|id| self.schema.admits(*id, Type::of(value))).collect();
+                match (keyword, &open[..]) {
+                    (_, [only]) => self.validate(*only, value).map(|()| true)?,
+                    (Keyword::AnyOf(_), _) => open.iter().any(|id| self.fits(*id, value)),
+                    _ => open.iter().filter(|id| self.fits(**id, value)).count() == 1,
+                }
+            }
+            (Keyword::Not(id), _) => !self.fits(*id, value),
+            (Keyword::If(condition, then, otherwise), _) => {
+                let branch = if self.fits(*condition, value) { then } else { otherwise };
+                branch.map_or(Ok(()), |id| self.validate(id, value)).map(|()| true)?
+            }
+            _ => true,
+        })
+    }
+}
+
+fn length(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.chars().count(),
+        Value::List(items) => items.len(),
+        Value::Map(map) => map.len(),
+        _ => 0,
+    }
+}
+
+/// Returns the number of values and keys.
+fn parts(value: &Value) -> usize {
+    match value {
+        Value::List(items) => 1 + items.iter().map(parts).sum::<usize>(),
+        Value::Map(map) => 1 + map.len() + map.values().map(parts).sum::<usize>(),
+        _ => 1,
+    }
+}
+
+/// Returns a text that is equal exactly for the values that the standard calls equal.
+pub(super) fn canonical(value: &Value) -> String {
+    match value {
+        Value::Null => "null".to_owned(),
+        Value::Bool(value) => value.to_string(),
+        Value::Number(number) => {
+            numbers::integer(*number).map_or_else(|| number.to_string(), |integer| integer.to_string())
+        }
+        Value::String(text) => format!("{text:?}"),
+        Value::List(items) => format!("[{}]", items.iter().map(canonical).collect::<Vec<_>>().join(",")),
+        Value::Map(map) => {
+            let pairs: Vec<String> =
+                map.iter().map(|(key, value)| format!("{key:?}:{}", canonical(value))).collect();
+            format!("{{{}}}", pairs.join(","))
+        }
+    }
+}

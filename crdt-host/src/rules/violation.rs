@@ -1,0 +1,133 @@
+//! The reasons of refusals. They are short, and the text of users in them is quoted.
+
+use std::fmt::Display;
+
+use crdt_core::json::{Content, Kind, Kinds, Step, Value};
+use crdt_core::{Json, Offered};
+
+/// The longest key and the longest pointer in a reason, in characters.
+const SHOWN: (usize, usize) = (40, 160);
+
+/// A change breaks a rule.
+#[derive(Debug)]
+pub(crate) struct Violation {
+    /// Whether the user lacks a right. Otherwise no user may make this change.
+    pub(crate) is_forbidden: bool,
+    pub(crate) reason: String,
+}
+
+/// A broken rule about a value, without its place.
+#[derive(Debug)]
+pub(super) struct Fault {
+    pub(super) rule: String,
+    pub(super) detail: String,
+    /// The steps into a whole value, from the last to the first.
+    pub(super) inside: Vec<String>,
+}
+
+impl Violation {
+    pub(super) fn forbidden(action: impl Display) -> Self {
+        Self { is_forbidden: true, reason: format!("the rule `write` does not let you {action}") }
+    }
+}
+
+impl Fault {
+    pub(super) fn new(rule: &str, detail: impl Into<String>) -> Self {
+        Self { rule: rule.to_owned(), detail: detail.into(), inside: Vec::new() }
+    }
+
+    /// Another kind is declared for a place.
+    pub(super) fn declared(kind: Kind) -> Self {
+        let name = match kind {
+            Kind::List => return Self::new("kinds", "it must be a list that is not `whole`"),
+            Kind::Value => "whole".to_owned(),
+            _ => kind.to_string(),
+        };
+        Self::new(
+            "kinds",
+            format!("it must have the kind `{name}`; declare that in the `kinds` of the client too"),
+        )
+    }
+
+    pub(super) fn below(mut self, step: impl Display) -> Self {
+        self.inside.push(step.to_string());
+        self
+    }
+
+    pub(super) fn at(self, steps: &[Step<'_>], doc: &Json) -> Violation {
+        let inside = self.inside.iter().rev().map(|step| Step::Key(step));
+        let place = place(&steps.iter().copied().chain(inside).collect::<Vec<_>>(), doc);
+        Violation {
+            is_forbidden: false,
+            reason: format!("{place} breaks the rule `{}`: {}", self.rule, self.detail),
+        }
+    }
+}
+
+/// Returns a quoted JSON Pointer. It has the index of an item that shows here, and `-` for another one.
+pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
+    if steps.is_empty() {
+        return "the document".to_owned();
+    }
+    let (mut pointer, mut json) = (String::new(), Some(doc));
+    for step in steps {
+        let (text, below) = match *step {
+            Step::Key(key) => (escaped(&short(key, SHOWN.0)), json.and_then(|json| json.get(key))),
+            Step::Item(item) => match json.and_then(|json| json.index_of(item)) {
+                Some(index) => (index.to_string(), json.and_then(|json| json.item(index))),
+                None => ("-".to_owned(), None),
+            },
+        };
+        pointer = pointer + "/" + &text;
+        json = below;
+    }
+    format!("{:?}", short(&pointer, SHOWN.1))
+}
+
+/// Returns the step of a JSON Pointer for a key.
+pub(super) fn escaped(key: &str) -> String {
+    key.replace('~', "~0").replace('/', "~1")
+}
+
+pub(super) fn short(text: &str, characters: usize) -> String {
+    text.char_indices()
+        .nth(characters)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// Finds the value that cannot get its declared kind, in a change that was made without the declarations.
+pub(crate) fn misfit(kinds: &Kinds, change: &Offered<'_, Json>, doc: &Json) -> Option<Violation> {
+    change.writes().filter(|write| !write.is_removal).find_map(|write| {
+        let steps = write.path.steps();
+        let mut kinds = kinds.clone();
+        for step in steps {
+            if kinds.kind() == Some(Kind::Value) {
+                return None;
+            }
+            kinds = kinds.below(key_of(*step));
+        }
+        let integer = match &write.content {
+            Content::Value(Value::Null) => return None,
+            Content::Value(Value::Number(number)) => number.as_integer(),
+            Content::Container(kind) if Some(*kind) == kinds.kind() => return None,
+            Content::Container(Kind::Counter) => Some(0),
+            Content::Value(_) | Content::Container(_) => None,
+            _ => return None,
+        };
+        let needs = match kinds.kind()? {
+            Kind::Text if !matches!(write.content, Content::Value(Value::String(_))) => {
+                "a text needs a string"
+            }
+            Kind::Counter if integer.is_none() => "a counter needs an integer",
+            Kind::Stock if integer < Some(0) => "a stock needs an integer of at least 0",
+            Kind::List => "a list needs an array",
+            _ => return None,
+        };
+        Some(Fault::new("kinds", needs).at(steps, doc))
+    })
+}
+
+/// Returns the argument of [`Kinds::below`] for a step.
+pub(super) fn key_of(step: Step<'_>) -> Option<&str> {
+    if let Step::Key(key) = step { Some(key) } else { None }
+}
