@@ -156,7 +156,8 @@ def bad_keys():
     keys, tokens = Path(FOLDER, "keys.json"), Path(FOLDER, "tokens.txt")
     keys.write_text('{"keys": []}')
     token = subprocess.check_output([PROGRAM, "token", "--tokens", tokens, "prometheus", "operator"], text=True).strip()
-    host = Host("tokyo", "--tokens", tokens, "--jwt-keys", keys, "--jwt-issuer", "a", "--jwt-audience", "b", token=token)
+    login = ["--jwt-keys", keys, "--jwt-issuer", "a", "--jwt-audience", "b"]
+    host = Host("tokyo", "--tokens", tokens, *login, token=token)
     calm = host.scrape()
     keys.unlink()
     host.process.send_signal(signal.SIGHUP)
@@ -181,7 +182,8 @@ def rule_test(alerts, calm, faulty):
 with tempfile.TemporaryDirectory() as FOLDER:
     subprocess.run([PROGRAM, "certs", "--dir", FOLDER, "tokyo", "oslo"], check=True, stdout=subprocess.DEVNULL)
     tests, fired = [], set()
-    for case in (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock, limits, bad_keys):
+    faults = (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock)
+    for case in (*faults, limits, bad_keys):
         with contextlib.ExitStack() as CLEANUP:
             for result in case():
                 tests.append(rule_test(*result))

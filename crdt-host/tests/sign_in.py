@@ -1,4 +1,4 @@
-"""Runs docs/sign-in.md, and each algorithm, with tokens of PyJWT: `python3 crdt-host/tests/sign_in.py PATH/crdt-host`."""
+"""Runs docs/sign-in.md and each algorithm with PyJWT: `python3 crdt-host/tests/sign_in.py PATH/crdt-host`."""
 
 import datetime
 import json
@@ -60,7 +60,7 @@ def check_guide() -> None:
     exec(re.search(r"```python\n(.*?)```", GUIDE, re.DOTALL)[1], example)
     with host(*shlex.split(command)[1:]) as address:
         token = example["token_for"]("ann", [4])
-        expected = {"users/ann/notes": 200, "users/bob/notes": 404, "boards/4/a": 200, "boards/42/a": 404, "public/a": 403}
+        expected = {"users/ann/a": 200, "users/bob/a": 404, "boards/4/a": 200, "boards/42/a": 404, "public/a": 403}
         assert {name: put(address, name, token).status_code for name in expected} == expected
 
 

@@ -384,3 +384,23 @@ fn limit<T>(user: &User, option: Option<T>, default: T) -> Option<T> {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::{Credential, Rights};
+
+    #[test]
+    fn a_page_at_its_limit_can_remove_and_waits_for_a_recount() {
+        let limits = UserLimits { bytes: Some(100), ..UserLimits::default() };
+        let quotas = Quotas::new(limits, None, Usage::default());
+        let [ann, bob] =
+            ["ann", "bob"].map(|name| User::new(name, Credential::Listed([0; 32]), Rights::default()));
+        assert_eq!(quotas.admit_change(&ann, "a", 70), Ok(()));
+        assert!(quotas.admit_change(&ann, "b", 31).unwrap_err().contains("--max-user-bytes"));
+        assert_eq!(*lock(&quotas.waiting), HashMap::from([("ann".into(), 69)]));
+        for (user, bytes) in [(&ann, 30), (&ann, 0), (&bob, 100), (&User::local(), 1000)] {
+            assert_eq!(quotas.admit_change(user, "a", bytes), Ok(()), "{}", user.name);
+        }
+    }
+}
