@@ -47,7 +47,8 @@ impl<T: Wire> Doc<T> {
     ///
     /// The guest has proved that it owns the ids in `own`, which ascend. Seen entries are left out, and so are entries and
     /// removals that name unseen data. `latest` is the highest stamp that the clock of the host allows. A higher one may only
-    /// follow a stamp that the change replaces.
+    /// follow a stamp that the change replaces. `read` gets the number of entries that this took from the document: a few bytes
+    /// can name all of them.
     ///
     /// # Errors
     /// If no honest guest writes this change, or if it comes too early.
@@ -56,11 +57,13 @@ impl<T: Wire> Doc<T> {
         change: Delta<T>,
         own: &[ReplicaId],
         latest: Stamp,
+        read: &mut usize,
     ) -> Result<Screened<T>, Objection> {
         let has_seen = |dot: Dot| self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq));
         let of = Vetting { has_seen: &has_seen, own, is_removal: false, is_nested: false };
         check_dots(&change, of)?;
         let removed = self.entries_of(&change.dead);
+        *read = removed.entries.len();
         for (dot, entry) in removed.entries.iter() {
             self.passes(*dot, entry, Vetting { is_removal: true, ..of })?;
         }

@@ -305,3 +305,16 @@ fn a_page_without_keys_is_a_reader_and_cannot_force_updates() {
     );
     assert_eq!(host.doc().value_at("/x"), None);
 }
+
+#[test]
+fn refused_removals_of_a_large_document_get_a_share_of_the_time() {
+    let mut world = World::new();
+    world.write(A, &|doc| (0..20_000).try_for_each(|key| doc.entry(&key.to_string())?.set(key)));
+    world.hosts[A].checks = Some(checks().rule(|_, _| Err("nothing may change".into())));
+    let removal = forge(world.doc(A), &mut mallory(), &|doc| doc.set(0));
+    let answers: Vec<Answer> = (0..40).map(|_| world.offer(A, &[KEY], &removal)).collect();
+    // Each check of 20,000 entries costs 0.4 s, and the limit is 10 s.
+    assert_eq!(answers.iter().filter(|answer| matches!(answer, Answer::Refused(_))).count(), 25);
+    assert!(matches!(&answers[39], Answer::Later(reason) if reason.contains("too many")));
+    assert_refused(world.offer_as("eve", A, &[KEY], &removal.encode().unwrap()), "nothing may change");
+}

@@ -43,7 +43,13 @@ impl From<Objection> for Rejection {
 /// A document that can admit changes. A module for browsers has none of this code.
 pub(crate) trait Hosting {
     /// Checks a change, and stages its new part with receipts. Returns whether the document will have all of the change.
-    fn stage_offer(&mut self, offer: &Offer<'_>, host: &mut Replica) -> Result<bool, Rejection>;
+    /// `read` gets the number of entries that the check has taken from the document.
+    fn stage_offer(
+        &mut self,
+        offer: &Offer<'_>,
+        host: &mut Replica,
+        read: &mut usize,
+    ) -> Result<bool, Rejection>;
 
     /// Stages the removal of dots with two contents. Returns their users.
     fn stage_void(&mut self) -> Option<Vec<String>>;
@@ -53,7 +59,12 @@ pub(crate) trait Hosting {
 }
 
 impl<T: Wire> Hosting for Typed<T> {
-    fn stage_offer(&mut self, offer: &Offer<'_>, host: &mut Replica) -> Result<bool, Rejection> {
+    fn stage_offer(
+        &mut self,
+        offer: &Offer<'_>,
+        host: &mut Replica,
+        read: &mut usize,
+    ) -> Result<bool, Rejection> {
         let Offer { user, keys, terms, .. } = *offer;
         if keys.len() > MAX_KEYS {
             return Err(Objection::from(format!("a change may have {MAX_KEYS} keys")).into());
@@ -67,7 +78,7 @@ impl<T: Wire> Hosting for Typed<T> {
         // The id of initial content is a hash of that content, so it needs no key.
         let initial = own.is_empty().then(|| change.as_initial()).flatten();
         own.extend(initial.as_ref().map(|(id, _)| *id));
-        let change = self.doc.screen(change, &own, offer.latest)?;
+        let change = self.doc.screen(change, &own, offer.latest, read)?;
         let is_whole = change.is_whole();
         if let Some(reason) = offer.held_back.filter(|_| !change.offered().only_removes()) {
             return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_of_rule: true });

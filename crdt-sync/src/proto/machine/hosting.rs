@@ -3,6 +3,7 @@
 //! A guest writes no updates. It offers changes, and the host writes their accepted parts as updates of its own. So a refusal
 //! leaves no gap (I13). The entries keep the dots of the guest, so a change that reaches two hosts counts once.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crdt_core::Objection;
@@ -21,10 +22,16 @@ use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
+use crate::proto::token_bucket::TokenBucket;
 use crate::proto::wire::Reader;
 
 /// A guest offers a change again after a second at the earliest. Its following changes arrive within this time.
 const HOLD_BACK: Duration = Duration::from_millis(500);
+
+/// Each entry that a rejected change would have removed costs its user this time. So the checks take a small share of it.
+const WASTE_EACH: Duration = Duration::from_micros(20);
+/// The changes of a user with a higher debt are not checked.
+const MAX_WASTE: Duration = Duration::from_secs(10);
 
 const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
 
@@ -35,6 +42,8 @@ pub(super) struct Hosting {
     pub(super) is_unsure: bool,
     /// Whether a checked guest was connected since the document is in memory.
     had_guests: bool,
+    /// The debts of users for the checks of rejected changes.
+    waste: BTreeMap<String, TokenBucket>,
     /// For a named document, the members that may admit guests to it. The roster has only those that have exchanged it.
     pub(super) keepers: Keepers,
 }
@@ -111,7 +120,17 @@ impl Machine {
             now: now.mono,
             held_back: held_back.map(|(_, reason)| reason.as_str()),
         };
-        let is_whole = doc.stage_offer(&offer, host)?;
+        let (waste, mut read) = (&mut self.hosting.waste, 0);
+        if waste.get(user).is_some_and(|bucket| bucket.debt(now.mono) > MAX_WASTE) {
+            return Err(later("the server has rejected too many large removals of yours"));
+        }
+        let staged = doc.stage_offer(&offer, host, &mut read);
+        if staged.is_err() && read > delta.len() {
+            waste.retain(|_, bucket| !bucket.debt(now.mono).is_zero());
+            let cost = WASTE_EACH.saturating_mul(u32::try_from(read).unwrap_or(u32::MAX));
+            waste.entry(user.clone()).or_default().charge(cost, now.mono);
+        }
+        let is_whole = staged?;
         self.will_apply(None, None, now);
         let written = self.state.commit_edit(now, self.config.max_update_bytes, &self.config);
         if let Some(update) = written.map_err(|error| Objection::from(error.to_string()))? {
