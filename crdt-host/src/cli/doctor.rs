@@ -44,6 +44,7 @@ fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
         ("http", port(TcpListener::bind(settings.http).map(drop), settings.http)),
         ("links", port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
     ];
+    checks.extend(settings.guests().err().map(|error| ("guests", Err(error))));
     if let Some(file) = &settings.rules {
         checks.push(("rules", settings.rules().map(|_| format!("{} is valid", file.display()))));
     }

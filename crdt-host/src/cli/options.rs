@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crdt_host::http::{Commit, parse_origin};
+use crdt_host::http::{Commit, Guests, parse_origin};
 use crdt_sync::proto::ConfigError;
 
 use super::settings::Settings;
@@ -61,6 +61,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "pages" "DIR", pages = path, "a folder with a web site. The host serves it to everybody who can connect";
             "tokens" "FILE", tokens = path, "the users; every request then needs a token";
             "rules" "FILE", rules = path, "the kinds, types, writable paths and sizes of documents; other changes are refused";
+            "guests" "open|checked", guests = guests, "whether each change of a page is checked; default checked with --rules or JWT";
             "tls-cert" "FILE", tls_cert = path, "the certificate for HTTPS, with its intermediate authorities";
             "tls-key" "FILE", tls_key = path, "the key of this certificate";
             "origin" "URL...", origins += origin, "a web site whose pages may send requests, or * for all if there are tokens";
@@ -113,6 +114,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
             "max-documents" "NUMBER", documents = positive, "documents with a value; default 10000";
+            "guest-quota" "BYTES", guest_quota = positive, "data from the checked pages of a user in one document; default 16777216";
             "max-user-documents" "NUMBER", user_limits.documents = count, "documents that a user creates; default with JWT a tenth of all";
             "max-user-bytes" "BYTES", user_limits.bytes = count, "data of a user in all documents; default with JWT 104857600";
             "max-user-sockets" "NUMBER", user_limits.sockets = count, "event streams and pages of a user; default with JWT a tenth of all";
@@ -260,6 +262,14 @@ fn commit(value: &OsStr) -> Result<Commit, String> {
         "now" => Ok(Commit::Now),
         "gathered" => Ok(Commit::Gathered),
         _ => Err("use now or gathered".to_owned()),
+    }
+}
+
+fn guests(value: &OsStr) -> Result<Guests, String> {
+    match text(value)?.as_str() {
+        "open" => Ok(Guests::Open),
+        "checked" => Ok(Guests::Checked),
+        _ => Err("use open or checked".to_owned()),
     }
 }
 

@@ -7,7 +7,7 @@ use crdt_core::Json;
 use crdt_host::certificates;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
-use crdt_host::http::{self, App, Backups, Options, Users};
+use crdt_host::http::{self, App, Backups, Guests, Options, Users};
 use crdt_host::jwt::Verifier;
 use crdt_host::rules::Rules;
 use crdt_host::signals::{Signal, Signals};
@@ -28,6 +28,7 @@ const LAST_REQUESTS: Duration = Duration::from_secs(1);
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let users = settings.users()?;
     let rules = settings.rules()?;
+    settings.guests()?;
     let jwt = settings.jwt()?;
     settings.check_pages()?;
     let tls = settings.tls()?.map(Arc::new);
@@ -122,6 +123,8 @@ fn app(settings: &Settings, host: &Host, users: Users, metrics: Figures) -> App 
     options.commit = settings.commit;
     options.trusts_proxy = settings.trusts_proxy;
     options.last_requests = LAST_REQUESTS;
+    options.guests = settings.guests().unwrap_or(Guests::Checked);
+    options.guest_quota = settings.guest_quota.map_or(options.guest_quota, |bytes| bytes as u64);
     options.config = settings.config.clone();
     options.store_file = Some(settings.store_file());
     options.revoked_file = Some(settings.revoked_file());
@@ -145,6 +148,9 @@ fn warn(settings: &Settings) {
         tracing::warn!(
             "no tokens: every program on this machine has all rights, also a proxy or a forwarded port"
         );
+    }
+    if settings.has_jwt() && settings.guests == Some(Guests::Open) {
+        tracing::warn!("--guests open: each user who may write a document can damage it on all hosts");
     }
     if settings.limits.followers >= settings.limits.connections {
         tracing::warn!("followers can take all connections; raise --max-connections above --max-followers");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_host::access::{Tokens, User};
-use crdt_host::http::{Commit, Limits, Quotas, UserLimits, Users, revoked_in};
+use crdt_host::http::{Commit, Guests, Limits, Quotas, UserLimits, Users, revoked_in};
 use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) tokens: Option<PathBuf>,
     pub(crate) jwt: JwtOptions,
     pub(crate) rules: Option<PathBuf>,
+    pub(crate) guests: Option<Guests>,
+    pub(crate) guest_quota: Option<usize>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
     pub(crate) origins: Vec<String>,
@@ -70,6 +72,8 @@ impl Default for Settings {
             tokens: None,
             jwt: JwtOptions::default(),
             rules: None,
+            guests: None,
+            guest_quota: None,
             tls_cert: None,
             tls_key: None,
             origins: Vec::new(),
@@ -210,6 +214,19 @@ impl Settings {
     /// Returns the rules of the application. Without a file, they accept every change.
     pub(crate) fn rules(&self) -> Result<Rules, String> {
         self.rules.as_deref().map_or_else(|| Ok(Rules::default()), Rules::load)
+    }
+
+    /// Returns the trust in pages. Options that only checks can keep need them.
+    pub(crate) fn guests(&self) -> Result<Guests, String> {
+        let needs_checks = self.rules.is_some() || self.guest_quota.is_some();
+        match self.guests {
+            Some(Guests::Open) if needs_checks => {
+                Err("--rules and --guest-quota need --guests checked: an open page could ignore them"
+                    .to_owned())
+            }
+            Some(guests) => Ok(guests),
+            None => Ok(if needs_checks || self.has_jwt() { Guests::Checked } else { Guests::Open }),
+        }
     }
 
     pub(crate) fn has_jwt(&self) -> bool {

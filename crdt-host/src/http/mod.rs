@@ -7,6 +7,7 @@ mod backup;
 mod body;
 mod call;
 mod change;
+mod checks;
 mod compression;
 mod conditions;
 mod connections;
@@ -52,6 +53,7 @@ use tokio::sync::watch;
 
 pub use admin::revoked_in;
 pub use backup::Backups;
+pub use checks::Guests;
 pub use connections::serve;
 pub use guard::Caller;
 pub use problem::Problem;
@@ -112,6 +114,10 @@ pub struct Options {
     pub store_file: Option<PathBuf>,
     /// The file that keeps revoked names for the next start: see [`revoked_in`]. Default none.
     pub revoked_file: Option<PathBuf>,
+    /// The trust in pages. Default [`Guests::Open`]. Rules and limits apply only to the changes of checked ones.
+    pub guests: Guests,
+    /// The bytes that the checked pages of one user may have in one document. Default 16 MiB.
+    pub guest_quota: u64,
 }
 
 impl Default for Options {
@@ -123,6 +129,8 @@ impl Default for Options {
             config: Config::new("crdt-host"),
             store_file: None,
             revoked_file: None,
+            guests: Guests::Open,
+            guest_quota: 16 << 20,
         }
     }
 }

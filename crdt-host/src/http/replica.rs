@@ -11,13 +11,13 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::Response;
 use crdt_core::Json;
-use crdt_web::server::{Admission, Guest, Refusal, refuse, serve, serve_many};
+use crdt_web::server::{Admission, Admitted, Guest, Refusal, refuse, serve_checked, serve_many};
 
 use super::connections::Allowance;
 use super::followers::{NoPlace, SocketPlaces};
 use super::quotas::Hold;
 use super::session::After;
-use super::{App, Problem, Users};
+use super::{App, Problem, Users, checks};
 use crate::access::{Right, User};
 use crate::documents::check_name;
 use crate::jwt::Rejection;
@@ -73,13 +73,13 @@ pub(super) async fn attach(
     let socket =
         Arc::new(Socket { app, places: SocketPlaces::default(), allowance: allowance.map(|found| found.0) });
     if !is_shared {
-        return Ok(serve(upgrade, async move |token| admit(&socket, name, &token, after, 1.0).await));
+        return Ok(serve_checked(upgrade, async move |token| admit(&socket, name, &token, after, 1.0).await));
     }
     Ok(serve_many(upgrade, name, move |asked: Admission| {
         let (after, share) =
             if asked.is_first { (after.clone(), 1.0) } else { (asked.after, FURTHER_DOCUMENT) };
         let socket = socket.clone();
-        async move { admit(&socket, asked.document, &asked.token, after, share).await.map(Into::into) }
+        async move { admit(&socket, asked.document, &asked.token, after, share).await }
     }))
 }
 
@@ -97,7 +97,7 @@ async fn admit(
     token: &str,
     after: Option<String>,
     share: f64,
-) -> Result<Guest<Json>, Refusal> {
+) -> Result<Admitted<Json>, Refusal> {
     let app = socket.app.clone();
     let user = app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
         Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
@@ -131,7 +131,7 @@ async fn admit(
     if let Some(allowance) = &socket.allowance {
         allowance.lift();
     }
-    let user_name = user.name.to_string();
+    let (user_name, checks) = (user.name.to_string(), checks::of_page(&app, &user, &name));
     // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
     let until = async move {
         let _places = (permit, hold);
@@ -141,7 +141,12 @@ async fn admit(
         };
         Refusal::new(close_code::RESTART, reason)
     };
-    Ok(Guest { node, name: user_name, may_write: right == Right::Write, until: Some(Box::pin(until)) })
+    let guest =
+        Guest { node, name: user_name, may_write: right == Right::Write, until: Some(Box::pin(until)) };
+    Ok(match checks {
+        Some(checks) => guest.checked(checks),
+        None => guest.into(),
+    })
 }
 
 /// Counts a document that the page can create for its user.

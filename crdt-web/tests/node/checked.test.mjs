@@ -1,0 +1,85 @@
+// Pages of a host that checks their changes.
+
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { create, open, text } from "crdt-web";
+import WebSocket from "ws";
+import { startHost, until } from "../host.mjs";
+
+const folder = mkdtempSync(join(tmpdir(), "crdt-web-"));
+after(() => rmSync(folder, { recursive: true }));
+const rules = join(folder, "rules.json");
+const boards = { schema: { properties: { title: { maxLength: 10 } } }, write: ["/title", "/cards/{user}"] };
+writeFileSync(rules, JSON.stringify({ documents: { "boards/": boards } }));
+const host = await startHost({ after }, { users: { ann: "*=write", bob: "*=write" }, args: ["--rules", rules, "--guest-quota", "20000"] });
+
+async function opened(t, name, user, options) {
+  const document = await open(host.url(name), { WebSocket, token: host.tokens[user], ...options });
+  t.after(() => document.close());
+  return document;
+}
+
+const read = (name) => host.read(name, host.tokens.ann);
+
+test("a page learns the reason of a refusal, and goes on", async (t) => {
+  const ann = await opened(t, "boards/1", "ann", { initial: { title: "Garden" } });
+  const [refusals, titles] = [[], []];
+  ann.onRefused((refusal) => refusals.push(refusal));
+  ann.observe("/title", ({ value }) => titles.push(value));
+  ann.set("/cards/ann", [{ name: "dig" }]);
+  ann.set("/title", "Far too long for a title");
+  ann.insert("/cards/ann", { name: "sow" });
+  await assert.rejects(ann.saved({ on: "server" }), { code: 4422, message: /\/title/ });
+  await ann.saved({ on: "server" });
+
+  const expected = { title: "Garden", cards: { ann: [{ name: "dig" }, { name: "sow" }] } };
+  assert.deepEqual([ann.value, await read("boards/1")], [expected, expected]);
+  assert.deepEqual(titles, ["Far too long for a title", "Garden"]);
+  assert.deepEqual(refusals.map(({ operations }) => operations), [[["set", "/title", "Far too long for a title"]]]);
+  assert.equal(refusals[0].value.title, "Far too long for a title");
+  assert.equal(ann.status.error, refusals[0]);
+  ann.set("/title", "Yard");
+  assert.equal(ann.status.error, null);
+  await ann.saved({ on: "server" });
+  assert.equal((await read("boards/1")).title, "Yard");
+});
+
+test("a user cannot remove the cards of another one", async (t) => {
+  const [ann, bob] = [await opened(t, "boards/2", "ann"), await opened(t, "boards/2", "bob")];
+  ann.set("/cards/ann", [{ name: "dig" }]);
+  await until(() => bob.get("/cards/ann"));
+  const card = bob.at("/cards/ann/0");
+  bob.remove("/cards");
+  await assert.rejects(bob.saved({ on: "server" }), { code: 4422 });
+  assert.deepEqual([card.value, bob.value], [{ name: "dig" }, ann.value]);
+});
+
+test("a change beyond the quota waits, and discard drops it", async (t) => {
+  const ann = await opened(t, "notes/1", "ann");
+  ann.set("/large", "x".repeat(30_000));
+  ann.set("/small", 1);
+  assert.match(await until(() => ann.status.waiting), /quota is 20000/);
+  await until(() => ann.status.unsent === 1);
+  await ann.discard();
+  assert.deepEqual([ann.value, ann.status.waiting, ann.status.error], [{ small: 1 }, undefined, null]);
+  assert.deepEqual(await read("notes/1"), { small: 1 });
+});
+
+test("a document that began without a server arrives with its edits", async (t) => {
+  const ann = await create({ note: text("Hello"), list: [1, 2], gone: true });
+  t.after(() => ann.close());
+  ann.splice("/note", 5, 0, " there");
+  ann.remove("/gone");
+  await ann.connect(host.url("notes/2"), { WebSocket, token: host.tokens.ann });
+  await ann.saved({ on: "server" });
+  assert.deepEqual(await read("notes/2"), { note: "Hello there", list: [1, 2] });
+
+  const undo = ann.undoManager();
+  ann.splice("/note", 0, 5, "Hi");
+  undo.undo();
+  await ann.saved({ on: "server" });
+  assert.deepEqual([(await read("notes/2")).note, ann.status.error], ["Hello there", null]);
+});
