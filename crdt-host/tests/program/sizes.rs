@@ -8,8 +8,8 @@ use crate::{Dir, Host};
 #[test]
 fn a_body_within_the_limit_is_stored_whatever_its_shape() {
     let dir = Dir::new();
-    // An answer that waits for the store has a limit of time.
-    let host = Host::start(&dir.0, &["--commit", "gathered"]);
+    // An answer that waits for the store has a limit of time, and so has the stop.
+    let host = Host::start(&dir.0, &["--commit", "gathered", "--stop-timeout", "120"]);
     let points: Vec<_> = (0..6_000).map(|n| json!([f64::from(n) / 7.0, 52.520_008])).collect();
     let shape = json!({ "features": [{ "geometry": { "type": "Polygon", "coordinates": [points] } }] });
     let (string, paste) = (json!({ "file": "x".repeat(1_000_000) }), "word ".repeat(200_000));

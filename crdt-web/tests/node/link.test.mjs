@@ -12,7 +12,7 @@ import { Replica } from "crdt-web/replica";
 import WebSocket from "ws";
 import { freePort, startHost, until } from "../host.mjs";
 
-const host = await startHost({ after }, { users: { ann: "*=write", bob: "*=read", eve: "own/=write" } });
+const host = await startHost({ after }, { users: { ann: "*=write", bob: "*=read", eve: "own/=write" }, args: ["--max-request", "5000000"] });
 const { ann, bob, eve } = host.tokens;
 
 /** Opens a document that closes with the test. */
