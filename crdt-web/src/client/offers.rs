@@ -205,7 +205,7 @@ impl Offers {
         for open in self.open.values_mut().filter(|open| matches!(open, Open::Waiting | Open::Part(_))) {
             (*open, has_dropped) = (Open::Dropped(None), true);
         }
-        self.has_dropped |= has_dropped;
+        (self.has_dropped, self.waiting) = (self.has_dropped || has_dropped, None);
         has_dropped
     }
 

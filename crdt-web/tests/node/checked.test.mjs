@@ -28,7 +28,7 @@ test("a page learns the reason of a refusal, and goes on", async (t) => {
   const ann = await opened(t, "boards/1", "ann", { initial: { title: "Garden" } });
   const [refusals, titles] = [[], []];
   ann.onRefused((refusal) => refusals.push(refusal));
-  ann.observe("/title", ({ value }) => titles.push(value));
+  ann.observe("/title", () => titles.push(ann.get("/title")));
   ann.set("/cards/ann", [{ name: "dig" }]);
   ann.set("/title", "Far too long for a title");
   ann.insert("/cards/ann", { name: "sow" });
