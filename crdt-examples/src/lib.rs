@@ -9,7 +9,7 @@ pub mod shop;
 #[doc(hidden)]
 pub use faults::writer as scribe;
 
-/// The pages under `docs/`: their code blocks are documentation tests.
+/// The pages under `docs/`, and two READMEs: their code blocks are documentation tests.
 #[cfg(doctest)]
 mod pages {
     macro_rules! pages {
@@ -33,5 +33,7 @@ mod pages {
         Money: "money.md",
         ComingFrom: "coming-from.md",
         UseCases: "use-cases.md",
+        Readme: "../README.md",
+        CoreReadme: "../crdt-core/README.md",
     }
 }

@@ -105,10 +105,11 @@ async function visit(t, address) {
 }
 
 test("the packed file installs", async () => {
-  const [build, pack, compile, ...rest] = block("build").trim().split("\n");
+  const [pack, compile, ...rest] = block("build").trim().split("\n");
   // `run.sh` has built the module and the program.
-  assert.deepEqual([build, compile, rest], ["bash crdt-web/build.sh", "cargo build -p crdt-host", []]);
+  assert.deepEqual([compile, rest], ["cargo build -p crdt-host", []]);
   cpSync(CRDT_WEB, join(clone, "crdt-web/npm"), { recursive: true });
+  writeFileSync(join(clone, "crdt-web/build.sh"), "");
   const program = join(clone, "target/debug/crdt-host");
   mkdirSync(dirname(program), { recursive: true });
   symlinkSync(CRDT_HOST, program);
