@@ -51,6 +51,7 @@ mod tls;
 mod transport;
 
 pub use api::builder::Builder;
+pub use api::feed::{Feed, FeedEntry, FeedPage};
 pub use api::host::Host;
 pub use api::host_builder::HostBuilder;
 pub use api::node::Node;
@@ -69,8 +70,10 @@ pub use status::report::{
     Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic,
 };
 pub use status::store_health::Health;
+pub use tasks::feed::{FeedError, FeedPosition};
 pub use tls::certs;
 pub use tls::certs::Identity;
 pub use transport::link_error::LinkError;
 
 pub use crate::proto::DeletionMark;
+pub use crate::store::ChangeKind;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::changes::{ChangeKind, InMemory, Note, StoredChanges};
 use super::{DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, TombstoneRow};
 use crate::proto::{Batch, Stored};
 
@@ -21,6 +22,8 @@ pub(super) struct Content {
     /// The named documents.
     pub(super) named: BTreeMap<String, Named>,
     tombstones: BTreeMap<[u8; 16], Vec<u8>>,
+    /// `None` until its first read.
+    changes: Option<InMemory>,
 }
 
 /// A named document: its description, its content, and its last member list.
@@ -54,7 +57,14 @@ impl Content {
         self.tombstones.clone().into_iter().collect()
     }
 
+    fn record<'a>(&mut self, notes: impl IntoIterator<Item = (&'a str, Note)>) {
+        if let Some(changes) = &mut self.changes {
+            changes.record(notes);
+        }
+    }
+
     pub(super) fn delete(&mut self, batch: &DeletionBatch) {
+        self.record(Note::of_deletions(batch));
         for name in &batch.documents {
             self.named.remove(name);
         }
@@ -67,6 +77,7 @@ impl Content {
     }
 
     pub(super) fn apply(&mut self, documents: &[NamedBatch]) {
+        self.record(Note::of_batches(documents));
         for document in documents {
             let named = self.named.entry(document.name.clone()).or_default();
             named.info = document.info;
@@ -131,7 +142,23 @@ impl Store for MemoryStore {
     }
 
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
-        self.content().named.remove(name);
+        let mut content = self.content();
+        content.named.remove(name);
+        content.record([(name, Note::Removal(ChangeKind::Dropped))]);
         Ok(())
+    }
+
+    fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
+        let Content { named, changes, .. } = &mut *self.content();
+        let changes = changes.get_or_insert_with(|| {
+            let mut changes = InMemory::default();
+            changes.record(named.keys().map(|name| (name.as_str(), Note::Content)));
+            changes
+        });
+        Ok(Some(changes.read(start, after, limit)))
+    }
+
+    fn last_change(&self) -> u64 {
+        self.content().changes.as_ref().map_or(0, InMemory::last)
     }
 }

@@ -13,6 +13,7 @@
 // The files, from the general ones to those that build on them.
 // - `error`: the errors of a store
 // - `inherit`: the takeover of rights from earlier starts, for any store
+// - `changes`: the list of changed documents, for any store
 // - `memory`: a store in memory
 // - `faulty`: a disk that fails on demand
 // - `faults`: converts errors and panics of the database
@@ -20,6 +21,7 @@
 // - `root`: the tables of the document without a name
 // - `named`: the tables of named documents
 // - `tombstones`: the table of deleted names
+// - `feed`: the tables of changed documents
 // - `starts`: the starts from one file, and whether the file is a copy
 // - `source`: reads entries from a database or a backup
 // - `backup`: writes and restores backups
@@ -33,6 +35,7 @@
 
 #[cfg(feature = "redb")]
 mod backup;
+mod changes;
 #[cfg(all(feature = "quic", feature = "redb"))]
 mod check;
 #[cfg(feature = "redb")]
@@ -44,6 +47,8 @@ mod error;
 mod faults;
 #[cfg(feature = "sim")]
 mod faulty;
+#[cfg(feature = "redb")]
+mod feed;
 #[cfg(feature = "redb")]
 mod file;
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -76,6 +81,7 @@ use crdt_core::ReplicaId;
 
 #[cfg(feature = "redb")]
 pub use self::backup::Backup;
+pub use self::changes::{ChangeKind, StoredChanges};
 #[cfg(feature = "redb")]
 pub use self::closed::StoreFile;
 pub use self::error::{StoreError, StoreFault};
@@ -141,6 +147,8 @@ pub struct DeletionBatch {
     pub documents: BTreeSet<String>,
     /// The tombstones to replace. `None` removes one.
     pub tombstones: BTreeMap<[u8; 16], Option<Vec<u8>>>,
+    /// The names of the documents whose deadline has changed or passed, for [`Store::changes`].
+    pub deadlines: BTreeSet<String>,
 }
 
 /// Stores the state and the updates of one node. All calls come from one thread and may block it.
@@ -327,6 +335,25 @@ pub trait Store: Send {
     fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
         let reason = format!("it has no room for {} tombstones", batch.tombstones.len());
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
+    }
+
+    /// Returns up to `limit` rows after a number from the list of changed documents. `start` is the random id of the running
+    /// host. A store can make the list at the first call, and then changes it in the transaction of each named document.
+    ///
+    /// Default `None`: the store keeps no list, and the host has no [feed](crate::Host::feed). A store that wraps another one
+    /// forwards this call and [`last_change`](Store::last_change).
+    ///
+    /// # Errors
+    ///
+    /// If the data cannot be read, or the start cannot be listed.
+    fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
+        let _ = (start, after, limit);
+        Ok(None)
+    }
+
+    /// Returns [`StoredChanges::last`] without reading the disk. It may be 0 until [`changes`](Store::changes) was called.
+    fn last_change(&self) -> u64 {
+        0
     }
 
     /// Returns the space of removed documents to the system, if that is worth its time. A host calls this when deletions

@@ -19,13 +19,13 @@ use crate::proto::{Batch, Record, Snapshot};
 
 /// By name: the number of the document, the generation of its state, its state hash, and whether its
 /// type is a struct.
-const DOCUMENTS: TableDefinition<'_, &str, Row> = TableDefinition::new("documents");
+pub(super) const DOCUMENTS: TableDefinition<'_, &str, Row> = TableDefinition::new("documents");
 /// Pieces of states and records.
 const PARTS: TableDefinition<'_, Key, &[u8]> = TableDefinition::new("parts");
 /// The number of the next document. Numbers are never used again.
 const NEXT: TableDefinition<'_, (), u64> = TableDefinition::new("next document");
 
-type Row = (u64, u64, u64, bool);
+pub(super) type Row = (u64, u64, u64, bool);
 /// The number of the document, then [`PIECE`] and the generation or another kind and 0, then the place or the index.
 type Key = (u64, u8, u64, u64);
 

@@ -10,6 +10,7 @@ use redb::{
     CompactionError, Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, WriteTransaction,
 };
 
+use super::changes::{ChangeKind, Note, StoredChanges};
 use super::faults::{fault, guarded, opening, reading};
 use super::file::{FileId, Found, file_at};
 use super::options::RedbOptions;
@@ -17,8 +18,8 @@ use super::root::{check, decode, encode, load, members, write};
 use super::source::Source;
 use super::starts::{self, Place, Unlisted};
 use super::{
-    Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, named,
-    tombstones,
+    Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, feed,
+    named, tombstones,
 };
 use crate::proto::{Batch, Stored};
 
@@ -82,6 +83,10 @@ pub struct RedbStore {
     unlisted: Unlisted,
     /// The bytes of the documents that were removed since the last look at the free space.
     freed: u64,
+    /// The last number in the list of changes, from the first commit of this process on.
+    last_change: Option<u64>,
+    /// The start that this process has added to that list.
+    reader: Option<u64>,
     /// Opens the file, or the replacement in a test.
     open: Open,
 }
@@ -209,6 +214,8 @@ impl RedbStore {
             has_begun: false,
             unlisted: Unlisted::new(),
             freed: 0,
+            last_change: None,
+            reader: None,
             open,
         };
         let (database, commits) = store.reopen().map_err(|fault| store.error(fault))?;
@@ -241,17 +248,33 @@ impl RedbStore {
         batch: &Batch,
         also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
+        self.write_noted(batch, &[], also)
+    }
+
+    /// Also changes the list of changed documents, if there is one.
+    fn write_noted<R>(
+        &mut self,
+        batch: &Batch,
+        notes: &[(&str, Note)],
+        also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
+    ) -> Result<R, StoreError> {
         let commits = match self.database() {
             Ok(_) => self.commits + 1,
             Err(fault) => return Err(self.error(fault)),
         };
         let unlisted = std::mem::take(&mut self.unlisted);
-        let also = |write: &WriteTransaction| starts::list(write, &unlisted).and_then(|()| also(write));
+        let is_first = self.last_change.is_none();
+        let also = |write: &WriteTransaction| {
+            starts::list(write, &unlisted)?;
+            let has_list = feed::maintain(write, commits, is_first)?;
+            let last_change = if has_list { feed::record(write, notes)? } else { 0 };
+            Ok((also(write)?, last_change))
+        };
         let written = self.database().and_then(|database| guarded(|| write(database, batch, commits, also)));
         let in_place = file_at(&self.path) == self.file;
         match written.and_then(|result| if in_place { Ok(result) } else { Err(StoreFault::Replaced) }) {
-            Ok(result) => {
-                self.commits = commits;
+            Ok((result, last_change)) => {
+                (self.commits, self.last_change) = (commits, Some(last_change));
                 Ok(result)
             }
             Err(fault) => {
@@ -380,11 +403,13 @@ impl Store for RedbStore {
     }
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
-        self.write(&Batch::default(), |write| named::write(write, documents, encode))
+        let notes: Vec<_> = Note::of_batches(documents).collect();
+        self.write_noted(&Batch::default(), &notes, |write| named::write(write, documents, encode))
     }
 
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
-        self.freed += self.write(&Batch::default(), |write| forget(write, name))?;
+        let notes = [(name, Note::Removal(ChangeKind::Dropped))];
+        self.freed += self.write_noted(&Batch::default(), &notes, |write| forget(write, name))?;
         Ok(())
     }
 
@@ -393,11 +418,26 @@ impl Store for RedbStore {
     }
 
     fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
-        self.freed += self.write(&Batch::default(), |write| {
+        let notes: Vec<_> = Note::of_deletions(batch).collect();
+        self.freed += self.write_noted(&Batch::default(), &notes, |write| {
             tombstones::write(write, &batch.tombstones)?;
             batch.documents.iter().map(|name| forget(write, name)).sum::<Result<u64, _>>()
         })?;
         Ok(())
+    }
+
+    fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
+        if self.reader != Some(start) {
+            self.write(&Batch::default(), |write| feed::begin(write, start))?;
+            self.reader = Some(start);
+        }
+        let list = self.read(|read| feed::read(read, after, limit))?;
+        self.last_change = Some(list.last);
+        Ok(Some(list))
+    }
+
+    fn last_change(&self) -> u64 {
+        self.last_change.unwrap_or(0)
     }
 
     fn shrink(&mut self) -> Result<(), StoreError> {

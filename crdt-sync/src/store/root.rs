@@ -12,7 +12,7 @@ use super::{DocumentInfo, StoreFault};
 use crate::proto::{Batch, Record, Snapshot, Stored};
 
 /// By name: the version of the file format, and the number of batches written to the file.
-const META: TableDefinition<'_, &str, u64> = TableDefinition::new("crdt-sync");
+pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("crdt-sync");
 /// The state, in pieces.
 const STATE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("state");
 /// A newer state whose pieces are not all written. When it is complete, it replaces `STATE`.
@@ -24,7 +24,7 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const MEMBERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("members");
 
 const FORM: &str = "form";
-const COMMITS: &str = "commits";
+pub(super) const COMMITS: &str = "commits";
 const VERSION: u64 = 2;
 /// Bytes before the update in a record.
 const HEAD: usize = 24;

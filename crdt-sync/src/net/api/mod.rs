@@ -9,6 +9,7 @@
 //! - `retire`: retirement of members, and of earlier starts
 //! - `backup`: copies of the store
 //! - `deletion`: deletion and expiry of named documents
+//! - `feed`: the feed of changed documents
 //! - `catch_up`: the wait for the updates of all members
 //! - `undo`: undo and redo
 //! - `ruled`: writes that a rule can refuse
@@ -20,6 +21,7 @@ pub(super) mod backup;
 pub(super) mod builder;
 pub(super) mod catch_up;
 pub(super) mod deletion;
+pub(super) mod feed;
 pub(super) mod host;
 pub(super) mod host_builder;
 pub(super) mod node;

@@ -1,7 +1,7 @@
 //! The named documents that wait for the store.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -13,12 +13,25 @@ use crate::net::env;
 
 /// The largest number of documents in one batch.
 const DOCUMENTS: usize = 4_096;
+/// The longest time for which changes gather while a reader of the feed waits.
+const HURRIED: Duration = Duration::from_millis(50);
 
 /// The names of documents with something to write.
 #[derive(Default)]
 pub(in crate::net) struct DirtySet {
     names: Mutex<(BTreeSet<String>, bool)>,
     news: Notify,
+    /// The number of waiting readers of the feed.
+    readers: AtomicUsize,
+}
+
+/// Shortens the time for which changes gather, until this value is dropped.
+pub(in crate::net) struct Hurry<'a>(&'a DirtySet);
+
+impl Drop for Hurry<'_> {
+    fn drop(&mut self) {
+        self.0.readers.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl DirtySet {
@@ -48,8 +61,19 @@ impl DirtySet {
         while self.names().0.is_empty() {
             self.news.notified().await;
         }
-        let until = env::instant() + wait;
-        while !self.names().1 && timeout_at(until, self.news.notified()).await.is_ok() {}
+        let begun = env::instant();
+        let until =
+            || begun + if self.readers.load(Ordering::Relaxed) > 0 { wait.min(HURRIED) } else { wait };
+        while !self.names().1
+            && env::instant() < until()
+            && timeout_at(until(), self.news.notified()).await.is_ok()
+        {}
+    }
+
+    pub(in crate::net) fn hurry(&self) -> Hurry<'_> {
+        self.readers.fetch_add(1, Ordering::Relaxed);
+        self.news.notify_one();
+        Hurry(self)
     }
 
     /// Returns a document that did not fit into a batch.

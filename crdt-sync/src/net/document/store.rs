@@ -5,8 +5,10 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use crate::net::env;
 use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
 
 /// Returns whether no host writes this document to its store. The name decides, so all hosts agree without a setting.
@@ -26,6 +28,10 @@ pub(in crate::net) struct StoreHandle {
     pub(in crate::net) is_given: bool,
     /// Whether it can hold named documents.
     pub(in crate::net) has_names: bool,
+    /// The id of this start in the store's list of changes.
+    pub(in crate::net) start: u64,
+    /// The last number in that list.
+    pub(in crate::net) last_change: watch::Sender<u64>,
 }
 
 impl StoreHandle {
@@ -44,7 +50,8 @@ impl StoreHandle {
         let (documents, store) = spawn_blocking(list).await.map_err(|_| panicked(&place))?;
         let (documents, store) = (documents?, Mutex::new(Some(store)));
         let has_names = documents.is_some();
-        let store_handle = Self { store, place, wait, is_volatile, is_given, has_names };
+        let (start, last_change) = (u64::from_le_bytes(env::random()), watch::Sender::new(0));
+        let store_handle = Self { store, place, wait, is_volatile, is_given, has_names, start, last_change };
         Ok((Arc::new(store_handle), documents.unwrap_or_default()))
     }
 
@@ -53,7 +60,17 @@ impl StoreHandle {
         let store = MemoryStore::default();
         let (place, wait) = (store.place(), Duration::ZERO);
         let store = Mutex::new(Some(Box::new(store) as _));
-        Arc::new(Self { store, place, wait, is_volatile: true, is_given: false, has_names: true })
+        let last_change = watch::Sender::new(0);
+        Arc::new(Self {
+            store,
+            place,
+            wait,
+            is_volatile: true,
+            is_given: false,
+            has_names: true,
+            start: 0,
+            last_change,
+        })
     }
 
     /// Uses the store on a thread that may block. Returns `None` if the store is closed or has panicked.
@@ -62,7 +79,13 @@ impl StoreHandle {
         work: impl FnOnce(&mut dyn Store) -> R + Send + 'static,
     ) -> Option<R> {
         let this = self.clone();
-        let work = move || this.store.lock().ok()?.as_mut().map(|store| work(&mut **store));
+        let work = move || {
+            let mut store = this.store.lock().ok()?;
+            let store = store.as_mut()?;
+            let (result, last) = (work(&mut **store), store.last_change());
+            this.last_change.send_if_modified(|known| std::mem::replace(known, last) != last);
+            Some(result)
+        };
         spawn_blocking(work).await.ok().flatten()
     }
 

@@ -57,4 +57,12 @@ impl Tombstones {
         unsaved.tombstones.insert(key, row);
         unsaved.documents.extend(removed.map(str::to_owned));
     }
+
+    /// Lets the store write the present row of a document that stays, and list the document as changed.
+    pub(in crate::net) fn save_deadline(&self, key: Key, name: &str) {
+        let row = self.ledger().row(&key);
+        let mut unsaved = self.unsaved();
+        unsaved.tombstones.insert(key, row);
+        unsaved.deadlines.insert(name.to_owned());
+    }
 }

@@ -218,7 +218,10 @@ fn settle(hub: &Hub, key: Key, name: &str, document: Option<&Arc<Loaded>>, chang
 }
 
 fn publish(hub: &Hub, key: Key, name: Option<&str>, has_deletion: bool, is_dropped: bool) {
-    hub.tombstones.save(key, name.filter(|name| is_dropped && !is_volatile(name)));
+    match name.filter(|name| !is_volatile(name)) {
+        Some(name) if !is_dropped => hub.tombstones.save_deadline(key, name),
+        removed => hub.tombstones.save(key, removed),
+    }
     hub.dirty.wake();
     hub.each_link(|link| deletion::spread(&mut hub.port(link), key, name, has_deletion));
 }

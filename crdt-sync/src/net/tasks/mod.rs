@@ -3,6 +3,7 @@
 //! - `timers`: the timer and the conflicts of one loaded document
 //! - `wait`: the calls that wait for updates, peers or the store
 //! - `persist`: writes to the store
+//! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
 //! - `deletions`: deletes named documents, and merges the tombstones of peers
 //! - `reaper`: deletes expired documents, purges tombstones, and shrinks the store
@@ -29,6 +30,7 @@ pub(super) mod deletions;
 pub(super) mod dial;
 pub(super) mod documents;
 pub(super) mod evict;
+pub(super) mod feed;
 pub(super) mod handshake;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;

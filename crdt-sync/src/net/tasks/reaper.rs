@@ -1,5 +1,6 @@
 //! Deletes expired documents, purges old tombstones, and lets the store shrink.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,9 +28,11 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let interval = PURGE.min(hub.net.keep_tombstones / 4);
     let (mut purged, mut noted) = (env::instant(), env::instant());
     let (mut removed, mut busy) = (0, 0);
+    let mut expired = BTreeSet::new();
     loop {
         sleep(TICK).await;
         publish_members(&hub);
+        report_expired(&hub, &mut expired).await;
         reap(&hub).await;
         if noted.elapsed() >= interval && has_contact(&hub) {
             note_contact(&hub, Horizon::default());
@@ -43,6 +46,20 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
         if busy > 0 && (removed == before || busy >= BUSY_TICKS) {
             persist::deletions::shrink(&hub).await;
             busy = 0;
+        }
+    }
+}
+
+/// Tells the feed of the documents that have expired since the last call, or that a step of the clock has brought back.
+async fn report_expired(hub: &Hub, known: &mut BTreeSet<Key>) {
+    let before = std::mem::replace(known, hub.expired());
+    let changed: Vec<Key> = before.symmetric_difference(known).copied().collect();
+    for key in changed {
+        // Each change of a tombstone has this lock, so the saved row is the newest one.
+        let _loading = hub.documents.loading.lock().await;
+        if let Some(name) = hub.documents.name_of(&key) {
+            hub.tombstones.save_deadline(key, &name);
+            hub.dirty.wake();
         }
     }
 }

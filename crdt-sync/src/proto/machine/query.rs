@@ -110,6 +110,10 @@ impl Machine {
         !is_busy && self.state.outgoing_transfers().is_empty() && self.peers.values().all(is_equal)
     }
 
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.state.is_frozen()
+    }
+
     pub(crate) fn is_partial(&self) -> bool {
         self.state.is_partial()
     }

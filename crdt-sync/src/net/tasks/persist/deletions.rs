@@ -58,6 +58,7 @@ fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
         let mut unsaved = tombstones.unsaved();
         batch.tombstones.append(&mut unsaved.tombstones);
         batch.documents.append(&mut unsaved.documents);
+        batch.deadlines.append(&mut unsaved.deadlines);
         *unsaved = batch;
         drop(unsaved);
         hub.dirty.wake();

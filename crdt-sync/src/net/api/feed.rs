@@ -1,0 +1,215 @@
+//! The feed of changed documents.
+
+use std::any::Any;
+use std::fmt;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use crdt_core::Doc;
+
+use super::host::Host;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::typed::{AnyDocument, Document, make};
+use crate::net::replicated::Replicated;
+use crate::net::tasks::feed::{self, FeedError, FeedPosition, StoredCopy};
+use crate::proto::{Machine, Token};
+use crate::store::ChangeKind;
+
+/// A request for one page of changed documents, from [`Host::feed`].
+#[must_use]
+pub struct Feed<'a> {
+    host: &'a Host,
+    prefix: &'a str,
+    filter: &'a (dyn Fn(&str) -> bool + Sync),
+    after: Option<FeedPosition>,
+    limit: usize,
+    wait: Duration,
+}
+
+/// A page of changed documents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FeedPage<R = ()> {
+    /// The documents, in the order of their last changes. Each name occurs once.
+    pub entries: Vec<FeedEntry<R>>,
+    /// The position for the next page. Keep it after you have handled the entries.
+    pub position: FeedPosition,
+    /// Whether the host can have more changes already.
+    pub has_more: bool,
+}
+
+/// A changed document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FeedEntry<R = ()> {
+    /// The name of the document.
+    pub name: String,
+    /// Its last change.
+    pub kind: ChangeKind,
+    /// The result of the closure of [`Feed::values`]. `None` if the document is gone, has another type, or is damaged.
+    pub value: Option<R>,
+}
+
+impl Host {
+    /// Returns a request for the changed documents whose names have this beginning. Without a
+    /// [position](Feed::after), the feed begins with all documents.
+    ///
+    /// The feed has stored changes of any origin, with deletions and expiry. Several changes of a document can become one
+    /// entry, and an entry can repeat. It has no `volatile/` documents, and it loads no resting document.
+    ///
+    /// The first request lets the store list all its names. The list keeps the last 10,000 removed names, or as many as
+    /// there are documents.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{ChangeKind, Host, certs::Ca};
+    /// use std::time::Duration;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let identity = Ca::generate("shop")?.issue("tokyo")?;
+    /// let host = Host::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?;
+    /// let position = host.feed("carts/").names().await?.position;
+    /// host.open::<OrSet<u32>>("carts/ann").await?.update(|cart| cart.insert(7))?;
+    ///
+    /// let page = host.feed("carts/").after(position).wait(Duration::from_secs(60)).names().await?;
+    /// assert_eq!((&*page.entries[0].name, page.entries[0].kind), ("carts/ann", ChangeKind::Changed));
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("changes", "change data capture", "watch"))]
+    pub fn feed<'a>(&'a self, prefix: &'a str) -> Feed<'a> {
+        Feed { host: self, prefix, filter: &|_| true, after: None, limit: 1000, wait: Duration::ZERO }
+    }
+}
+
+impl<'a> Feed<'a> {
+    /// Continues after an earlier page with the same prefix and filter. Its position survives restarts of the host.
+    pub fn after(self, position: impl Into<Option<FeedPosition>>) -> Self {
+        Self { after: position.into(), ..self }
+    }
+
+    /// Leaves out the names for which the filter returns `false`.
+    pub fn filter(self, filter: &'a (dyn Fn(&str) -> bool + Sync)) -> Self {
+        Self { filter, ..self }
+    }
+
+    /// Sets the largest number of entries, which is at least 1. Default 1,000.
+    pub fn limit(self, limit: usize) -> Self {
+        Self { limit: limit.max(1), ..self }
+    }
+
+    /// Waits up to this time for a first entry. Meanwhile, the host gathers changes for its store for at most 50 ms.
+    pub fn wait(self, wait: Duration) -> Self {
+        Self { wait, ..self }
+    }
+
+    /// Returns the page without values. A document that you then open can have changes that are not
+    /// [durable](crate::Node::durable) yet. If a crash loses them, the feed does not report that.
+    ///
+    /// # Errors
+    /// [`FeedError::Restart`] if the host cannot continue at the position. If the store fails or the host was shut down.
+    pub async fn names(self) -> Result<FeedPage, FeedError> {
+        let (rows, position, has_more) = self.rows().await?;
+        let entries = rows.into_iter().map(|(_, name, kind)| FeedEntry { name, kind, value: None });
+        Ok(FeedPage { entries: entries.collect(), position, has_more })
+    }
+
+    /// Returns the page with a result of `read` for each document. The result is from a state that the store has. With
+    /// [`ControlFlow::Break`], the page ends after this document, for example at a limit of bytes.
+    ///
+    /// `read` can run twice for a document. It runs under the lock of the document, so it must not call the host.
+    ///
+    /// # Errors
+    /// As [`names`](Feed::names).
+    pub async fn values<T: Replicated, R>(
+        self,
+        mut read: impl FnMut(&Doc<T>) -> ControlFlow<R, R>,
+    ) -> Result<FeedPage<R>, FeedError> {
+        let hub = self.host.hub();
+        let (rows, mut position, mut has_more) = self.rows().await?;
+        let (mut entries, mut unstored) = (Vec::new(), Vec::new());
+        for (number, name, kind) in rows {
+            let mut value = None;
+            if kind == ChangeKind::Changed {
+                if let Some((found, document, token)) = self.read_loaded(&name, &mut read) {
+                    document.input(hub, |engine, now| engine.flush_store(&token, now));
+                    unstored.push((entries.len(), number, document, token));
+                    value = Some(found);
+                } else if let Some(found) = self.read_stored((number, &name), &mut read).await? {
+                    value = found;
+                } else {
+                    continue;
+                }
+            }
+            let is_last = matches!(value, Some(ControlFlow::Break(_)));
+            entries.push(Some(FeedEntry { name, kind, value: value.map(either) }));
+            if is_last {
+                (position.after, has_more) = (number, true);
+                break;
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        for (place, number) in feed::await_store(hub, unstored).await {
+            let Some(entry) = entries[place].take() else { continue };
+            let found = self.read_stored((number, &entry.name), &mut read).await?;
+            entries[place] = found.map(|value| FeedEntry { value: value.map(either), ..entry });
+        }
+        position.seen = feed::last(hub).await?;
+        Ok(FeedPage { entries: entries.into_iter().flatten().collect(), position, has_more })
+    }
+
+    async fn rows(&self) -> Result<feed::Rows, FeedError> {
+        let is_wanted = |name: &str| name.starts_with(self.prefix) && (self.filter)(name);
+        feed::rows(self.host.hub(), self.after, &is_wanted, (self.limit, self.wait)).await
+    }
+
+    /// Reads a document in memory, if a token describes its content.
+    fn read_loaded<T: Replicated, R>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&Doc<T>) -> R,
+    ) -> Option<(R, DocumentGuard, Token)> {
+        let hub = self.host.hub();
+        let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
+        let document = downcast::<T>(&*typed)?;
+        guard.await_engine();
+        let engine = document.engine.read();
+        let untyped: &Machine = &*engine;
+        if untyped.is_partial() || untyped.is_frozen() {
+            return None;
+        }
+        Some((read(engine.doc()), guard, untyped.token()))
+    }
+
+    /// Reads a copy from the store. Returns `None` if a later row has replaced this one.
+    async fn read_stored<T: Replicated, R>(
+        &self,
+        row: (u64, &str),
+        read: impl FnOnce(&Doc<T>) -> R,
+    ) -> Result<Option<Option<R>>, FeedError> {
+        Ok(match feed::copy(self.host.hub(), row, make::<T>).await? {
+            StoredCopy::Replaced => None,
+            StoredCopy::Unreadable => Some(None),
+            StoredCopy::Read(copy) => Some(downcast::<T>(&*copy).map(|copy| read(copy.engine.read().doc()))),
+        })
+    }
+}
+
+impl fmt::Debug for Feed<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Feed")
+            .field("prefix", &self.prefix)
+            .field("after", &self.after)
+            .finish_non_exhaustive()
+    }
+}
+
+fn downcast<T: Replicated>(document: &dyn AnyDocument) -> Option<&Document<T>> {
+    (document as &dyn Any).downcast_ref()
+}
+
+fn either<R>(flow: ControlFlow<R, R>) -> R {
+    let (ControlFlow::Continue(value) | ControlFlow::Break(value)) = flow;
+    value
+}

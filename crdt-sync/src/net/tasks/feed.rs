@@ -1,0 +1,212 @@
+//! Reads the store's list of changed documents, and copies of these documents.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::persist;
+use super::wait::within;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::document::typed::{AnyDocument, Make};
+use crate::net::env::{self, Boxed};
+use crate::net::error::NodeError;
+use crate::net::hub::Hub;
+use crate::proto::residence::named_config;
+use crate::proto::{Machine, Token};
+use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
+
+/// The number of rows of one read. Commits wait meanwhile.
+const STEP: usize = 2048;
+/// The time for the commit of the values of a page. The page has the older, stored values afterwards.
+const COMMIT: Duration = Duration::from_secs(2);
+
+/// A place in the feed of one store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FeedPosition {
+    /// The start of the host that made the position.
+    start: u64,
+    /// The number of the last handled change.
+    pub(in crate::net) after: u64,
+    /// The last number at the time of the first page. The reader needs no earlier removal.
+    since: u64,
+    /// The last number that the reader's values can include.
+    pub(in crate::net) seen: u64,
+}
+
+impl FeedPosition {
+    /// Reads the result of [`to_bytes`](Self::to_bytes). Other bytes give a position that the feed refuses.
+    #[must_use]
+    pub fn from_bytes(bytes: [u8; 32]) -> Self {
+        let (numbers, _) = bytes.as_chunks();
+        let [start, after, since, seen] = std::array::from_fn(|place| u64::from_be_bytes(numbers[place]));
+        Self { start, after, since, seen }
+    }
+
+    /// Returns the position as bytes.
+    #[must_use]
+    pub fn to_bytes(self) -> [u8; 32] {
+        let numbers = [self.start, self.after, self.since, self.seen].map(u64::to_be_bytes);
+        std::array::from_fn(|place| numbers.as_flattened()[place])
+    }
+
+    /// Returns whether the list has all changes after this position.
+    fn fits(self, list: &StoredChanges) -> bool {
+        let highest = self.after.max(self.since).max(self.seen);
+        let is_past = list.starts.iter().any(|(id, end)| *id == self.start && highest <= list.last.min(*end));
+        is_past && list.purged <= self.after.max(self.since)
+    }
+}
+
+/// Why the feed returned no page.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FeedError {
+    /// The position is from another store, or is too old. The store is another one after a restore, and after a run of version
+    /// 0.1.1. Start again without a position. Documents that the new pages do not name are not on this host.
+    #[error("the position is from another host or store, or is too old; start again without a position")]
+    Restart,
+    /// The store keeps no [list of changes](crate::store::Store::changes).
+    #[error("the store of this host keeps no list of changes")]
+    Unsupported,
+    /// The store cannot be read, or cannot write its list.
+    #[error("{0}")]
+    Store(#[from] StoreError),
+    /// The host was shut down.
+    #[error("{0}")]
+    Host(#[from] NodeError),
+}
+
+/// The rows of a page, the position after them, and whether more can follow.
+pub(in crate::net) type Rows = (Vec<(u64, String, ChangeKind)>, FeedPosition, bool);
+
+/// Returns up to `limit` wanted rows. Waits for the first one.
+#[inline(never)]
+pub(in crate::net) fn rows<'a>(
+    hub: &'a Arc<Hub>,
+    mut position: Option<FeedPosition>,
+    is_wanted: &'a (dyn Fn(&str) -> bool + Sync),
+    (limit, wait): (usize, Duration),
+) -> Boxed<'a, Result<Rows, FeedError>> {
+    Box::pin(async move {
+        let (begun, mut rows) = (env::instant(), Vec::new());
+        let (mut commits, mut ended) = (hub.store_handle.last_change.subscribe(), hub.ended());
+        let _hurry = (!wait.is_zero()).then(|| hub.dirty.hurry());
+        let (position, has_more) = loop {
+            hub.check_running()?;
+            let list = list(hub, position.map_or(0, |position| position.after), STEP).await?;
+            if position.is_some_and(|position| !position.fits(&list)) {
+                return Err(FeedError::Restart);
+            }
+            let (mut after, since) = position.map_or((0, list.last), |known| (known.after, known.since));
+            for (number, name, kind) in list.rows {
+                if (kind == ChangeKind::Changed || number > since) && is_wanted(&name) {
+                    if rows.len() == limit {
+                        break;
+                    }
+                    rows.push((number, name, kind));
+                }
+                after = number;
+            }
+            let now = FeedPosition { start: hub.store_handle.start, after, since, seen: list.last };
+            position = Some(now);
+            if rows.len() == limit || after >= list.last && !rows.is_empty() {
+                break (now, after < list.last);
+            }
+            let news = async {
+                tokio::select! {
+                    _ = commits.wait_for(|last| *last > after) => {}
+                    _ = ended.wait_for(|ended| *ended) => {}
+                }
+            };
+            let left = wait.saturating_sub(begun.elapsed());
+            if after >= list.last && (left.is_zero() || within(left, news).await.is_none()) {
+                break (now, false);
+            }
+        };
+        // A document can change between two reads of the list.
+        let mut names = BTreeSet::new();
+        rows.reverse();
+        rows.retain(|(_, name, _)| names.insert(name.clone()));
+        rows.reverse();
+        mark_expired(hub, &mut rows).await?;
+        Ok((rows, position, has_more))
+    })
+}
+
+/// Reports expired documents as deleted. Their deletion can wait for an absent member.
+async fn mark_expired(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> Result<(), StoreError> {
+    let mut has_expired = false;
+    for (_, name, kind) in rows {
+        if *kind == ChangeKind::Changed && hub.is_expired(&hub.key_of(name)) {
+            (*kind, has_expired) = (ChangeKind::Deleted, true);
+        }
+    }
+    // A crash must not take the deadline back.
+    if has_expired { persist::deletions::write(hub).await } else { Ok(()) }
+}
+
+async fn list(hub: &Hub, after: u64, limit: usize) -> Result<StoredChanges, FeedError> {
+    let start = hub.store_handle.start;
+    let list = hub.store_handle.with(move |store| store.changes(start, after, limit)).await;
+    list.ok_or(NodeError::Stopped)??.ok_or(FeedError::Unsupported)
+}
+
+/// Returns the number of the last stored change.
+pub(in crate::net) async fn last(hub: &Hub) -> Result<u64, FeedError> {
+    Ok(list(hub, 0, 0).await?.last)
+}
+
+/// Waits until the store has these states. Returns the places and numbers of those that it still lacks.
+pub(in crate::net) async fn await_store(
+    hub: &Hub,
+    states: Vec<(usize, u64, DocumentGuard, Token)>,
+) -> Vec<(usize, u64)> {
+    let (begun, mut lacking) = (env::instant(), Vec::new());
+    for (place, number, document, token) in states {
+        let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(&token);
+        if document.wait(hub, COMMIT.saturating_sub(begun.elapsed()), is_stored).await != Ok(true) {
+            lacking.push((place, number));
+        }
+    }
+    lacking
+}
+
+/// The stored state of a document.
+pub(in crate::net) enum StoredCopy {
+    Read(Arc<dyn AnyDocument>),
+    /// The document has another type, or is damaged.
+    Unreadable,
+    /// The document has left the store since its row was read.
+    Replaced,
+}
+
+/// Reads a copy of the document of a row. The document itself stays at rest.
+#[inline(never)]
+pub(in crate::net) fn copy<'a>(
+    hub: &'a Hub,
+    (number, name): (u64, &'a str),
+    make: Make,
+) -> Boxed<'a, Result<StoredCopy, FeedError>> {
+    Box::pin(async move {
+        let (config, now) = (hub.read(|engine| named_config(engine.config())), hub.now());
+        let Ok(copy) = make(name, config, now) else { return Ok(StoredCopy::Unreadable) };
+        let start = hub.store_handle.start;
+        let load = move |store: &mut dyn Store| -> Result<StoredCopy, StoreError> {
+            let stored = match store.load_document(&copy.loaded.name) {
+                Err(StoreError { fault: StoreFault::Damaged { .. }, .. }) => {
+                    return Ok(StoredCopy::Unreadable);
+                }
+                stored => stored?,
+            };
+            if stored.state.is_empty() && stored.records.is_empty() {
+                let rows = store.changes(start, number - 1, 1)?.unwrap_or_default().rows;
+                if rows.first().is_none_or(|row| row.0 != number) {
+                    return Ok(StoredCopy::Replaced);
+                }
+            }
+            let is_read = Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).is_ok();
+            Ok(if is_read { StoredCopy::Read(copy.typed) } else { StoredCopy::Unreadable })
+        };
+        Ok(hub.store_handle.with(load).await.ok_or(NodeError::Stopped)??)
+    })
+}
