@@ -67,6 +67,11 @@ impl User {
         self.rights.to(document)
     }
 
+    /// Returns a text that changes if the set of readable documents does.
+    pub(crate) fn reading(&self) -> String {
+        self.rights.reading()
+    }
+
     /// Returns whether the user may read all documents.
     #[must_use]
     pub fn reads_all(&self) -> bool {

@@ -1,4 +1,4 @@
-//! One request to another server, with HTTP/1.1.
+//! Requests to another server, with HTTP/1.1.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, Response, Uri};
+use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -31,35 +32,47 @@ pub async fn exchange(
     authorities: &Path,
     option: &str,
 ) -> Result<Response<Body>, String> {
+    Ok(connect(uri, authorities, option).await?.send_request(request).await.map_err(text)?.map(Body::new))
+}
+
+/// Opens a connection for several requests.
+///
+/// # Errors
+/// As [`exchange`].
+pub async fn connect(uri: &Uri, authorities: &Path, option: &str) -> Result<SendRequest<Body>, String> {
     let is_https = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
     let stream =
         timeout(CONNECT, TcpStream::connect((host, port))).await.map_err(|_| "timed out")?.map_err(text)?;
     if !is_https {
-        return send(stream, request).await;
+        return handshake(stream).await;
     }
     let name = ServerName::try_from(host.to_owned()).map_err(text)?;
-    send(connector(authorities, option)?.connect(name, stream).await.map_err(text)?, request).await
+    let connector = TlsConnector::from(Arc::new(trusting(authorities, option)?));
+    handshake(connector.connect(name, stream).await.map_err(text)?).await
 }
 
 /// Checks that a file of authorities can be read.
 pub(crate) fn check_authorities(authorities: &Path, option: &str) -> Result<(), String> {
-    connector(authorities, option).map(drop)
+    trusting(authorities, option).map(drop)
 }
 
-async fn send(
+async fn handshake(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Body>,
-) -> Result<Response<Body>, String> {
-    let (mut sender, connection) =
+) -> Result<SendRequest<Body>, String> {
+    let (sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
     // The answer and its body report the errors of the connection.
     tokio::spawn(connection);
-    Ok(sender.send_request(request).await.map_err(text)?.map(Body::new))
+    Ok(sender)
 }
 
-fn connector(authorities: &Path, option: &str) -> Result<TlsConnector, String> {
+/// Returns the settings for TLS that trust the certificates in a file.
+///
+/// # Errors
+/// If the file cannot be read. The text names `option`.
+pub fn trusting(authorities: &Path, option: &str) -> Result<ClientConfig, String> {
     let certs = CertificateDer::pem_file_iter(authorities).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
@@ -67,7 +80,7 @@ fn connector(authorities: &Path, option: &str) -> Result<TlsConnector, String> {
     );
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().map_err(text)?;
-    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
+    Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
 fn text(error: impl ToString) -> String {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use cli::args::{self, Invocation, Task};
 use cli::settings::Settings;
-use cli::{backup, certs, doctor, log, print, remote, run, status};
+use cli::{backup, certs, doctor, log, mirror, print, remote, run, status};
 use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
@@ -20,12 +20,13 @@ fn main() -> ExitCode {
         Ok(invocation) => invocation,
         Err(error) => return fail(&format!("{error}; see crdt-host --help"), 2),
     };
-    let is_host = matches!(task, Task::Serve);
-    if is_host {
+    let has_log = matches!(task, Task::Serve | Task::Mirror);
+    let is_mirror = matches!(task, Task::Mirror);
+    if has_log {
         log::start(settings.logs_json);
     }
     for warning in warnings {
-        if is_host {
+        if has_log {
             tracing::warn!(warning, "setting ignored");
         } else {
             eprintln!("crdt-host: warning: {}", one_line(&warning));
@@ -34,8 +35,12 @@ fn main() -> ExitCode {
     match perform(task, &settings) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure::Usage(error)) => fail(&format!("{error}; see crdt-host --help"), 2),
-        Err(Failure::Task(error)) if is_host && settings.logs_json => {
-            tracing::error!(error, "the host failed");
+        Err(Failure::Task(error)) if has_log && settings.logs_json => {
+            if is_mirror {
+                tracing::error!(error, "the mirror failed");
+            } else {
+                tracing::error!(error, "the host failed");
+            }
             ExitCode::FAILURE
         }
         Err(Failure::Task(error)) => fail(&error, 1),
@@ -66,6 +71,10 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         Task::Download { to } => backup::download(settings, to.as_ref()),
         Task::Restore { from } => backup::restore(settings, from.as_ref()),
         Task::Compact => backup::compact(settings),
+        Task::Mirror => {
+            let database = settings.mirror.database.as_ref();
+            mirror::run(settings, database.ok_or(Failure::Usage("mirror needs --database URL"))?)
+        }
         Task::Status => status::show(settings),
         Task::Admin { command, .. } if command == "retire" && !settings.is_gone_for_good => {
             return Err(Failure::Usage(

@@ -44,9 +44,11 @@ calls = itertools.count()
 
 @schemathesis.hook
 def before_call(context: object, case: schemathesis.Case, kwargs: object) -> None:
-    # A host without peers would wait ten seconds for each request that asks for copies.
+    # A host without peers would wait ten seconds for each request that asks for copies. A quiet feed waits too.
     if isinstance(case.query, dict) and re.fullmatch(r"\[?'?\+?\d+'?\]?", str(case.query.get("copies"))):
         case.query["copies"] = 0
+    if isinstance(case.query, dict) and re.fullmatch(r"\[?'?\+?0*[1-4]?\d'?\]?|50", str(case.query.get("wait"))):
+        case.query["wait"] = 0
     # In turn, one of the headers keeps its generated value, or none does.
     kept = next(calls) % (4 * len(HEADERS))
     for number, (name, valid) in enumerate(HEADERS.items()):

@@ -81,6 +81,20 @@ impl Rights {
         self
     }
 
+    /// Returns a text that changes if the set of readable documents does.
+    pub(super) fn reading(&self) -> String {
+        let line = |(pattern, right): &(Pattern, Right)| {
+            let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
+            format!(
+                "{} {} {} {text}",
+                *right >= Right::Read,
+                matches!(pattern, Pattern::Exact(_)),
+                text.len()
+            )
+        };
+        self.patterns.iter().map(line).collect()
+    }
+
     /// Returns the access to a document.
     pub(super) fn to(&self, document: &str) -> Right {
         let matching = self.patterns.iter().filter_map(|(pattern, right)| match pattern {

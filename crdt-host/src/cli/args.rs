@@ -25,6 +25,7 @@ For a stopped host, with --data DIR:
 For a running host, with --url URL and a token:
        crdt-host status                        show members, lag and problems; fails if the host is not ready
        crdt-host backup FILE                   copy all documents to a new file; needs --url
+       crdt-host mirror --database URL         keep a table in PostgreSQL equal to the documents
        crdt-host retire --gone-for-good NAME   make all hosts refuse a member forever
        crdt-host revoke|reinstate NAME         make this host refuse a member, or accept it again
        crdt-host add-peer|remove-peer HOST:PORT   dial a peer, or stop that, until the next start
@@ -44,6 +45,10 @@ can be repeated, and its variable takes a list with commas. The variable of a fl
 
 /// The options of the commands for a running host.
 const REMOTE: [&str; 6] = ["url", "url-ca", "token", "token-file", "http", "tls-cert"];
+
+/// The further options of a mirror.
+const MIRROR: [&str; 6] =
+    ["database", "database-ca", "database-password-file", "table", "prefix", "log-format"];
 
 /// The options of version 0.1.1. Its commands accepted all of them, so they only warn about those without effect.
 const OLD: [&str; 16] = [
@@ -90,6 +95,7 @@ pub(crate) enum Task {
     },
     Compact,
     Status,
+    Mirror,
     /// A command below `/admin`.
     Admin {
         command: String,
@@ -113,6 +119,7 @@ impl Task {
             Self::Token { .. } => option == "tokens",
             Self::Backup { .. } | Self::Restore { .. } | Self::Compact => option == "data",
             Self::Admin { command, .. } if option == "gone-for-good" => command == "retire",
+            Self::Mirror => REMOTE.contains(&option) || MIRROR.contains(&option),
             Self::Download { .. } | Self::Status | Self::Admin { .. } => REMOTE.contains(&option),
         }
     }
@@ -179,6 +186,8 @@ fn task(words: &[String], has_url: bool) -> Result<Task, String> {
     Ok(match (command.as_str(), rest) {
         ("doctor" | "check", []) => Task::Doctor,
         ("status", []) => Task::Status,
+        ("mirror", []) => Task::Mirror,
+        ("mirror", _) => return Err("mirror takes only options, such as --database URL".to_owned()),
         ("compact", []) => Task::Compact,
         ("certs", [_, ..]) => Task::Certificates { names: rest.to_vec() },
         ("token", [name, rights @ ..]) if !rights.is_empty() => {

@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod doctor;
 pub(crate) mod log;
+pub(crate) mod mirror;
 mod options;
 mod progress;
 pub(crate) mod remote;

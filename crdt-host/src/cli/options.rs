@@ -154,6 +154,11 @@ pub(crate) const COMMANDS: (&str, &[Opt]) = (
         "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default /etc/ssl/certs/ca-certificates.crt";
         "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
         "token-file" "FILE", token_file = path, "a file with this token";
+        "database" "URL", mirror.database = text, "mirror: postgresql://USER@HOST/DATABASE, without a password";
+        "database-password-file" "FILE", mirror.password_file = path, "mirror: a file with the password; default PGPASSWORD";
+        "database-ca" "FILE", mirror.authorities = path, "mirror: the authorities of the database; default as for --url-ca";
+        "table" "NAME", mirror.table = text, "mirror: the table, or SCHEMA.TABLE; default documents";
+        "prefix" "START", mirror.prefix = text, "mirror: only documents whose names have this beginning";
         "renew" "", renews = flag, "certs: replace the certificates of these names";
         "gone-for-good" "", is_gone_for_good = flag, "retire: confirm that the host has stopped and never starts again";
     },

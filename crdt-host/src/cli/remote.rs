@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::http::{Method, Request, Response, Uri, header};
+use axum::http::{Method, Request, Response, Uri, header, request};
 use crdt_host::client::exchange;
 use crdt_host::health::one_line;
 use serde_json::Value;
@@ -37,17 +37,9 @@ pub(crate) async fn request(
     path: &str,
 ) -> Result<Response<Body>, String> {
     let base = url(settings);
-    let uri = format!("{}{path}", base.trim_end_matches('/')).parse::<Uri>().ok();
-    let uri = uri
-        .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && !base.contains(['?', '#', '@']));
-    let uri = uri.ok_or("--url takes an address such as http://127.0.0.1:8080")?;
-    let host = uri.authority().map_or("", |authority| authority.as_str());
-    let mut request = Request::builder().method(method).uri(uri.path()).header(header::HOST, host);
-    if let Some(token) = token(settings)? {
-        request = request
-            .header(header::AUTHORIZATION, format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()));
-    }
-    let request = request.body(Body::empty()).map_err(|_| "the token has invalid characters")?;
+    let (uri, request) = prepare(settings, path)?;
+    let request =
+        request.method(method).body(Body::empty()).map_err(|_| "the token has invalid characters")?;
     let response = timeout(PATIENCE, exchange(&uri, request, &settings.url_ca, "--url-ca"))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));
@@ -65,6 +57,23 @@ pub(crate) async fn request(
     Err(format!("{base} answers {status}: {reason}"))
 }
 
+/// Returns the address of a path on the host, and a request for it with the token.
+pub(crate) fn prepare(settings: &Settings, path: &str) -> Result<(Uri, request::Builder), String> {
+    let base = url(settings);
+    let uri = format!("{}{path}", base.trim_end_matches('/')).parse::<Uri>().ok();
+    let uri = uri
+        .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && !base.contains(['?', '#', '@']));
+    let uri = uri.ok_or("--url takes an address such as http://127.0.0.1:8080")?;
+    let host = uri.authority().map_or("", |authority| authority.as_str());
+    let target = uri.path_and_query().map_or("/", |target| target.as_str());
+    let mut request = Request::builder().uri(target).header(header::HOST, host);
+    if let Some(token) = token(settings)? {
+        request = request
+            .header(header::AUTHORIZATION, format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()));
+    }
+    Ok((uri, request))
+}
+
 async fn json(body: Body) -> Result<Value, String> {
     let bytes = timeout(PATIENCE, to_bytes(body, MAX_ANSWER))
         .await
@@ -74,7 +83,7 @@ async fn json(body: Body) -> Result<Value, String> {
 }
 
 /// Returns `--url`, or the address at which a host with these settings answers on this machine.
-fn url(settings: &Settings) -> String {
+pub(crate) fn url(settings: &Settings) -> String {
     let mut address = settings.http;
     match address.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),

@@ -13,6 +13,7 @@ use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
+use super::mirror::MirrorOptions;
 use super::options;
 
 /// The cluster in new certificates.
@@ -56,6 +57,7 @@ pub(crate) struct Settings {
     pub(crate) url_ca: PathBuf,
     pub(crate) token: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
+    pub(crate) mirror: MirrorOptions,
     pub(crate) renews: bool,
     pub(crate) is_gone_for_good: bool,
 }
@@ -99,6 +101,7 @@ impl Default for Settings {
             url_ca: crdt_host::client::SYSTEM_AUTHORITIES.into(),
             token: None,
             token_file: None,
+            mirror: MirrorOptions::default(),
             renews: false,
             is_gone_for_good: false,
         }

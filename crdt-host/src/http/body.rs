@@ -49,7 +49,7 @@ impl Change {
 }
 
 /// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that.
-async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes, Problem> {
+pub(super) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes, Problem> {
     if media::json_type(request.headers())? == JSON_PATCH && request.method() != Method::PATCH {
         return Err(media::unsupported(
             "a JSON Patch needs the method PATCH; nothing was written".to_owned(),

@@ -7,6 +7,7 @@ mod backup;
 mod body;
 mod call;
 mod change;
+mod changes;
 mod checks;
 mod compression;
 mod conditions;
@@ -313,12 +314,14 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/admin/cut", post(admin::cut))
         .route("/admin/cut/{name}", post(admin::cut))
         .route("/admin/heal", post(admin::heal))
+        .route("/changes/absent", post(changes::absent))
         // Each layer applies to the routes above it.
         .route_layer(from_fn(description::without_parameters))
         .route("/replicas/{*name}", get(replica::attach))
         .route("/documents", get(listing::list))
         .route("/documents/", any(description::no_name))
         .route("/documents/{*name}", document)
+        .route("/changes", get(changes::list))
         .route("/events/{*name}", get(events::follow))
         .route("/openapi.json", get(description::openapi))
         .route_layer(from_fn(compression::compress))

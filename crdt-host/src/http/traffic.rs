@@ -17,8 +17,8 @@ use crate::figures::Figures;
 const REQUESTS: &str = "crdt_host_http_requests_total";
 const DURATION: &str = "crdt_host_http_request_duration_seconds";
 /// The values of the label `route`. All other paths count as `files`.
-const ROUTES: [&str; 9] =
-    ["documents", "events", "replicas", "ready", "live", "status", "metrics", "backup", "admin"];
+const ROUTES: [&str; 10] =
+    ["documents", "changes", "events", "replicas", "ready", "live", "status", "metrics", "backup", "admin"];
 
 /// Describes the metrics. The counters of failures start at zero, because Prometheus sees no increase in a first value.
 pub(super) fn register(recorder: &Figures, node: &str) {

@@ -61,6 +61,17 @@ impl Users {
         }
     }
 
+    /// Returns whether a user may still read the same documents.
+    fn reads_the_same(&self, user: &User) -> bool {
+        match self {
+            Self::Local(_) => true,
+            Self::File { .. } if user.is_signed_in() => !self.has_name(&user.name),
+            Self::File { tokens, .. } => {
+                read(tokens).renewed(user).is_some_and(|now| now.reading() == user.reading())
+            }
+        }
+    }
+
     fn has_name(&self, name: &str) -> bool {
         matches!(self, Self::File { tokens, .. } if read(tokens).count_of(name) > 0)
     }
@@ -98,15 +109,31 @@ impl App {
                 let _ = reloads.changed().await;
             }
         };
-        let token_ends = async {
-            match (&self.jwt, user.credential) {
-                (Some(jwt), Credential::Signed { key, ends }) => jwt.ended(key, ends).await,
-                _ => pending().await,
+        tokio::select! {
+            () = right_changes => "your rights have changed",
+            reason = self.token_ends(user) => reason,
+        }
+    }
+
+    /// Waits until the token of a user ends, or lets the user read other documents.
+    pub(super) async fn reading_ends(&self, user: &User) {
+        let rights_change = async {
+            let mut reloads = self.reloads.subscribe();
+            while self.users.reads_the_same(user) {
+                // The channel cannot close, because `self` owns the sender.
+                let _ = reloads.changed().await;
             }
         };
         tokio::select! {
-            () = right_changes => "your rights have changed",
-            reason = token_ends => reason,
+            () = rights_change => {}
+            _ = self.token_ends(user) => {}
+        }
+    }
+
+    async fn token_ends(&self, user: &User) -> &'static str {
+        match (&self.jwt, user.credential) {
+            (Some(jwt), Credential::Signed { key, ends }) => jwt.ended(key, ends).await,
+            _ => pending().await,
         }
     }
 }

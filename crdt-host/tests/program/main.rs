@@ -3,6 +3,7 @@
 
 mod access;
 mod backups;
+mod changes;
 mod commands;
 mod conditions;
 mod documents;

@@ -1,0 +1,78 @@
+//! A change as a row. PostgreSQL has no NUL in `text` or `jsonb`.
+
+use serde_json::Value;
+
+use super::source::Change;
+
+const REPLACED: &str = "NUL characters were replaced by U+FFFD";
+
+/// The new state of a name.
+#[derive(Debug, PartialEq)]
+pub(super) struct Row {
+    pub(super) name: String,
+    pub(super) action: Action,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Action {
+    Write {
+        json: Option<String>,
+        problem: Option<String>,
+    },
+    Delete,
+    /// The document is on other hosts now. Its row keeps the last value.
+    Abandon,
+}
+
+impl Row {
+    pub(super) fn of(change: Change) -> Self {
+        let action = match (change.kind.as_str(), change.error) {
+            ("deleted", _) => Action::Delete,
+            ("dropped", _) => Action::Abandon,
+            (_, Some(error)) => Action::Write { json: None, problem: Some(error) },
+            (_, None) => {
+                let mut value = change.value;
+                let problem = replace_nul(&mut value).then(|| REPLACED.to_owned());
+                Action::Write { json: Some(value.to_string()), problem }
+            }
+        };
+        Self { name: table_name(&change.name), action }
+    }
+}
+
+/// Returns the name in the table. Different names stay different, and a prefix stays a prefix. A name from HTTP has no
+/// control character, and is unchanged.
+pub(super) fn table_name(document: &str) -> String {
+    document.replace('\u{1}', "\u{1}1").replace('\0', "\u{1}0")
+}
+
+/// The reverse of [`table_name`].
+pub(super) fn document_name(row: &str) -> String {
+    row.replace("\u{1}0", "\0").replace("\u{1}1", "\u{1}")
+}
+
+/// Returns whether a string or a key had a NUL. A changed key gets further U+FFFD until it is free.
+fn replace_nul(value: &mut Value) -> bool {
+    let mut is_changed = false;
+    match value {
+        Value::String(text) if text.contains('\0') => {
+            (*text, is_changed) = (text.replace('\0', "\u{fffd}"), true)
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| is_changed |= replace_nul(item)),
+        Value::Object(members) => {
+            members.values_mut().for_each(|member| is_changed |= replace_nul(member));
+            let keys: Vec<String> = members.keys().filter(|key| key.contains('\0')).cloned().collect();
+            for key in keys {
+                let mut free = key.replace('\0', "\u{fffd}");
+                while members.contains_key(&free) {
+                    free.push('\u{fffd}');
+                }
+                let member = members.remove(&key).unwrap_or_default();
+                members.insert(free, member);
+                is_changed = true;
+            }
+        }
+        _ => {}
+    }
+    is_changed
+}

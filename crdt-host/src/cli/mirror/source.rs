@@ -1,0 +1,144 @@
+//! The requests to the host. They share one connection, so that a load balancer keeps the host.
+
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{Method, StatusCode, header};
+use crdt_host::client;
+use hyper::client::conn::http1::SendRequest;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::failure::Failure;
+use crate::cli::settings::Settings;
+use crate::cli::{remote, text};
+
+/// The time for the head of an answer, with the wait for a change. A host that has lost power sends no error.
+const HEAD: Duration = Duration::from_secs(60);
+/// The largest answer in bytes: a full page, and then the largest value.
+const MAX_ANSWER: usize = 72 << 20;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Page {
+    pub(super) changes: Vec<Change>,
+    pub(super) position: String,
+    pub(super) more: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Change {
+    pub(super) name: String,
+    pub(super) kind: String,
+    #[serde(default)]
+    pub(super) value: Value,
+    pub(super) error: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Absent {
+    pub(super) deleted: Vec<String>,
+    pub(super) unknown: Vec<String>,
+    pub(super) complete: bool,
+}
+
+pub(super) struct Source<'a> {
+    settings: &'a Settings,
+    connection: Option<SendRequest<Body>>,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn new(settings: &'a Settings) -> Result<Self, String> {
+        let (uri, request) = remote::prepare(settings, "/")?;
+        request.body(()).map_err(|_| "the token has invalid characters")?;
+        if uri.scheme_str() == Some("https") {
+            client::trusting(&settings.url_ca, "--url-ca")?;
+        }
+        Ok(Self { settings, connection: None })
+    }
+
+    /// Returns the next page, or the reason why the host cannot continue at this position.
+    pub(super) async fn page(
+        &mut self,
+        after: Option<&str>,
+        wait: u64,
+    ) -> Result<Result<Page, String>, Failure> {
+        let query = form_urlencoded::Serializer::new(format!("values=true&wait={wait}"))
+            .append_pair("prefix", &self.settings.mirror.prefix)
+            .extend_pairs(after.map(|after| ("after", after)))
+            .finish();
+        match self.ask(Method::GET, &format!("/changes?{query}"), Body::empty()).await? {
+            // 400 means that somebody has edited the stored position.
+            (StatusCode::GONE | StatusCode::BAD_REQUEST, body) if after.is_some() => Ok(Err(reason(&body))),
+            answer => self.parse(answer).map(Ok),
+        }
+    }
+
+    pub(super) async fn absent(&mut self, names: Vec<String>) -> Result<Absent, Failure> {
+        loop {
+            match self.ask(Method::POST, "/changes/absent", json!(names).to_string().into()).await? {
+                // A new attempt would begin with the first name again.
+                (StatusCode::TOO_MANY_REQUESTS, _) => tokio::time::sleep(Duration::from_secs(1)).await,
+                answer => return self.parse(answer),
+            }
+        }
+    }
+
+    async fn ask(&mut self, method: Method, path: &str, body: Body) -> Result<(StatusCode, Bytes), Failure> {
+        let settings = self.settings;
+        // This reads the file of the token again.
+        let (uri, request) = remote::prepare(settings, path).map_err(Failure::lasting)?;
+        let request = request.method(method).header(header::CONTENT_TYPE, "application/json").body(body);
+        let request = request.map_err(|_| Failure::lasting("the token has invalid characters"))?;
+        let mut connection = self.connection.take();
+        let head = async {
+            let sender = match &mut connection {
+                Some(sender) if !sender.is_closed() => sender,
+                closed => closed.insert(client::connect(&uri, &settings.url_ca, "--url-ca").await?),
+            };
+            sender.ready().await.map_err(text)?;
+            sender.send_request(request).await.map_err(text)
+        };
+        let answer = async {
+            let answer = timeout(HEAD, head).await.map_err(|_| "timed out")??;
+            let (status, body) = (answer.status(), to_bytes(Body::new(answer.into_body()), MAX_ANSWER));
+            Ok((status, timeout(remote::PATIENCE, body).await.map_err(|_| "timed out")?.map_err(text)?))
+        };
+        let answer: Result<_, String> = answer.await;
+        let answer = answer.map_err(|error| {
+            Failure::passing(format!("no answer from {}: {error}", remote::url(settings)))
+        })?;
+        // After a failure of the host, a load balancer can choose another one.
+        self.connection = connection.filter(|_| !answer.0.is_server_error());
+        Ok(answer)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, (status, body): (StatusCode, Bytes)) -> Result<T, Failure> {
+        let url = remote::url(self.settings);
+        let reason = match status {
+            StatusCode::OK => {
+                let invalid =
+                    |error| Failure::lasting(format!("the answer of {url} is not from crdt-host: {error}"));
+                return serde_json::from_slice(&body).map_err(invalid);
+            }
+            StatusCode::UNAUTHORIZED => "set CRDT_HOST_TOKEN or --token-file to a valid token".to_owned(),
+            StatusCode::NOT_FOUND => "the server is no crdt-host with a feed".to_owned(),
+            // The token goes only to the address that the operator has named.
+            StatusCode::TEMPORARY_REDIRECT => {
+                let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let holder =
+                    answer["location"].as_str().and_then(|location| location.rsplit_once("/changes?"));
+                format!("another host holds this prefix; use --url {}", holder.map_or("URL", |(url, _)| url))
+            }
+            _ => reason(&body),
+        };
+        let is_lasting = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
+        Err(Failure { text: format!("{url} answers {status}: {reason}"), is_lasting })
+    }
+}
+
+fn reason(body: &[u8]) -> String {
+    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
+    answer["error"].as_str().unwrap_or("no reason given").to_owned()
+}
