@@ -93,6 +93,20 @@ fn an_older_copy_of_the_file_continues_only_positions_from_before_the_copy() {
 }
 
 #[test]
+fn large_resting_values_come_in_several_pages() {
+    let dir = Dir::new();
+    let (host, mut reader) = (Host::start(&dir.0, &[]), Reader::default());
+    let copy: BTreeMap<_, _> =
+        (0..7).map(|n| (n.to_string(), json!(n.to_string().repeat(900_000)))).collect();
+    copy.iter().for_each(|(name, value)| host.change(&format!("PUT /documents/{name}"), &value.to_string()));
+    drop(host);
+    let host = Host::start(&dir.0, &[]);
+    assert_eq!(host.get("/changes?values=true")["changes"].as_array().unwrap().len(), 5);
+    assert_eq!(reader.read(&host, "").unwrap().len(), 7);
+    assert!(reader.copy == copy);
+}
+
+#[test]
 fn a_value_of_the_feed_survives_a_kill() {
     let dir = Dir::new();
     let (host, mut reader) = (Host::start(&dir.0, &["--commit-interval", "600"]), Reader::default());

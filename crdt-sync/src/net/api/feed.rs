@@ -1,6 +1,7 @@
 //! The feed of changed documents.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -14,6 +15,9 @@ use crate::net::replicated::Replicated;
 use crate::net::tasks::feed::{self, FeedError, FeedPosition, StoredCopy};
 use crate::proto::{Machine, Token};
 use crate::store::ChangeKind;
+
+/// The number of resting documents that one turn at the store reads ahead.
+const COPIES: usize = 255;
 
 /// A request for one page of changed documents, from [`Host::feed`].
 #[must_use]
@@ -128,18 +132,20 @@ impl<'a> Feed<'a> {
     ) -> Result<FeedPage<R>, FeedError> {
         let hub = self.host.hub();
         let (rows, mut position, mut has_more) = self.rows().await?;
-        let (mut entries, mut unstored) = (Vec::new(), Vec::new());
-        for (number, name, kind) in rows {
+        let (mut entries, mut unstored, mut copies) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (place, (number, name, kind)) in rows.iter().cloned().enumerate() {
             let mut value = None;
             if kind == ChangeKind::Changed {
                 if let Some((found, document, token)) = self.read_loaded(&name, &mut read) {
                     document.input(hub, |engine, now| engine.flush_store(&token, now));
                     unstored.push((entries.len(), number, document, token));
                     value = Some(found);
-                } else if let Some(found) = self.read_stored((number, &name), &mut read).await? {
-                    value = found;
                 } else {
-                    continue;
+                    if !copies.contains_key(&number) {
+                        copies = feed::copies(hub, self.with_resting(&rows[place..]), make::<T>).await?;
+                    }
+                    let Some(found) = read_copy(copies.remove(&number), &mut read) else { continue };
+                    value = found;
                 }
             }
             let is_last = matches!(value, Some(ControlFlow::Break(_)));
@@ -152,8 +158,10 @@ impl<'a> Feed<'a> {
         }
         for (place, number) in feed::await_store(hub, unstored).await {
             let Some(entry) = entries[place].take() else { continue };
-            let found = self.read_stored((number, &entry.name), &mut read).await?;
-            entries[place] = found.map(|value| FeedEntry { value: value.map(either), ..entry });
+            let copy =
+                feed::copies(hub, vec![(number, entry.name.clone())], make::<T>).await?.remove(&number);
+            entries[place] =
+                read_copy(copy, &mut read).map(|value| FeedEntry { value: value.map(either), ..entry });
         }
         position.seen = feed::last(hub).await?;
         Ok(FeedPage { entries: entries.into_iter().flatten().collect(), position, has_more })
@@ -182,17 +190,24 @@ impl<'a> Feed<'a> {
         Some((read(engine.doc()), guard, untyped.token()))
     }
 
-    /// Reads a copy from the store. Returns `None` if a later row has replaced this one.
-    async fn read_stored<T: Replicated, R>(
-        &self,
-        row: (u64, &str),
-        read: impl FnOnce(&Doc<T>) -> R,
-    ) -> Result<Option<Option<R>>, FeedError> {
-        Ok(match feed::copy(self.host.hub(), row, make::<T>).await? {
-            StoredCopy::Replaced => None,
-            StoredCopy::Unreadable => Some(None),
-            StoredCopy::Read(copy) => Some(downcast::<T>(&*copy).map(|copy| read(copy.engine.read().doc()))),
-        })
+    /// Returns the first row, and the next ones with a resting document.
+    fn with_resting(&self, rows: &[(u64, String, ChangeKind)]) -> Vec<(u64, String)> {
+        let later = rows.iter().skip(1).take(COPIES);
+        let resting = later
+            .filter(|(_, name, kind)| *kind == ChangeKind::Changed && self.host.hub().find(name).is_none());
+        rows.iter().take(1).chain(resting).map(|(number, name, _)| (*number, name.clone())).collect()
+    }
+}
+
+/// Returns `None` if a later row has replaced that of the copy.
+fn read_copy<T: Replicated, R>(
+    copy: Option<StoredCopy>,
+    read: impl FnOnce(&Doc<T>) -> R,
+) -> Option<Option<R>> {
+    match copy? {
+        StoredCopy::Replaced => None,
+        StoredCopy::Unreadable => Some(None),
+        StoredCopy::Read(copy) => Some(downcast::<T>(&*copy).map(|copy| read(copy.engine.read().doc()))),
     }
 }
 

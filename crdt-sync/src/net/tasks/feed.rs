@@ -1,22 +1,27 @@
 //! Reads the store's list of changed documents, and copies of these documents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+
+use tokio::task::spawn_blocking;
 
 use super::persist;
 use super::wait::within;
 use crate::net::document::registry::DocumentGuard;
+use crate::net::document::store::panicked;
 use crate::net::document::typed::{AnyDocument, Make};
 use crate::net::env::{self, Boxed};
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::proto::residence::named_config;
-use crate::proto::{Machine, Token};
+use crate::proto::{Machine, Stored, Token};
 use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 
 /// The number of rows of one read. Commits wait meanwhile.
 const STEP: usize = 2048;
+/// One turn at the store reads documents until they have this many bytes.
+const COPY_BYTES: usize = 256 << 10;
 /// The time for the commit of the values of a page. The page has the older, stored values afterwards.
 const COMMIT: Duration = Duration::from_secs(2);
 
@@ -180,33 +185,61 @@ pub(in crate::net) enum StoredCopy {
     Replaced,
 }
 
-/// Reads a copy of the document of a row. The document itself stays at rest.
+/// Reads copies of the documents of the first rows, at least one, by their numbers. The documents themselves stay at rest.
+/// They share one turn at the store, because each turn can wait for a commit.
 #[inline(never)]
-pub(in crate::net) fn copy<'a>(
-    hub: &'a Hub,
-    (number, name): (u64, &'a str),
+pub(in crate::net) fn copies(
+    hub: &Hub,
+    rows: Vec<(u64, String)>,
     make: Make,
-) -> Boxed<'a, Result<StoredCopy, FeedError>> {
+) -> Boxed<'_, Result<BTreeMap<u64, StoredCopy>, FeedError>> {
     Box::pin(async move {
         let (config, now) = (hub.read(|engine| named_config(engine.config())), hub.now());
-        let Ok(copy) = make(name, config, now) else { return Ok(StoredCopy::Unreadable) };
         let start = hub.store_handle.start;
-        let load = move |store: &mut dyn Store| -> Result<StoredCopy, StoreError> {
-            let stored = match store.load_document(&copy.loaded.name) {
-                Err(StoreError { fault: StoreFault::Damaged { .. }, .. }) => {
-                    return Ok(StoredCopy::Unreadable);
-                }
-                stored => stored?,
+        let contents = hub.store_handle.with(move |store| load(store, start, rows)).await;
+        let contents = contents.ok_or(NodeError::Stopped)??;
+        let recover = move |name: &str, stored| {
+            let Ok(copy) = make(name, config.clone(), now) else { return StoredCopy::Unreadable };
+            let is_read = Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).is_ok();
+            if is_read { StoredCopy::Read(copy.typed) } else { StoredCopy::Unreadable }
+        };
+        let recover_all = move || {
+            let copy = |(number, name, content): Content| {
+                (number, content.map_or_else(|copy| copy, |stored| recover(&name, stored)))
             };
-            if stored.state.is_empty() && stored.records.is_empty() {
+            contents.into_iter().map(copy).collect()
+        };
+        Ok(spawn_blocking(recover_all).await.map_err(|_| panicked(&hub.store_handle.place))?)
+    })
+}
+
+/// The number and the name of a row, and the bytes of its document or the reason why there are none.
+type Content = (u64, String, Result<Stored, StoredCopy>);
+
+fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<Vec<Content>, StoreError> {
+    let (mut contents, mut bytes) = (Vec::new(), 0);
+    for (number, name) in rows {
+        let content = match store.load_document(&name) {
+            Err(StoreError { fault: StoreFault::Damaged { .. }, .. }) => Err(StoredCopy::Unreadable),
+            Err(error) => return Err(error),
+            Ok(stored) if stored.state.is_empty() && stored.records.is_empty() => {
                 let rows = store.changes(start, number - 1, 1)?.unwrap_or_default().rows;
-                if rows.first().is_none_or(|row| row.0 != number) {
-                    return Ok(StoredCopy::Replaced);
+                if rows.first().is_some_and(|row| row.0 == number) {
+                    Ok(stored)
+                } else {
+                    Err(StoredCopy::Replaced)
                 }
             }
-            let is_read = Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).is_ok();
-            Ok(if is_read { StoredCopy::Read(copy.typed) } else { StoredCopy::Unreadable })
+            Ok(stored) => {
+                bytes += stored.state.iter().map(Vec::len).sum::<usize>();
+                bytes += stored.records.iter().map(|record| record.bytes.len()).sum::<usize>();
+                Ok(stored)
+            }
         };
-        Ok(hub.store_handle.with(load).await.ok_or(NodeError::Stopped)??)
-    })
+        contents.push((number, name, content));
+        if bytes > COPY_BYTES {
+            break;
+        }
+    }
+    Ok(contents)
 }
