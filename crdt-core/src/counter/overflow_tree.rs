@@ -37,6 +37,12 @@ impl OverflowTree {
         self.by_dot.get(&dot)
     }
 
+    /// Returns the last record of a run, and that of its prefixes.
+    #[cold]
+    pub(super) fn last_about(&self, run: Dot) -> [Option<&Record>; 2] {
+        [&self.runs, &self.taken].map(|records| records.range(least(run)..=most(run)).next_back())
+    }
+
     /// Returns the sums of all increments and decrements that count.
     #[cold]
     pub(super) fn totals(&self) -> (u128, u128) {

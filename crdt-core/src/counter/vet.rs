@@ -1,6 +1,6 @@
 //! The entries that a guest may add to a counter.
 
-use super::runs::{RunEntry, Runs, Tally, about};
+use super::runs::{RunEntry, Runs, Tally, last_about};
 use crate::dot::Dot;
 use crate::view::{Flaw, Vetting};
 
@@ -18,14 +18,21 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'
             let includes = |known: Tally| {
                 known.count >= tally.count && known.plus >= tally.plus && known.minus >= tally.minus
             };
-            let is_known = runs.is_some_and(|runs| {
-                runs.read(Some(run.replica), |runs, taken| {
-                    about(runs, run).iter().chain(about(taken, run)).any(|record| includes(record.tally))
-                })
-            });
-            if is_known { Ok(()) } else { Err(Flaw::Unfounded) }
+            if runs.is_some_and(|runs| longest(runs, run).into_iter().flatten().any(includes)) {
+                return Ok(());
+            }
+            of.names(run).and(Err(Flaw::Moot))
         }
     }
+}
+
+/// Returns the highest tally of a run, and that of its prefixes. It takes logarithmic time.
+fn longest(runs: &Runs, run: Dot) -> [Option<Tally>; 2] {
+    let records = match runs {
+        Runs::Few(lists) => [last_about(&lists.runs, run), last_about(&lists.taken, run)],
+        Runs::Many(tree) => tree.last_about(run),
+    };
+    records.map(|record| Some(record?.tally))
 }
 
 /// An undo can bring back many amounts of 64 bits in one step, so the limit counts all dots of the writer.

@@ -152,15 +152,19 @@ impl Ledger {
         !self.is_current || self.index.as_ref().is_some_and(|index| !index.forked.is_empty())
     }
 
-    /// Returns the removal of the dots that two hosts have admitted with different contents, and their users. Each dot is
-    /// returned once, so merge the result.
-    pub fn void<T: Crdt>(&mut self, doc: &Doc<T>) -> Option<(Delta<T>, Vec<String>)> {
+    /// Returns the removal of at most `most` runs of dots that two hosts have admitted with different contents, and their users.
+    /// Each dot is returned once, so merge the result. Call it again until it returns `None`.
+    pub fn void<T: Crdt>(&mut self, doc: &Doc<T>, most: usize) -> Option<(Delta<T>, Vec<String>)> {
         let index = self.index(doc).filter(|index| !index.forked.is_empty())?;
-        let forked = core::mem::take(&mut index.forked);
+        let news = doc.news_in(Delta::new(Vec::new(), core::mem::take(&mut index.forked))).dead;
+        let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
+        let mut forked = CausalContext::default();
+        runs.take(most).for_each(|(id, (first, last))| _ = forked.insert_range(id, first, last));
+        index.forked = news.difference(&forked);
         let has_forked = |user: &User| forked.iter().any(|(id, _)| user.guests.contains(&id));
         let users =
             index.users.iter().filter(|(_, user)| has_forked(user)).map(|(name, _)| name.clone()).collect();
-        Some((doc.news_in(Delta::new(Vec::new(), forked)), users)).filter(|(void, _)| !void.is_empty())
+        Some((Delta::new(Vec::new(), forked), users)).filter(|(void, _)| !void.is_empty())
     }
 
     /// Returns whether an agreement of all members would make a receipt [spare](Ledger::spare).

@@ -20,6 +20,7 @@ pub struct Screened<T: Wire> {
     /// The replica ids of the guest that get new dots.
     pub(super) guests: Vec<ReplicaId>,
     is_whole: bool,
+    has_moot: bool,
 }
 
 impl<T: Wire> Screened<T> {
@@ -33,6 +34,13 @@ impl<T: Wire> Screened<T> {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.is_whole
+    }
+
+    /// Returns whether an entry was dropped as [moot](Flaw::Moot). That can be wrong during a state transfer, which brings a
+    /// removal and its replacement at different times.
+    #[must_use]
+    pub fn has_moot(&self) -> bool {
+        self.has_moot
     }
 
     /// Returns this part for the rule of the application.
@@ -65,7 +73,7 @@ impl<T: Wire> Doc<T> {
         let removed = self.entries_of(&change.dead);
         *read = removed.entries.len();
         for (dot, entry) in removed.entries.iter() {
-            self.passes(*dot, entry, Vetting { is_removal: true, ..of })?;
+            self.flaw(*dot, entry, Vetting { is_removal: true, ..of })?;
         }
         let mut dead = removed.live();
         let mut is_whole = !self.has_unread_among(&change.dead);
@@ -84,27 +92,30 @@ impl<T: Wire> Doc<T> {
             let seen = self.seen_of(entry.0.replica);
             runs::cut_out::<T>(entry, seen, &mut |part| unseen.push(part));
         }
+        let (has_seen_removed, mut has_moot) = (is_whole, false);
         for (dot, entry) in unseen {
-            if self.passes(dot, &entry, of)? {
-                guests.extend((guests.last() != Some(&dot.replica)).then_some(dot.replica));
-                entries.push((dot, entry));
-            } else {
-                is_whole = false;
+            match self.flaw(dot, &entry, of)? {
+                None => entries.push((dot, entry)),
+                Some(Flaw::Moot) if has_seen_removed => has_moot |= dead.insert(dot),
+                Some(_) => {
+                    is_whole = false;
+                    continue;
+                }
             }
+            guests.extend((guests.last() != Some(&dot.replica)).then_some(dot.replica));
         }
         guests.sort_unstable();
         guests.dedup();
         let delta = Delta::new(entries, dead);
         check_stamps(&delta, removed.stamps().map(Stamp::next).fold(latest, Stamp::max), latest)?;
-        Ok(Screened { delta, removed, guests, is_whole })
+        Ok(Screened { delta, removed, guests, is_whole, has_moot })
     }
 
-    /// Returns false if the entry names data that the document lacks.
-    fn passes(&self, dot: Dot, entry: &T::Entry, of: Vetting<'_>) -> Result<bool, Objection> {
+    /// Returns the flaw of an entry. A forbidden entry is an error.
+    fn flaw(&self, dot: Dot, entry: &T::Entry, of: Vetting<'_>) -> Result<Option<Flaw>, Objection> {
         match T::vet(Some(self), entry, dot, of) {
-            Ok(()) => Ok(true),
-            Err(Flaw::Unfounded) => Ok(false),
             Err(Flaw::Forbidden(what)) => Err(format!("a guest cannot {what}").into()),
+            vetted => Ok(vetted.err()),
         }
     }
 }

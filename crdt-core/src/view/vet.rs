@@ -13,6 +13,9 @@ const FURTHER_DEPTH: usize = 64;
 pub enum Flaw {
     /// It names something that the document lacks. It may pass later.
     Unfounded,
+    /// It takes away something that is gone already, or that the document still lacks. It has no effect if the document has
+    /// seen all that its change removes.
+    Moot,
     /// No honest guest does this. The text continues the words "a guest cannot".
     Forbidden(&'static str),
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crdt_core::Delta;
 use crdt_core::codec::{Limits, Wire};
-use crdt_sync::proto::{Answer, Engine, Now, PeerError, PeerId, Stored};
+use crdt_sync::proto::{Answer, Engine, Now, PeerError, PeerId, PeerStatus, Stored};
 
 use super::outbox::{Item, Name, Outbox, Terms};
 use super::{Client, OpenError};
@@ -78,7 +78,15 @@ impl<T: Wire> Client<T> {
         if !self.outbox.terms().is_checked {
             return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
         }
-        (self.is_spoiled || self.offers.wants_rebuild()).then_some(Rebuild::Repair)
+        (self.is_spoiled || self.offers.wants_rebuild() || self.has_stray_parts(link))
+            .then_some(Rebuild::Repair)
+    }
+
+    /// Returns whether an unfinished state transfer has left data that this host cannot complete.
+    fn has_stray_parts(&self, link: PeerId) -> bool {
+        let has_sent_all =
+            |host: &PeerStatus| host.peer == link && !host.partial && host.missing_updates == Some(0);
+        self.engine.is_partial() && self.engine.status().peers.iter().any(has_sent_all)
     }
 
     /// Ends the link. Open a new one at once. The client shows the old document and accepts edits until it has the new one.
@@ -143,12 +151,13 @@ impl<T: Wire> Client<T> {
 
     /// Merges the changes of the outbox of an earlier start or another tab.
     pub(super) fn merge_outbox(&mut self, other: &Outbox, now: Now) -> Result<(), OpenError> {
-        for (name, item) in other
+        // A page that stays checked has got the updates of the other tab from a host, and needs no key for them.
+        let is_needed = |item: &Item| !(item.is_update && self.outbox.terms().is_checked);
+        let items = other
             .items()
             .iter()
-            .filter(|(name, _)| !self.outbox.items().contains_key(name))
-            .collect::<Vec<_>>()
-        {
+            .filter(|(name, item)| is_needed(item) && !self.outbox.items().contains_key(name));
+        for (name, item) in items.collect::<Vec<_>>() {
             merge_item(&mut self.engine, (*name, item), now)?;
             self.outbox.insert(*name, item.clone());
             if !item.is_update {
@@ -184,6 +193,9 @@ impl<T: Wire> Client<T> {
         match answer {
             Answer::Welcome { user, wall_ms } => {
                 let terms = self.outbox.terms();
+                if !terms.user.is_empty() && terms.user != user {
+                    self.engine.renew_key();
+                }
                 let error = wall_ms.wrapping_sub(now.wall_ms).cast_signed();
                 let error = if error.unsigned_abs() < CLOCK_TOLERANCE_MS { 0 } else { error };
                 let clock_lead_ms = terms.clock_lead_ms.saturating_add(error);

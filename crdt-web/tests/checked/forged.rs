@@ -318,3 +318,28 @@ fn refused_removals_of_a_large_document_get_a_share_of_the_time() {
     assert!(matches!(&answers[39], Answer::Later(reason) if reason.contains("too many")));
     assert_refused(world.offer_as("eve", A, &[KEY], &removal.encode().unwrap()), "nothing may change");
 }
+
+#[test]
+fn forks_that_exceed_one_update_are_all_removed() {
+    let mut world = world();
+    world.max_update_bytes = 1024;
+    for (host, word) in [(A, "left"), (B, "LEFT")] {
+        world.restart(host, None);
+        for _ in 0..16 {
+            let change = forge(world.doc(host), &mut mallory(), &|doc| {
+                let text = doc.at("/text")?.text()?;
+                text.insert(0, &word.repeat(20));
+                (0..40).for_each(|at| text.remove(at..=at));
+                Ok(())
+            });
+            assert_eq!(world.offer(host, &[KEY], &change), Answer::Taken);
+        }
+    }
+    // Frozen hosts find all forks at once.
+    world.hosts.iter_mut().for_each(|host| host.engine.freeze(world.now));
+    world.link();
+    world.run(1);
+    world.hosts.iter_mut().for_each(|host| while host.engine.thaw(world.now) {});
+    world.run(30);
+    world.assert_all(START);
+}

@@ -328,3 +328,86 @@ fn receipts_go_when_all_members_agree() {
     });
     assert!(sizes[1] < sizes[0] + 200, "{sizes:?}");
 }
+
+#[test]
+fn a_removal_of_increments_that_are_gone_already_is_no_refusal() {
+    let mut world = World::new();
+    world.write(A, &|doc| doc.at("/sum")?.add(1));
+    let page = world.visit("ann", A);
+    world.disconnect(page);
+    world.edit(page, &|doc| doc.remove_at("/sum"));
+    world.write(A, &|doc| doc.remove_at("/sum"));
+    // This increment drops all records of the first one.
+    world.write(A, &|doc| doc.at("/sum")?.add(5));
+    world.connect(page, A);
+    world.run(60);
+    world.assert_all(r#"{"sum": 5}"#);
+    assert_eq!((world.pages[page].reasons(), world.pages[page].rebuilds), (vec![], 0));
+}
+
+#[test]
+fn the_next_user_of_a_tab_writes_under_another_id() {
+    let mut world = World::new();
+    let page = world.visit("ann", A);
+    for user in ["ann", "bob"] {
+        world.pages[page].user = user;
+        world.connect(page, A);
+        world.run(1);
+        world.edit(page, &|doc| doc.set_at(&format!("/{user}"), 1));
+        world.run(1);
+    }
+    world.assert_all(r#"{"ann": 1, "bob": 1}"#);
+}
+
+#[test]
+fn a_page_drops_a_lost_update_that_a_closed_tab_brings() {
+    let mut world = World::new();
+    world.write(A, &|doc| doc.set_at("/kept", 1));
+    let (closed, page) = (world.visit("ann", A), world.visit("ann", B));
+    world.edit(page, &|doc| doc.set_at("/kept", 2));
+    world.run(30);
+    world.cut();
+    world.hosts[A].is_disk_blocked = true;
+    world.write(A, &|doc| doc.set_at("/lost", 1));
+    world.run(1);
+    world.restart(A, None);
+    world.link();
+    world.merge(page, closed);
+    world.run(60);
+    world.assert_all(r#"{"kept": 2}"#);
+}
+
+#[test]
+fn a_page_keeps_no_key_of_a_closed_tab_whose_updates_it_has() {
+    let mut world = World::new();
+    let (page, closed) = (world.visit("ann", A), world.open("ann", BTreeMap::new()));
+    world.edit(closed, &|_| Ok(()));
+    world.merge(page, closed);
+    world.run(1);
+    assert_eq!((world.pages[closed].outbox(), world.pages[page].outbox()), (1, 0));
+}
+
+#[test]
+fn a_page_drops_the_parts_of_a_state_that_its_host_has_lost() {
+    let mut world = World::new();
+    world.write(A, &|doc| doc.set_at("/kept", 1));
+    world.run(1);
+    world.cut();
+    world.hosts[A].is_disk_blocked = true;
+    (0..300).for_each(|key| world.write(A, &|doc| doc.set_at(&format!("/{}", key % 200), key)));
+    let (page, now) = (world.open("ann", BTreeMap::new()), world.now);
+    world.connect(page, A);
+    let (host, link) = (&mut world.hosts[A].engine, world.pages[page].link.unwrap().1);
+    let client = &mut world.pages[page].client;
+    while client.doc().live_len() == 0 {
+        std::iter::from_fn(|| client.next_message(now))
+            .for_each(|it| host.handle_message(link, &it, now).unwrap());
+        client.receive(&host.poll_message(link, 200, now).unwrap(), now).unwrap();
+    }
+    world.restart(A, None);
+    world.link();
+    world.connect(page, A);
+    world.run(60);
+    world.assert_all(r#"{"kept": 1}"#);
+    assert!(world.pages[page].client.is_current());
+}

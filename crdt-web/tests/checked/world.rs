@@ -12,7 +12,7 @@ pub(super) const A: usize = 0;
 pub(super) const B: usize = 1;
 const NAMES: [&str; 2] = ["a", "b"];
 /// The link between the hosts.
-const BETWEEN: PeerId = PeerId(0);
+pub(super) const BETWEEN: PeerId = PeerId(0);
 
 pub(super) type Edit<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 
@@ -44,6 +44,8 @@ pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) pages: Vec<Page>,
     pub(super) now: Now,
+    /// The limit of hosts that start later.
+    pub(super) max_update_bytes: usize,
     is_linked: bool,
     count: u64,
 }
@@ -61,7 +63,9 @@ impl World {
     /// Starts two linked hosts.
     pub(super) fn new() -> Self {
         let now = Now { mono: Duration::ZERO, wall_ms: 1_800_000_000_000 };
-        let mut world = Self { hosts: Vec::new(), pages: Vec::new(), now, is_linked: false, count: 0 };
+        let max_update_bytes = Config::new("shop").max_update_bytes;
+        let mut world =
+            Self { hosts: Vec::new(), pages: Vec::new(), now, max_update_bytes, is_linked: false, count: 0 };
         for host in [A, B] {
             let engine = world.engine(host, &Disk::default());
             let (disk, checks) = (Disk::default(), Some(checks()));
@@ -85,7 +89,7 @@ impl World {
 
     fn engine(&mut self, host: usize, (stored, roster): &Disk) -> Engine<Json> {
         let mut config = Config::new("shop");
-        config.name = NAMES[host].to_owned();
+        (config.name, config.max_update_bytes) = (NAMES[host].to_owned(), self.max_update_bytes);
         let mut engine = Engine::recover(config, self.seed(), self.now, stored).unwrap();
         engine.recall(roster).unwrap();
         engine

@@ -23,6 +23,8 @@ pub(crate) struct Offer<'a> {
     /// The highest stamp that the clock allows.
     pub(in crate::proto) latest: Stamp,
     pub(in crate::proto) now: Duration,
+    /// Whether the document has a part of a state transfer.
+    pub(in crate::proto) is_partial: bool,
     /// The reason why a change with entries has to wait.
     pub(in crate::proto) held_back: Option<&'a str>,
 }
@@ -51,8 +53,8 @@ pub(crate) trait Hosting {
         read: &mut usize,
     ) -> Result<bool, Rejection>;
 
-    /// Stages the removal of dots with two contents. Returns their users.
-    fn stage_void(&mut self) -> Option<Vec<String>>;
+    /// Stages the removal of at most `most` runs of dots with two contents. Returns their users.
+    fn stage_void(&mut self, most: usize) -> Option<Vec<String>>;
 
     /// Stages the removal of about `most` receipts that all members have. Returns whether there are any.
     fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool;
@@ -79,6 +81,9 @@ impl<T: Wire> Hosting for Typed<T> {
         let initial = own.is_empty().then(|| change.as_initial()).flatten();
         own.extend(initial.as_ref().map(|(id, _)| *id));
         let change = self.doc.screen(change, &own, offer.latest, read)?;
+        if offer.is_partial && change.has_moot() {
+            return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
+        }
         let is_whole = change.is_whole();
         if let Some(reason) = offer.held_back.filter(|_| !change.offered().only_removes()) {
             return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_of_rule: true });
@@ -94,8 +99,8 @@ impl<T: Wire> Hosting for Typed<T> {
         Ok(is_whole)
     }
 
-    fn stage_void(&mut self) -> Option<Vec<String>> {
-        let (void, users) = self.ledger.void(&self.doc)?;
+    fn stage_void(&mut self, most: usize) -> Option<Vec<String>> {
+        let (void, users) = self.ledger.void(&self.doc, most)?;
         self.staged = void;
         Some(users)
     }

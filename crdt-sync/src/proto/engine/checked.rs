@@ -50,6 +50,11 @@ impl<T: Wire> Engine<T> {
         self.machine.any().key()
     }
 
+    /// Lets the next write draw a new key. A host accepts each key from one user only.
+    pub fn renew_key(&mut self) {
+        self.machine.any_mut().renew_key();
+    }
+
     /// Returns the bytes of the next change that a write has made.
     pub fn poll_change(&mut self) -> Option<Vec<u8>> {
         self.machine.any_mut().poll_change()

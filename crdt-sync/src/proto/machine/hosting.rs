@@ -33,6 +33,9 @@ const WASTE_EACH: Duration = Duration::from_micros(20);
 /// The changes of a user with a higher debt are not checked.
 const MAX_WASTE: Duration = Duration::from_secs(10);
 
+/// A run of removed dots takes fewer bytes in an update, even with its own replica id.
+const MAX_RUN_BYTES: usize = 64;
+
 const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
 
 /// The knowledge of a host that its checked guests depend on.
@@ -105,6 +108,7 @@ impl Machine {
         }
         self.begin_write(now).map_err(|error| later(&error.to_string()))?;
         let guest = self.peers.get(&id).and_then(|peer| Some((&peer.name, peer.checked.as_ref()?)));
+        let is_partial = self.state.is_partial();
         let (doc, host) = self.state.writing();
         let ((user, link), doc) =
             guest.zip(doc.hosting()).ok_or_else(|| later("this server lacks the type"))?;
@@ -118,6 +122,7 @@ impl Machine {
             limits: &self.config.update_limits(),
             latest: Stamp::from_millis(now.wall_ms.saturating_add(drift)),
             now: now.mono,
+            is_partial,
             held_back: held_back.map(|(_, reason)| reason.as_str()),
         };
         let (waste, mut read) = (&mut self.hosting.waste, 0);
@@ -182,9 +187,10 @@ impl Machine {
         if !self.state.doc().ledger().is_some_and(Ledger::may_void) || !self.may_repair() {
             return;
         }
+        let most = self.config.max_update_bytes / MAX_RUN_BYTES;
         // A document without forks must not get a replica id.
-        let Some(users) = self.state.doc_mut().hosting().and_then(|doc| doc.stage_void()) else { return };
-        if self.begin_write(now).is_ok()
+        while let Some(users) = self.state.doc_mut().hosting().and_then(|doc| doc.stage_void(most))
+            && self.begin_write(now).is_ok()
             && let Ok(Some(update)) = self.finish_write(Vec::new(), now)
         {
             self.counters.voids += 1;
@@ -204,9 +210,7 @@ impl Machine {
         let waits = |peer: &Peer| {
             let has_more = || peer.holdings.beyond(self.state.held()) > 0;
             let link = peer.checked.as_ref().filter(|_| peer.is_live());
-            link.is_some_and(|link| {
-                link.changes > link.agreed.unwrap_or(0) || link.agreed.is_none() && has_more()
-            })
+            link.is_some_and(|link| link.changes > link.agreed.unwrap_or(0) || has_more())
         };
         self.collects_receipts() || self.hosting.had_guests && self.peers.values().any(waits)
     }
@@ -248,10 +252,10 @@ impl Machine {
     pub(super) fn end_guests_round(&mut self) {
         for peer in self.peers.values_mut() {
             let Some(link) = &mut peer.checked else { continue };
-            let Some(changes) = link.in_round.take().filter(|changes| link.agreed != Some(*changes)) else {
-                continue;
-            };
+            // The store of a closed tab can bring a page such updates at any time.
             let has_lost_updates = peer.holdings.beyond(self.state.held()) > 0;
+            let is_news = |changes: &u64| has_lost_updates || link.agreed != Some(*changes);
+            let Some(changes) = link.in_round.take().filter(is_news) else { continue };
             link.agreed = Some(changes);
             link.answers.retain(|(answer, _)| !matches!(answer, Answer::Agreed { .. }));
             link.answers.push_back((Answer::Agreed { changes, has_lost_updates }, 0));

@@ -35,6 +35,10 @@ impl Machine {
         self.offering.as_ref()?.key
     }
 
+    pub(crate) fn renew_key(&mut self) {
+        self.state.take_writer();
+    }
+
     pub(crate) fn set_ahead(&mut self, is_ahead: bool) {
         self.offering.iter_mut().for_each(|offering| offering.is_ahead = is_ahead);
     }
