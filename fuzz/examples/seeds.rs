@@ -16,6 +16,7 @@ fn main() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     write(&root.join("decode"), decode_seeds())?;
     write(&root.join("operations"), programs(12, 240))?;
+    write(&root.join("guests"), programs(24, 600))?;
     write(&root.join("schedules"), programs(24, 200))
 }
 

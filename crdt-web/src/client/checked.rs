@@ -151,18 +151,17 @@ impl<T: Wire> Client<T> {
 
     /// Merges the changes of the outbox of an earlier start or another tab.
     pub(super) fn merge_outbox(&mut self, other: &Outbox, now: Now) -> Result<(), OpenError> {
-        // A page that stays checked has got the updates of the other tab from a host, and needs no key for them.
-        let is_needed = |item: &Item| !(item.is_update && self.outbox.terms().is_checked);
-        let items = other
-            .items()
-            .iter()
-            .filter(|(name, item)| is_needed(item) && !self.outbox.items().contains_key(name));
+        let items = other.items().iter().filter(|(name, _)| !self.outbox.items().contains_key(name));
         for (name, item) in items.collect::<Vec<_>>() {
             merge_item(&mut self.engine, (*name, item), now)?;
             self.outbox.insert(*name, item.clone());
             if !item.is_update {
                 self.offers.add(*name, now.mono);
             }
+        }
+        // A page that is checked now has no unsent update, and needs no key for one.
+        if self.outbox.terms().is_checked {
+            self.forget_updates(None);
         }
         self.engine.set_ahead(self.offers.len() > 0);
         Ok(())

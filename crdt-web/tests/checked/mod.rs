@@ -2,5 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod forged;
+mod histories;
 mod pages;
+mod random;
 mod world;

@@ -354,7 +354,7 @@ fn the_next_user_of_a_tab_writes_under_another_id() {
         world.connect(page, A);
         world.run(1);
         world.edit(page, &|doc| doc.set_at(&format!("/{user}"), 1));
-        world.run(1);
+        world.run(30);
     }
     world.assert_all(r#"{"ann": 1, "bob": 1}"#);
 }
@@ -385,6 +385,10 @@ fn a_page_keeps_no_key_of_a_closed_tab_whose_updates_it_has() {
     world.merge(page, closed);
     world.run(1);
     assert_eq!((world.pages[closed].outbox(), world.pages[page].outbox()), (1, 0));
+    world.merge(closed, page);
+    world.connect(closed, A);
+    world.run(1);
+    assert_eq!(world.pages[closed].outbox(), 0);
 }
 
 #[test]

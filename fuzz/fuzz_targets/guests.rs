@@ -1,0 +1,10 @@
+//! Faulty guests and honest pages of hosts that check changes, against the promises of `SECURITY.md`.
+#![no_main]
+
+// The tests of `crdt-web` run the same histories from fixed seeds.
+#[path = "../../crdt-web/tests/checked/histories/mod.rs"]
+mod histories;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    histories::run(bytes);
+});
