@@ -11,6 +11,9 @@ pub(super) const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// The size of a message if an engine can choose it.
 pub(super) const MESSAGE: usize = 1200;
 
+/// The id of a link, and the messages on their way in one direction.
+type Link = (PeerId, VecDeque<Vec<u8>>);
+
 #[derive(Clone, Default)]
 pub(super) struct Disk {
     stored: Stored,
@@ -33,8 +36,8 @@ pub(super) struct Cluster {
     pub(super) voided: Vec<String>,
     /// The last messages between hosts.
     pub(super) recent: VecDeque<Vec<u8>>,
-    /// By sender and receiver: the id of the link, and the messages on their way.
-    links: BTreeMap<(usize, usize), (PeerId, VecDeque<Vec<u8>>)>,
+    /// By sender and receiver.
+    links: BTreeMap<(usize, usize), Link>,
     /// Whether logs and chunks are so short that state transfers are frequent and take many messages.
     is_small: bool,
     count: u64,

@@ -15,6 +15,9 @@ pub(super) const QUOTA: u64 = 3000;
 /// Only the first user has the first two keys.
 pub(super) const KEYS: [GuestKey; 3] = [GuestKey([1; 32]), GuestKey([2; 32]), GuestKey([3; 32])];
 
+/// Returns the messages of a guest for its link.
+type Messages<'a> = &'a mut dyn FnMut(&mut Engine<Json>, PeerId) -> Vec<Vec<u8>>;
+
 /// The data that faulty guests keep from earlier steps.
 #[derive(Default)]
 pub(super) struct Memory {
@@ -147,12 +150,7 @@ impl History {
     }
 
     /// Opens a link, and sends the result of `messages` after the hellos. The oracle checks their effect.
-    fn visit(
-        &mut self,
-        host: usize,
-        user: &str,
-        messages: &mut dyn FnMut(&mut Engine<Json>, PeerId) -> Vec<Vec<u8>>,
-    ) {
+    fn visit(&mut self, host: usize, user: &str, messages: Messages<'_>) {
         let (link, now) = (self.cluster.new_link(), self.cluster.now);
         let mut guest = Engine::<Json>::new(Config::new(CLUSTER), self.cluster.seed(), now).unwrap();
         guest.use_keys(true);
