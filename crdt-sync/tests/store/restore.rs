@@ -315,3 +315,16 @@ async fn a_backup_has_the_writes_that_the_store_still_gathers() {
         [("prices", 1)]
     );
 }
+
+#[test]
+fn a_copy_of_a_confirmed_file_is_not_confirmed() {
+    let dir = tempfile::tempdir().unwrap();
+    let [original, copy] = ["original", "copy"].map(|name| dir.path().join(name));
+    let mut store = RedbStore::open(&original).unwrap();
+    assert!(!store.is_confirmed());
+    store.confirm().unwrap();
+    store.commit(&batch(0, 10)).unwrap();
+    drop(store);
+    fs::copy(&original, &copy).unwrap();
+    assert_eq!([original, copy].map(|path| RedbStore::open(path).unwrap().is_confirmed()), [true, false]);
+}

@@ -136,5 +136,16 @@ const converting = await startHost(currentHost, "tokyo", ["--store-format", "old
 await converting.stop();
 const back = await startHost(releasedHost, "tokyo");
 assert.deepEqual(await back.read(), { ...expected, visits: 111 });
+
+// At a host that checks, a released page only reads. A released host keeps the receipts, and its pages get the changes.
+const checking = await startHost(currentHost, "oslo", ["--guests", "checked", "--peer", back.links]);
+const last = [await openPage(releasedPackage, checking), await openPage(currentPackage, checking), await openPage(releasedPackage, back)];
+last[1].document.add("/visits", 1);
+last[1].document.splice("/note", 0, 1, "A");
+last[2].document.add("/visits", 10);
+await assertAllShow([back, checking, ...last], { ...expected, visits: 122, note: expected.note.replace("a", "A") });
+assert.deepEqual(last.map(({ document }) => document.status.access), ["read", "write", "write"]);
+await Promise.all(last.map(({ document }) => document.close()));
+await checking.stop();
 await back.stop();
 console.log("hosts and pages of both releases showed the expected values");

@@ -1,6 +1,8 @@
 // The local store and the tabs of one browser.
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 import { startHost, until } from "../host.mjs";
@@ -18,8 +20,8 @@ async function visitor(t) {
 }
 
 /** Loads the page, and opens a document as `doc`. With `isOffline`, the token never arrives. */
-async function load(page, name, { token = ann, isOffline = false } = {}) {
-  await page.goto(host.http);
+async function load(page, name, { token = ann, isOffline = false, at = host } = {}) {
+  await page.goto(at.http);
   await page.waitForFunction(() => globalThis.crdt);
   const open = async ([name, secret, isOffline]) => {
     const token = isOffline ? () => Promise.reject(new Error("offline")) : secret;
@@ -153,6 +155,27 @@ test("an offline tab gets the last edits of a tab that leaves", async (t) => {
   const leaves = await tab(context, "leaves", { isOffline: true });
   await leaves.evaluate(`for (let edit = 0; edit < 15; edit += 1) doc.add("/sum", 100); location.href = "about:blank"`);
   await stays.waitForFunction(`doc.get("/sum") === 1500`, null, { polling: 20 });
+});
+
+test("changes for a host that checks survive their tab, and a refusal leaves the copy", async (t) => {
+  const rules = join(host.site, "..", "rules.json");
+  writeFileSync(rules, JSON.stringify({ documents: { "*": { write: ["/sum"] } } }));
+  const checking = await startHost(t, { users: { ann: "*=write" }, args: ["--rules", rules] });
+  const [context, token] = [await visitor(t), checking.tokens.ann];
+  const visit = async (isOffline) => load(await context.newPage(), "checked", { token, isOffline, at: checking });
+  const first = await visit(false);
+  await first.evaluate(`doc.add("/sum", 1); doc.saved({ on: "server" })`);
+  await first.close();
+  const offline = await visit(true);
+  await offline.evaluate(`doc.add("/sum", 10); doc.set("/other", 1); doc.add("/sum", 100); doc.saved()`);
+  await offline.close();
+
+  const online = await visit(false);
+  await online.waitForFunction("doc.status.error?.code === 4422 && doc.status.unsent === 0", null, { polling: 20 });
+  assert.deepEqual(await online.evaluate("doc.status.error.operations"), [["set", "/other", 1]]);
+  assert.deepEqual(await checking.read("checked", token), { sum: 111 });
+  await online.evaluate("doc.close()");
+  assert.deepEqual(await (await visit(true)).evaluate("doc.value"), { sum: 111 });
 });
 
 test("forget accepts another spelling of the address", async (t) => {

@@ -1,7 +1,8 @@
 // Pages of a host that checks their changes.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { cpSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -82,4 +83,28 @@ test("a document that began without a server arrives with its edits", async (t) 
   undo.undo();
   await ann.saved({ on: "server" });
   assert.deepEqual([(await read("notes/2")).note, ann.status.error], ["Hello there", null]);
+});
+
+test("a host with a copied store takes changes only when it has heard its peer", async (t) => {
+  execFileSync(process.env.CRDT_HOST, ["certs", "--dir", join(folder, "certs"), "oslo", "lima"], { stdio: "pipe" });
+  const args = (name) => ["--certs", join(folder, "certs"), "--name", name, "--guests", "checked", "--stop-notice", "0"];
+  const oslo = await startHost(t, { args: args("oslo") });
+  const lima = await startHost(t, { args: [...args("lima"), "--peer", oslo.address] });
+  const page = await open(lima.url("list"), { WebSocket });
+  t.after(() => page.close());
+  page.add("/sum", 1);
+  await until(async () => (await oslo.read("list"))?.sum === 1);
+  await oslo.stop();
+  await lima.stop();
+
+  cpSync(lima.data, `${lima.data}.copy`, { recursive: true });
+  renameSync(lima.data, `${lima.data}.original`);
+  renameSync(`${lima.data}.copy`, lima.data);
+  await lima.start();
+  page.add("/sum", 10);
+  assert.match(await until(() => page.status.waiting), /was restored/);
+  assert.equal((await lima.read("list")).sum, 1);
+  await oslo.start();
+  await page.saved({ on: "server" });
+  await until(async () => (await oslo.read("list")).sum === 11);
 });
