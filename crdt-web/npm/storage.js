@@ -8,6 +8,7 @@
 
 import { onLoss, visit } from "./database.js";
 import { isSameDocument } from "./options.js";
+import { rescue, rescued } from "./rescue.js";
 import { closeTabs, joinTabs, lockArea, stillOpen } from "./tabs.js";
 
 /** The prefixes and keys of `crdt-web/src/key_value.rs`. */
@@ -66,6 +67,9 @@ class Storage {
   #adopted = [];
   #needsWhole = false;
   #hasNotes = false;
+  /** Whether the database may lack edits of this tab. */
+  #hasEdits = false;
+  #dropRescued;
   #running = new Set();
   #failures = 0;
   #timer;
@@ -99,9 +103,10 @@ class Storage {
         this.others.push({ area, release, entries, notes });
       }
     }
+    this.others.push(...rescued(name).map((copy) => ({ ...copy, area: "", release() {} })));
     this.#dropDeleted();
     onLoss.add(this.#lost);
-    globalThis.addEventListener?.("pagehide", this.#write);
+    globalThis.addEventListener?.("pagehide", this.#leave);
     return this;
   }
 
@@ -165,7 +170,7 @@ class Storage {
     const closed = this.others.filter((other) => other.release && !kept.includes(other));
     this.others = [];
     if (closed.length > 0) {
-      this.#adopted = closed.map(({ area, release }) => ({ area, release }));
+      this.#adopted = closed.map(({ area, release, drop }) => ({ area, release, drop }));
       this.#needsWhole = true;
       this.given += 1;
     }
@@ -173,6 +178,7 @@ class Storage {
 
   /** Starts a transaction. Without `hasEdits`, the changes wait for a running one, because the server has them too. */
   flush(hasEdits) {
+    this.#hasEdits ||= hasEdits;
     const mayStart = this.#running.size < (hasEdits && !this.error ? MAX_RUNNING : 1);
     if (mayStart && !this.#isClosed && (hasEdits || !this.#timer)) {
       this.#write();
@@ -183,7 +189,7 @@ class Storage {
   async close() {
     this.#isClosed = true;
     onLoss.delete(this.#lost);
-    globalThis.removeEventListener?.("pagehide", this.#write);
+    globalThis.removeEventListener?.("pagehide", this.#leave);
     // The second attempt repairs a transaction that has failed meanwhile.
     for (let attempt = 0; attempt < 2; attempt += 1) {
       this.#write();
@@ -196,6 +202,15 @@ class Storage {
   release() {
     this.#releases.splice(0).forEach((release) => release?.());
   }
+
+  /** The page is left, and may not see the end of its transactions. */
+  #leave = () => {
+    this.#write();
+    if (this.#hasEdits && !this.isStored) {
+      this.#dropRescued?.();
+      this.#dropRescued = rescue(this.#name, { entries: [...this.entries], notes: this.notes });
+    }
+  };
 
   #write = () => {
     clearTimeout(this.#timer);
@@ -220,9 +235,13 @@ class Storage {
       notes.forEach(([key, value]) => store.put(value, [notesName(name), area, key]));
     });
     const succeeded = () => {
-      adopted.splice(0).forEach(({ release }) => release());
+      adopted.splice(0).forEach(({ release, drop }) => (drop ?? release)());
       if (isWhole || this.isIntact) {
         [this.saved, this.isIntact, this.error, this.#failures] = [given, true, null, 0];
+      }
+      if (this.isStored) {
+        this.#dropRescued?.();
+        [this.#dropRescued, this.#hasEdits] = [undefined, false];
       }
     };
     const ended = written.then(succeeded, this.#lost).then(() => {
@@ -302,6 +321,7 @@ async function deleteAreas(name) {
     if (releases.includes(undefined)) {
       throw stillOpen();
     }
+    rescued(name).forEach(({ drop }) => drop());
     await visit("readwrite", (store) => [name, notesName(name)].forEach((name) => store.delete(below(name))));
   } finally {
     releases.forEach((release) => release?.());

@@ -25,7 +25,7 @@ async function load(page, name, { token = ann, isOffline = false, at = host } = 
   await page.waitForFunction(() => globalThis.crdt);
   const open = async ([name, secret, isOffline]) => {
     const token = isOffline ? () => Promise.reject(new Error("offline")) : secret;
-    globalThis.doc = await globalThis.crdt.open(globalThis.url(name), { token });
+    globalThis.doc = await globalThis.crdt.open(globalThis.url(name), { token, signal: AbortSignal.timeout(60_000) });
   };
   await page.evaluate(open, [name, token, isOffline]);
   return page;
@@ -71,6 +71,23 @@ test("offline edits survive if the page is left at once", async (t) => {
   }
   await load(page, "left", { isOffline: true });
   assert.deepEqual(await page.evaluate("doc.value"), { 0: 1, 1: 3, 2: 15, 3: 200 });
+});
+
+test("an edit survives if the page is left while its transaction waits for another tab", async (t) => {
+  const context = await visitor(t);
+  const [page, busy] = [await load(await tab(context, "queued"), "queued", { isOffline: true }), await context.newPage()];
+  await busy.goto(host.http);
+  await busy.evaluate(async () => {
+    const database = await new Promise((resolve) => (indexedDB.open("crdt-web").onsuccess = ({ target }) => resolve(target.result)));
+    const store = database.transaction("entries", "readwrite").objectStore("entries");
+    const spin = () => void (store.count().onsuccess = () => window.isDone || spin());
+    await new Promise((resolve) => (store.count().onsuccess = () => resolve(spin())));
+  });
+  await page.evaluate(`doc.set("/a", 1)`);
+  await page.goto("about:blank");
+  await busy.evaluate("window.isDone = true");
+  await load(page, "queued", { isOffline: true });
+  assert.deepEqual(await page.evaluate("doc.saved().then(() => [doc.value, localStorage.length])"), [{ a: 1 }, 0]);
 });
 
 test("a copy with large entries opens from the disk", async (t) => {
