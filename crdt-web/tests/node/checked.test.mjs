@@ -104,6 +104,7 @@ test("a host with a copied store takes changes only when it has heard its peer",
   page.add("/sum", 10);
   assert.match(await until(() => page.status.waiting), /was restored/);
   assert.equal((await lima.read("list")).sum, 1);
+  assert.match(await (await fetch(`${lima.http}/status`)).text(), /guests_wait/);
   await oslo.start();
   await page.saved({ on: "server" });
   await until(async () => (await oslo.read("list")).sum === 11);

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -136,6 +137,7 @@ impl<T: Replicated> Node<T> {
         };
         let mut pipe = Pipe::new(self.hub(), self.loaded(), connect)?;
         pipe.is_checked = true;
+        self.hub().had_checked_guests.store(true, Ordering::Relaxed);
         Ok(pipe)
     }
 

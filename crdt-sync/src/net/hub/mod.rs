@@ -106,6 +106,7 @@ pub(super) struct Hub {
     pub(super) join: Mutex<Join>,
     /// Whether the host knows that it has lost no data.
     pub(super) is_sure: AtomicBool,
+    pub(super) had_checked_guests: AtomicBool,
     links: Mutex<Links>,
     /// The backlogs of former peers, by name.
     pub(super) absent: Mutex<BTreeMap<String, Backlog>>,
@@ -169,6 +170,7 @@ impl Hub {
             is_called_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
             is_sure: AtomicBool::new(false),
+            had_checked_guests: AtomicBool::new(false),
             is_stop_announced: AtomicBool::new(false),
             join: Mutex::default(),
             links: Mutex::default(),

@@ -134,6 +134,9 @@ pub enum Reason {
     /// may have been sold twice. One of the two has given its rights back. Stop one process. Start the other one with
     /// [`RedbOptions::moved`](crate::store::RedbOptions::moved), so that it takes over the rest.
     StoreCloned,
+    /// The node started from an empty or copied store, so the changes of its [checked guests](crate::Node::attach_checked)
+    /// wait. It needs the data of one member that has lost nothing, or of all members. Retire those that do not return.
+    GuestsWait,
     /// At least 80 % of a limit of [`Config`](crate::Config) are used.
     LimitNear {
         /// The name of the setting.
@@ -211,6 +214,7 @@ impl Reason {
             Self::ClockStepped { .. } => "clock_stepped",
             Self::StampAhead { .. } => "stamp_ahead",
             Self::StoreCloned => "store_cloned",
+            Self::GuestsWait => "guests_wait",
             Self::LimitNear { .. } => "limit_near",
             Self::TooLargeForPeer { .. } => "too_large_for_peer",
             Self::Retired => "retired",
@@ -230,6 +234,7 @@ impl Reason {
                 | Self::StoreBlocked { .. }
                 | Self::Isolated { .. }
                 | Self::CatchingUp
+                | Self::GuestsWait
         )
     }
 }
@@ -320,6 +325,9 @@ impl fmt::Display for Reason {
             Self::StoreCloned => {
                 f.write_str("another process runs, or ran, from a copy of this node's store")
             }
+            Self::GuestsWait => f.write_str(
+                "the store was empty or a copy, so the changes of checked pages wait for the data of the other members",
+            ),
             Self::RightsStranded { rights } => write!(
                 f,
                 "earlier starts of this node hold rights that no node can use ({rights}); `reclaim_rights` returns them"

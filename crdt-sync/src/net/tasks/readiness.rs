@@ -44,6 +44,8 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let mut reasons = connectivity(hub);
     reasons.extend(hub.is_stop_announced.load(Ordering::Relaxed).then_some(Reason::Stopping));
     reasons.extend(hub.is_retired().then_some(Reason::Retired));
+    let guests_wait = hub.had_checked_guests.load(Ordering::Relaxed) && !hub.is_sure.load(Ordering::Acquire);
+    reasons.extend(guests_wait.then_some(Reason::GuestsWait));
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
