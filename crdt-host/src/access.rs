@@ -28,8 +28,8 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
 pub use rights::Right;
-pub(crate) use rights::Rights;
 use rights::{FORMS, OPEN_END, Rank};
+pub(crate) use rights::{Rights, segment};
 
 /// A user with rights.
 #[derive(Clone, Debug, PartialEq, Eq)]

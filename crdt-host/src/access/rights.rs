@@ -154,7 +154,7 @@ fn parse(word: &str) -> Option<(Pattern, Right)> {
 }
 
 /// Returns a user's name as one segment of a document name. Different names give different segments.
-fn segment(name: &str) -> String {
+pub(crate) fn segment(name: &str) -> String {
     match name {
         // Clients remove such segments from an address.
         "." | ".." => name.replace('.', "%2E"),

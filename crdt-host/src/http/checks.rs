@@ -27,7 +27,9 @@ pub(super) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Optio
     let (app, user, document) = (app.clone(), user.clone(), document.to_owned());
     Some(Checks::new().quota(quota).rule(move |change, doc| {
         app.rules.check(&document, &user, change, doc)?;
-        let bytes = if change.only_removes() { 0 } else { change.bytes() };
+        // A smaller value fits at the limit, and still counts as a change.
+        let growth = || usize::try_from(change.growth(doc).bytes).unwrap_or(0).max(1);
+        let bytes = if change.only_removes() { 0 } else { growth() };
         app.quotas.admit_change(&user, &document, bytes).map_err(Objection::Later)
     }))
 }

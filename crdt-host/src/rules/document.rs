@@ -8,7 +8,7 @@ use crdt_core::{Doc, Json, Offered};
 use super::names::Names;
 use super::schema::{Id, ROOT, Schema};
 use super::violation::{Fault, Violation, key_of, place};
-use crate::access::User;
+use crate::access::{User, segment};
 
 /// The rules for the documents of one pattern.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl DocumentRules {
     fn paths<'a>(&'a self, document: &'a str, user: &'a User) -> impl Iterator<Item = &'a PathPattern> {
         let includes_user = move |writers: &Writers| match writers {
             Writers::Everyone => true,
-            Writers::Owner => self.names.owner(document) == Some(&user.name),
+            Writers::Owner => self.names.owner(document) == Some(&segment(&user.name)),
             Writers::Role(role) => user.has_role(role),
             Writers::User(name) => *name == *user.name,
         };
