@@ -27,6 +27,16 @@ const HINTS = ["online", "pageshow", "visibilitychange"];
 /** The key of the cluster's name in the local store. All other keys belong to the Rust object. */
 const CLUSTER = "cluster";
 
+/** A route without an item is a pointer. The note of a Rust type of your own need not be JSON. */
+function operationsOf(note) {
+  const plain = ([name, route, ...rest]) => [name, Array.isArray(route) && route.length === 1 ? route[0] : route, ...rest];
+  try {
+    return JSON.parse(note).map(plain);
+  } catch {
+    return undefined;
+  }
+}
+
 const seed = () => crypto.getRandomValues(new Uint8Array(32));
 const content = (entries) => [...entries].filter(([key]) => key !== CLUSTER);
 const clusterOf = (entries) => {
@@ -434,9 +444,7 @@ export class Replica {
     this.#rebuild.value = undefined;
     this.#changed();
     this.replaced(undefined, false);
-    const errors = refused.map(([reason, note]) => {
-      return Object.assign(new Error(reason), { code: REFUSED, operations: note ? JSON.parse(note) : undefined, value });
-    });
+    const errors = refused.map(([reason, note]) => Object.assign(new Error(reason), { code: REFUSED, operations: operationsOf(note), value }));
     if (errors.length > 0 || ends.length > 0) {
       this.#waiters.reject(errors[0] ?? new Error("the edits were discarded"), "server");
     }
