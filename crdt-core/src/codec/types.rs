@@ -366,7 +366,7 @@ where
     }
 
     fn texts<'a>(&'a self, to: &mut Texts<'a>) -> Result<(), EncodeError> {
-        self.iter().try_for_each(|(key, value)| to.key(key, |to| value.texts(to)))
+        self.all_stored().try_for_each(|(key, value)| to.key(key, |to| value.texts(to)))
     }
 
     fn put_text(

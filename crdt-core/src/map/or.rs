@@ -145,6 +145,12 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         self.values.head_or_default(key)
     }
 
+    /// Returns the keys and values, also those that do not show.
+    #[cfg(feature = "codec")]
+    pub(crate) fn all_stored(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.values.heads().map(|(_, key, value)| (key, value))
+    }
+
     /// Lets the value of a key add or remove the marker of an unreadable entry.
     #[cfg(feature = "codec")]
     pub(crate) fn mark_under(&mut self, key: K, at: &At<'_>, mark: impl FnOnce(&mut V, &mut At<'_>)) {

@@ -221,3 +221,18 @@ fn runs_merge_like_their_single_characters() {
         }
     }
 }
+
+#[test]
+fn the_old_format_has_a_text_that_a_removal_hides() {
+    let (mut ann, mut here) = (writer(1), Doc::<Json>::new());
+    let _ =
+        here.try_update(&mut ann, |doc| doc.at("/note")?.text().map(|note| note.push_str("seen"))).unwrap();
+    let mut there = here.clone();
+    let _ = here.try_update(&mut ann, |doc| doc.remove_at("/note")).unwrap();
+    let typed = there
+        .try_update(&mut writer(2), |doc| doc.at("/note")?.text().map(|note| note.push_str(" and typed")));
+    here.merge(typed.unwrap().1);
+    let loaded = Doc::<Json>::decode(&here.encode_old().unwrap(), &Limits::default()).unwrap();
+    assert_eq!((loaded.get("note").is_none(), loaded.conflicts_at("").len()), (true, 1));
+    assert_eq!(loaded, here);
+}
