@@ -20,15 +20,21 @@ impl Held {
         self.inner.is_empty()
     }
 
-    fn is_contested(&self) -> bool {
+    /// A guest can write many equal values, and a merge asks this for each. Among many, it compares only that of `dot`.
+    fn is_contested(&self, dot: LocalDot) -> bool {
         let first = self.inner.first().map(|first| &first.value);
-        self.inner.iter().any(|other| Some(&other.value) != first)
+        let differs = |other: &Stamped<Atom>| Some(&other.value) != first;
+        if self.inner.len() > 64 {
+            self.inner.get(dot).is_some_and(differs)
+        } else {
+            self.inner.iter().any(differs)
+        }
     }
 }
 
 view_through!([] Held, HeldEditor<>, Written; {
     fn contest(&self, dot: LocalDot, slot: ()) -> Option<LocalDot> {
-        if self.is_contested() { self.inner.contest(dot, slot) } else { None }
+        if self.is_contested(dot) { self.inner.contest(dot, slot) } else { None }
     }
 
     take_back_through!(Written);

@@ -62,6 +62,16 @@ impl<E, O> Place<E, O> {
         self.siblings.first().map(|(_, entry)| entry)
     }
 
+    #[cfg(feature = "derive")]
+    pub(crate) fn get(&self, dot: LocalDot) -> Option<&E> {
+        self.siblings.get(dot)
+    }
+
+    #[cfg(feature = "derive")]
+    pub(crate) fn len(&self) -> usize {
+        self.siblings.len()
+    }
+
     /// Iterates over the entries in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &E> + ExactSizeIterator + '_ {
         self.siblings.iter().map(|(_, entry)| entry)
