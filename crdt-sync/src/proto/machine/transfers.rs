@@ -191,7 +191,15 @@ impl Machine {
         }
         let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
         let may_start = !is_early && self.take_place(id, now);
-        let undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
+        let mut undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
+        // If a crash ends the transfer and loses updates, the member stays partial for good. It would then take part in no
+        // agreement, and could have entries of guests without their receipts.
+        let is_member = self.peers.get(&id).is_some_and(|peer| peer.is_member());
+        let must_store = may_start && is_member && self.needs_keepers();
+        if let Some(disk) = self.disk.as_mut().filter(|_| must_store) {
+            undurable_until = self.state.log().end();
+            disk.flush(undurable_until);
+        }
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.transfers.last_request = transfer;
         peer.transfers.catching_up = None;
