@@ -105,10 +105,10 @@ impl Ledger {
         if own.iter().any(is_theirs) { Err("another user has made this change".into()) } else { Ok(()) }
     }
 
-    /// Adds receipts to a screened change, under dots of the host. `digest` and `size` describe the offered bytes.
+    /// Adds receipts to a screened change, under dots of the host. `digest` is the hash of the offered bytes.
     ///
-    /// The entries, ids and receipts of one user may take `quota` bytes in the document. A change without new dots always
-    /// fits. `now` is a monotonic time.
+    /// The entries, ids and receipts of one user may take `quota` bytes in the document. A change always fits if it has no new
+    /// dots, or frees as much as it adds. `now` is a monotonic time.
     ///
     /// # Errors
     /// If the user is at the quota, or the type of the document is no struct.
@@ -116,17 +116,17 @@ impl Ledger {
         &mut self,
         (doc, host): (&Doc<T>, &mut Replica),
         change: Screened<T>,
-        (user, digest, size): (&str, [u8; 32], usize),
+        (user, digest): (&str, [u8; 32]),
         (quota, now): (u64, Duration),
     ) -> Result<Delta<T>, Objection> {
-        let Screened { mut delta, guests, .. } = change;
-        if guests.is_empty() {
-            return Ok(delta);
+        if change.guests.is_empty() {
+            return Ok(change.delta);
         }
+        let Screened { mut delta, guests, removed, .. } = change;
         self.index(doc);
         let mut unused = Index::default();
         let index = self.index.as_deref_mut().unwrap_or(&mut unused);
-        let (live, mut size) = (delta.live(), size as u64);
+        let (live, mut size) = (delta.live(), bytes_of(&delta));
         let receipts = guests.into_iter().map(|guest| {
             let seqs = live.get(guest).cloned().unwrap_or_default();
             let mut receipt = Receipt { guest, digest, cost: 0, user, seqs };
@@ -135,7 +135,12 @@ impl Ledger {
             receipt
         });
         let receipts: Vec<_> = receipts.collect();
-        index.check_quota(doc, user, receipts.iter().map(|receipt| receipt.cost).sum(), (quota, now))?;
+        let cost = receipts.iter().map(|receipt| receipt.cost).sum();
+        index.check_quota(doc, user, cost, (quota, now)).or_else(|objection| {
+            let own = removed.entries.into_iter().filter(|(dot, _)| index.has(user, dot.replica));
+            let freed = bytes_of(&Delta::<T>::new(own.collect::<Vec<_>>(), CausalContext::default()));
+            if cost <= freed { Ok(()) } else { Err(objection) }
+        })?;
         let first = host.next_seq(doc.last_seen(host.id()));
         let entries =
             receipts.iter().zip(first..).map(|(it, seq)| Some((Dot::new(host.id(), seq), it.entry::<T>()?)));
@@ -267,10 +272,13 @@ impl User {
         let seen: CausalContext = seen.collect();
         let mut data = doc.entries_of(&seen);
         data.dead = seen.difference(&data.live());
-        // These entries were encoded before.
-        let bytes = data.encode_compact().map_or(0, |bytes| bytes.len() as u64);
-        bytes + self.receipt_bytes + ID_COST * self.guests.len() as u64
+        bytes_of(&data) + self.receipt_bytes + ID_COST * self.guests.len() as u64
     }
+}
+
+/// These entries were decoded or encoded before, so there is no error.
+fn bytes_of<T: Wire>(delta: &Delta<T>) -> u64 {
+    delta.encode_compact().map_or(0, |bytes| bytes.len() as u64)
 }
 
 impl fmt::Debug for Ledger {

@@ -16,11 +16,12 @@ const MAX_SEQ: u64 = 1 << 40;
 #[derive(Debug)]
 pub struct Screened<T: Wire> {
     pub(super) delta: Delta<T>,
-    removed: Delta<T>,
+    pub(super) removed: Delta<T>,
     /// The replica ids of the guest that get new dots.
     pub(super) guests: Vec<ReplicaId>,
     is_whole: bool,
     has_moot: bool,
+    overtakes: bool,
 }
 
 impl<T: Wire> Screened<T> {
@@ -41,6 +42,12 @@ impl<T: Wire> Screened<T> {
     #[must_use]
     pub fn has_moot(&self) -> bool {
         self.has_moot
+    }
+
+    /// Returns whether this removes entries of an earlier change of the guest that the document lacks.
+    #[must_use]
+    pub fn overtakes(&self) -> bool {
+        self.overtakes
     }
 
     /// Returns this part for the rule of the application.
@@ -87,6 +94,7 @@ impl<T: Wire> Doc<T> {
                 guests.push(id);
             }
         }
+        let overtakes = !guests.is_empty();
         let (mut unseen, mut entries) = (Vec::new(), Vec::new());
         for entry in change.entries {
             let seen = self.seen_of(entry.0.replica);
@@ -108,7 +116,7 @@ impl<T: Wire> Doc<T> {
         guests.dedup();
         let delta = Delta::new(entries, dead);
         check_stamps(&delta, removed.stamps().map(Stamp::next).fold(latest, Stamp::max), latest)?;
-        Ok(Screened { delta, removed, guests, is_whole, has_moot })
+        Ok(Screened { delta, removed, guests, is_whole, has_moot, overtakes })
     }
 
     /// Returns the flaw of an entry. A forbidden entry is an error.

@@ -124,7 +124,7 @@ impl<T: Wire> Checks<T> {
     /// Sets the rule of the application. It gets each change and the document before it.
     ///
     /// It runs on one host, under the lock of the document. So it must be quick, and need not be deterministic. After
-    /// [`Objection::Later`], further changes of the link wait too, unless they only remove.
+    /// [`Objection::Later`], further changes of the link wait too, unless they only remove, or replace a waiting entry.
     #[must_use]
     pub fn rule(
         mut self,

@@ -23,6 +23,8 @@ const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
 /// A smaller difference between the clocks may be the delay of the network.
 const CLOCK_TOLERANCE_MS: u64 = 5_000;
 
+const LOST: &str = "the servers have lost data that this page had, for example by a restore";
+
 /// The reason why a client needs a new link: see [`Client::wants_rebuild`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -34,7 +36,7 @@ pub enum Rebuild {
     Conversion,
 }
 
-/// A change that the host has refused. The document no longer has it.
+/// A change that the host has refused, or data that the cluster has lost. The document no longer has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Refused {
@@ -78,8 +80,11 @@ impl<T: Wire> Client<T> {
         if !self.outbox.terms().is_checked {
             return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
         }
-        (self.is_spoiled || self.offers.wants_rebuild() || self.has_stray_parts(link))
-            .then_some(Rebuild::Repair)
+        // A change that builds on lost data gets its report from the same rebuild.
+        (self.is_spoiled && !self.offers.has_parts()
+            || self.offers.wants_rebuild()
+            || self.has_stray_parts(link))
+        .then_some(Rebuild::Repair)
     }
 
     /// Returns whether an unfinished state transfer has left data that this host cannot complete.
@@ -199,7 +204,10 @@ impl<T: Wire> Client<T> {
                 let error = if error.unsigned_abs() < CLOCK_TOLERANCE_MS { 0 } else { error };
                 let clock_lead_ms = terms.clock_lead_ms.saturating_add(error);
                 self.outbox.set_terms(Terms { user, clock_lead_ms, is_checked: terms.is_checked });
-                self.is_welcome = true;
+                if !std::mem::replace(&mut self.is_welcome, true) {
+                    self.outbox.forget_taken_of_others();
+                    self.offers.restart(&self.outbox);
+                }
             }
             Answer::Agreed { changes, has_lost_updates } => {
                 self.offers.agree(changes, &mut self.outbox);
@@ -268,7 +276,7 @@ impl<T: Wire> Client<T> {
     fn finish_rebuild(&mut self, now: Now) {
         let Some(rebuilding) = self.rebuilding.take() else { return };
         let Rebuilding { mut engine, dropped, .. } = *rebuilding;
-        let refused = self.rebuilt.get_or_insert_default();
+        let (refused, has_dropped) = (self.rebuilt.get_or_insert_default(), !dropped.is_empty());
         for (name, reason) in dropped {
             let item = self.outbox.remove(name);
             refused.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
@@ -278,8 +286,15 @@ impl<T: Wire> Client<T> {
             let _ = merge_item(&mut engine, (*name, item), now);
         }
         let old = std::mem::replace(&mut self.engine, engine);
+        let gone = old.doc().difference(self.engine.doc());
         if !self.outbox.terms().is_checked {
-            self.convert(old.doc().difference(self.engine.doc()), now);
+            self.convert(gone, now);
+        } else if !has_dropped
+            && self.engine.doc().offered(&gone).entries().any(|entry| T::opaque(entry).is_none())
+        {
+            self.rebuilt
+                .get_or_insert_default()
+                .push(Refused { reason: LOST.to_owned(), note: String::new() });
         }
         self.set_checked(true);
         self.offers.restart(&self.outbox);

@@ -84,6 +84,10 @@ impl Offers {
         self.open.keys().next().is_some_and(|first| *first <= end)
     }
 
+    pub(super) fn has_parts(&self) -> bool {
+        self.open.values().any(|open| matches!(open, Open::Part(_)))
+    }
+
     pub(super) fn waiting(&self) -> Option<&str> {
         self.waiting.as_deref()
     }
@@ -175,6 +179,7 @@ impl Offers {
 
     fn take(&mut self, name: Name, number: u64, outbox: &mut Outbox) {
         self.open.remove(&name);
+        outbox.note_taken(name);
         self.pause = Duration::ZERO;
         let cost = outbox.items().get(&name).map_or(0, |item| 256 + item.delta.len() + item.note.len());
         self.taken.push_back((name, number, cost));

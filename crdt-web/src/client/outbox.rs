@@ -3,7 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `outbox/terms` | 1 if the last host checked changes, the lead of its clock in milliseconds (8 bytes), the user |
-//! | `outbox/NAME` | 1 if it is in an update too, then each with its length (4 bytes): keys, user, note, delta |
+//! | `outbox/NAME` | flags (1 in an update too, 2 taken), then each with its length (4 bytes): keys, user, note, delta |
 //!
 //! A name has 32 hexadecimal digits. Numbers in values are little-endian.
 
@@ -41,6 +41,8 @@ pub(super) struct Item {
     pub(super) note: String,
     /// Whether an update of this page has the same content.
     pub(super) is_update: bool,
+    /// Whether a host has stored it.
+    pub(super) is_taken: bool,
 }
 
 #[derive(Debug, Default)]
@@ -84,7 +86,7 @@ impl Outbox {
         let keys = field()?.as_chunks().0.iter().copied().map(GuestKey).collect();
         let (user, note, delta) = (text(field()?)?, text(field()?)?, field()?.to_vec());
         let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
-        self.keep(name, Item { keys, delta, user, note, is_update: *flag == 1 });
+        self.keep(name, Item { keys, delta, user, note, is_update: flag & 1 != 0, is_taken: flag & 2 != 0 });
         Some(())
     }
 
@@ -131,6 +133,20 @@ impl Outbox {
         }
     }
 
+    pub(super) fn note_taken(&mut self, name: Name) {
+        if self.items.get(&name).is_some_and(|item| !item.is_taken) {
+            self.change(name, &mut |item| item.is_taken = true);
+        }
+    }
+
+    /// Forgets the taken changes of other users. This one cannot repeat them.
+    pub(super) fn forget_taken_of_others(&mut self) {
+        let is_theirs = |item: &Item| item.is_taken && !item.user.is_empty() && item.user != self.terms.user;
+        let theirs: Vec<Name> =
+            self.items.iter().filter(|(_, item)| is_theirs(item)).map(|(name, _)| *name).collect();
+        theirs.into_iter().for_each(|name| drop(self.remove(name)));
+    }
+
     pub(super) fn remove(&mut self, name: Name) -> Option<Item> {
         self.unsaved.insert(name);
         self.items.remove(&name)
@@ -168,7 +184,7 @@ impl Outbox {
 impl Item {
     fn bytes(&self) -> Vec<u8> {
         let keys: Vec<u8> = self.keys.iter().flat_map(|key| key.0).collect();
-        let mut bytes = vec![u8::from(self.is_update)];
+        let mut bytes = vec![u8::from(self.is_update) | u8::from(self.is_taken) << 1];
         for field in [&keys, self.user.as_bytes(), self.note.as_bytes(), &self.delta] {
             bytes.extend_from_slice(&(field.len() as u32).to_le_bytes());
             bytes.extend_from_slice(field);

@@ -106,6 +106,7 @@ fn a_page_without_edits_drops_a_lost_update_too() {
     world.connect(page, A);
     world.run(30);
     world.assert_all(r#"{"kept": 1}"#);
+    assert!(matches!(world.pages[page].reasons()[..], [reason] if reason.contains("have lost data")));
 }
 
 #[test]
@@ -414,4 +415,46 @@ fn a_page_drops_the_parts_of_a_state_that_its_host_has_lost() {
     world.run(60);
     world.assert_all(r#"{"kept": 1}"#);
     assert!(world.pages[page].client.is_current());
+}
+
+#[test]
+fn a_smaller_value_passes_at_a_limit() {
+    let limited = Checks::<Json>::new().rule(|change, _| match change.bytes() {
+        ..5_000 => Ok(()),
+        _ => Err(Objection::Later("too much".to_owned())),
+    });
+    for checks in [checks().quota(5_000), limited] {
+        let mut world = World::new();
+        world.hosts[A].checks = Some(checks);
+        let page = world.visit("ann", A);
+        for len in [4_000, 2_000] {
+            world.edit(page, &|doc| doc.set_at("/a", "x".repeat(len)));
+            world.run(0);
+            assert_eq!(world.pages[page].client.unsent(), Some(0));
+        }
+        world.edit(page, &|doc| {
+            doc.set_at("/card", [("image", "x".repeat(6_000)), ("title", "t".to_owned())])
+        });
+        world.run(5);
+        assert!(world.pages[page].client.waiting().is_some());
+        world.edit(page, &|doc| doc.set_at("/card/image", "none"));
+        world.run(30);
+        world.assert_all(&format!(
+            r#"{{"a": "{}", "card": {{"image": "none", "title": "t"}}}}"#,
+            "x".repeat(2_000)
+        ));
+    }
+}
+
+#[test]
+fn the_taken_changes_of_the_last_user_do_not_wait() {
+    let mut world = World::new();
+    let page = world.visit("ann", A);
+    world.edit(page, &|doc| doc.set_at("/ann", 1));
+    world.run(0);
+    world.disconnect(page);
+    let next = world.open("bob", world.pages[page].store.clone());
+    world.connect(next, A);
+    world.run(1);
+    world.assert_all(r#"{"ann": 1}"#);
 }

@@ -85,7 +85,10 @@ impl<T: Wire> Hosting for Typed<T> {
             return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
         }
         let is_whole = change.is_whole();
-        if let Some(reason) = offer.held_back.filter(|_| !change.offered().only_removes()) {
+        // A change that removes or replaces something may be the remedy for the one that waits.
+        if let Some(reason) =
+            offer.held_back.filter(|_| !change.overtakes() && !change.offered().only_removes())
+        {
             return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_of_rule: true });
         }
         let rule = terms.rule.as_ref().and_then(|rule| rule.downcast_ref::<Rule<T>>());
@@ -94,8 +97,8 @@ impl<T: Wire> Hosting for Typed<T> {
                 .map_err(|objection| Rejection { objection, is_of_rule: true })?;
         }
         let digest = sha256(&[initial.as_ref().map_or(offer.delta, |(_, bytes)| bytes)]);
-        let offered = (user, digest, offer.delta.len());
-        self.staged = self.ledger.seal((&self.doc, host), change, offered, (terms.quota, offer.now))?;
+        self.staged =
+            self.ledger.seal((&self.doc, host), change, (user, digest), (terms.quota, offer.now))?;
         Ok(is_whole)
     }
 
