@@ -296,6 +296,9 @@ impl Machine {
     /// Tells the sender of a duplicate to stop forwarding this writer's updates. If it does not stop, it is
     /// probably the writer itself. Then the other peers that have the update are told instead.
     fn prune(&mut self, from: PeerId, update: Dot) {
+        if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Reader) {
+            return;
+        }
         let origin = update.replica;
         let now = self.now;
         let insists = self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
