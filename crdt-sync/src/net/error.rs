@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::status::store_health::Health;
 use super::tls::certs::CertError;
-use crate::proto::{ConfigError, RecoverError, RetireError, TryUpdateError, UpdateError};
+use crate::proto::{ConfigError, PlacementError, RecoverError, RetireError, TryUpdateError, UpdateError};
 use crate::store::StoreError;
 
 /// Why a node did not start. Nothing is left running.
@@ -23,6 +23,9 @@ pub enum StartError {
     /// A setting cannot work.
     #[error("{0}")]
     Config(#[from] ConfigError),
+    /// The placement does not fit the other settings.
+    #[error("{0}")]
+    Placement(#[from] PlacementError),
     /// The certificate or key cannot be used, no peer that trusts the same authorities would ever accept it,
     /// or a peer is expected to have a name that no certificate can have. An expired certificate does not
     /// cause this error: [`Node::readiness`](crate::Node::readiness) reports it.
@@ -182,6 +185,12 @@ pub enum OpenError {
     /// The document is open with another type.
     #[error("the document {name:?} is open with another type")]
     OtherType {
+        /// The name of the document.
+        name: String,
+    },
+    /// The [placement](crate::HostBuilder::placement) gives the name to other hosts.
+    #[error("other hosts hold the document {name:?}; open it on one of them")]
+    Elsewhere {
         /// The name of the document.
         name: String,
     },

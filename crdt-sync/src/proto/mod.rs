@@ -125,6 +125,8 @@ pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
+#[cfg(feature = "quic")]
+pub(crate) use machine::handover::Handover;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::{Machine, ParkedWriter};
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -141,6 +143,9 @@ pub use multidoc::ledger::DeletionMark;
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Report, Terms, in_frame};
+#[cfg(feature = "quic")]
+pub(crate) use multidoc::placement;
+pub use multidoc::placement::{Placement, PlacementError};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::{backlog::Backlog, deletion, ledger, policy, residence, tombstone};
 pub use peer_id::PeerId;

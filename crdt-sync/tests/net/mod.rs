@@ -18,6 +18,7 @@ mod metrics;
 mod node;
 mod operation;
 mod pipe;
+mod placement;
 mod presence;
 mod proxy;
 mod raw;

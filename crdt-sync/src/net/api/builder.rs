@@ -31,13 +31,13 @@ use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
 use crate::net::tasks::presence;
 use crate::net::tasks::reaper;
-use crate::net::tasks::{accept, evict, timers};
+use crate::net::tasks::{accept, evict, handover, timers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::quic::Liveness;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
-use crate::proto::{Config, Machine, Now, Typed};
+use crate::proto::{Config, Machine, Now, Placement, PlacementError, Typed};
 use crate::store::Store;
 
 /// The settings of a node that is about to start, from [`Node::builder`].
@@ -73,6 +73,7 @@ pub(in crate::net) struct Settings {
     pub(in crate::net) must_join: bool,
     pub(in crate::net) assumed_type: Option<Make>,
     pub(in crate::net) access: Option<Rule>,
+    pub(in crate::net) placement: Placement,
     pub(in crate::net) value_check: Option<ValueCheck>,
 }
 
@@ -236,6 +237,9 @@ impl Settings {
             identity.name().clone_into(&mut config.name);
         }
         config.few_links |= self.few_links;
+        if config.few_links && !self.placement.is_empty() {
+            return Err(PlacementError::Unsupported.into());
+        }
         check_names(identity, &config, &self.peers)?;
         Ok(config)
     }
@@ -263,7 +267,7 @@ impl Settings {
         let has_store = store.is_some();
         let (store_handle, documents) = StoreHandle::open(store).await.map_err(StartError::Store)?;
         let tombstones = Tombstones::open(&store_handle, self.net.keep_tombstones).await;
-        let tombstones = tombstones.map_err(StartError::Store)?;
+        let (tombstones, history) = tombstones.map_err(StartError::Store)?;
         let opened = socket::open(listen, quic, server);
         let (endpoint, replacement) =
             opened.map_err(|error| StartError::Listen { address: listen, error })?;
@@ -285,6 +289,7 @@ impl Settings {
         if let Some(make) = self.assumed_type {
             spawn(&hub, count_conflicts(hub.clone(), make));
         }
+        recover_placement(&hub, self.placement, &history, is_empty);
         hub.recall_lags();
         hub.shows(identity.validity());
         if self.frozen {
@@ -307,11 +312,23 @@ impl Settings {
         }
         // These tasks check the readiness. Without its peers, the node would take itself for the first of a cluster.
         monitor::spawn(&hub);
+        spawn(&hub, handover::run(hub.clone(), history));
         #[cfg(feature = "metrics")]
         crate::net::tasks::metrics::spawn(&hub);
         tracing::info!(node = %hub.name, address = %hub.address(), "started");
         Ok(hub)
     }
+}
+
+fn recover_placement(hub: &Hub, placement: Placement, history: &[u8], is_empty: bool) {
+    // A store with documents and without a history had no placement, if it can keep one.
+    let is_unknown = history.is_empty() && (is_empty || !hub.tombstones.ledger().is_enabled());
+    if is_unknown && !placement.is_empty() {
+        hub.placed.recover(Placement::nobody().to_string().as_bytes());
+    } else {
+        hub.placed.recover(history);
+    }
+    hub.placed.set(placement);
 }
 
 fn networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {

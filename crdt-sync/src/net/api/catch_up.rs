@@ -19,7 +19,7 @@ impl Host {
     /// its creation and its deletion. Returns `false` if the limit passes first, for example because a member has no link.
     ///
     /// It takes about two round trips. It needs hosts that [keep all documents](crate::HostBuilder::keep_all), version 0.1.2 or
-    /// later on each, and a link to each.
+    /// later on each, and a link to each. With a [placement](crate::HostBuilder::placement), only the holders need a link.
     #[doc(alias("barrier", "sync", "strong read"))]
     pub async fn catch_up(&self, name: &str, limit: Duration) -> bool {
         within(limit, catch_up(self.hub(), name)).await.is_some()
@@ -29,7 +29,9 @@ impl Host {
 #[inline(never)]
 fn catch_up<'a>(hub: &'a Hub, name: &'a str) -> Boxed<'a, ()> {
     Box::pin(async move {
-        let members = hub.read(Machine::others);
+        let mut members = hub.read(Machine::others);
+        // A linked host without the name can still be handing it over.
+        members.retain(|member| hub.placed.holds(member, name) || hub.is_linked(Some(member), None));
         let have_answered = |answered: &[String]| members.iter().all(|member| answered.contains(member));
         // A member with changes has opened a substream before it answers.
         Round::until(hub, have_answered).await;

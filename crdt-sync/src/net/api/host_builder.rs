@@ -14,7 +14,7 @@ use crate::net::hub::Running;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::timers;
 use crate::net::tls::certs::Identity;
-use crate::proto::{Config, Machine, Now};
+use crate::proto::{Config, Machine, Now, Placement};
 use crate::store::Store;
 
 /// The settings of a host that is about to start, from [`Host::builder`].
@@ -151,6 +151,16 @@ impl HostBuilder {
     pub fn access(mut self, rule: impl Fn(&str, &str) -> Access + Send + Sync + 'static) -> Self {
         self.node.settings.access = Some(Box::new(rule));
         self
+    }
+
+    /// Gives each name to some of the hosts only. It includes [`keep_all`](Self::keep_all) for the names of this host, and
+    /// limits the rule of [`access`](Self::access). Set the same placement on all hosts. [`Host::place`] changes it later.
+    ///
+    /// Other hosts get neither a document nor its name. They fail to open it with
+    /// [`OpenError::Elsewhere`](crate::OpenError::Elsewhere). The start fails with [`few_links`](Self::few_links).
+    pub fn placement(mut self, placement: Placement) -> Self {
+        self.node.settings.placement = placement;
+        self.keep_all()
     }
 
     /// Starts the host on the current tokio runtime. It has no documents until [`Host::open`].

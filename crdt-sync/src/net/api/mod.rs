@@ -10,6 +10,7 @@
 //! - `backup`: copies of the store
 //! - `deletion`: deletion and expiry of named documents
 //! - `feed`: the feed of changed documents
+//! - `placement`: placement of named documents on some of the hosts
 //! - `catch_up`: the wait for the updates of all members
 //! - `undo`: undo and redo
 //! - `ruled`: writes that a rule can refuse
@@ -26,6 +27,7 @@ pub(super) mod host;
 pub(super) mod host_builder;
 pub(super) mod node;
 pub(super) mod pipe;
+pub(super) mod placement;
 pub(super) mod presence;
 pub(super) mod retire;
 pub(super) mod ruled;

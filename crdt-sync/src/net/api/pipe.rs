@@ -222,7 +222,10 @@ impl Pipe {
     /// If the message is refused, or the link was refused before, or the node has stopped.
     pub async fn take(&self, message: &[u8]) -> Result<(), PipeError> {
         self.check()?;
-        let is_sure = self.is_checked.then(|| self.hub.check_sure()).filter(|_| !self.document.is_root());
+        let is_sure = self
+            .is_checked
+            .then(|| self.hub.check_sure_of(&self.document.name))
+            .filter(|_| !self.document.is_root());
         let (taken, pause) = self.document.input(&self.hub, |engine, now| {
             is_sure.into_iter().for_each(|is_sure| engine.set_sure(is_sure));
             let taken = engine.handle_message(self.peer, message, now);

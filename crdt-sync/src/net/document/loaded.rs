@@ -48,6 +48,8 @@ pub(in crate::net) struct Loaded {
     uses: AtomicUsize,
     /// The number of handles that the application has, without their clones.
     handles: AtomicUsize,
+    /// The number of these handles since the document is in memory.
+    opened: AtomicU64,
     /// The state hash at the last time when a peer had the same document, or 0.
     compared: AtomicU64,
     /// Whether a peer that has the document may have no substream for it. The next change then opens one.
@@ -114,6 +116,7 @@ impl Loaded {
             engine,
             uses: AtomicUsize::new(0),
             handles: AtomicUsize::new(0),
+            opened: AtomicU64::new(0),
             compared: AtomicU64::new(0),
             is_quiet: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
@@ -160,6 +163,12 @@ impl Loaded {
     /// Counts a handle of the application.
     pub(in crate::net) fn taken(&self) {
         self.handles.fetch_add(1, Ordering::AcqRel);
+        self.opened.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns the number of handles so far.
+    pub(in crate::net) fn opened(&self) -> u64 {
+        self.opened.load(Ordering::Acquire)
     }
 
     /// Returns whether this is the first handle since the document is in memory.

@@ -1,6 +1,7 @@
 //! One loaded document, and the table of all documents. Nothing here uses a connection or starts a task.
 //!
 //! - `access`: the rights of peers for documents
+//! - `placed`: the placement of the host, and the settings before it
 //! - `store`: the open store of a host
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents that wait for the store
@@ -13,6 +14,7 @@
 pub(super) mod access;
 pub(super) mod dirty;
 pub(super) mod loaded;
+pub(super) mod placed;
 pub(super) mod presence;
 pub(super) mod reentrancy;
 pub(super) mod registry;

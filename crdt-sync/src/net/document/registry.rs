@@ -471,11 +471,22 @@ impl Documents {
 
     /// Removes a document. Returns whether there was one, or `None` if it has handles and is not deleted.
     pub(in crate::net) fn remove(&self, key: &Key) -> Option<bool> {
-        let mut table = self.table();
+        let table = self.table();
         if table.loaded.get(key).is_some_and(|entry| entry.loaded.has_handles() && !entry.loaded.is_deleted())
         {
             return None;
         }
+        Some(Self::remove_from(table, key))
+    }
+
+    /// Removes a loaded document if nothing uses it and the check holds. No use can begin in between.
+    pub(in crate::net) fn remove_unused(&self, key: &Key, check: impl FnOnce(&Loaded) -> bool) -> bool {
+        let table = self.table();
+        table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used() && check(&entry.loaded))
+            && Self::remove_from(table, key)
+    }
+
+    fn remove_from(mut table: MutexGuard<'_, Table>, key: &Key) -> bool {
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
@@ -486,7 +497,7 @@ impl Documents {
             table.subtract(share);
         }
         drop(table);
-        Some(was_held)
+        was_held
     }
 
     /// Moves a document out of memory if it is unused and the store has all of it.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::placed::HISTORY;
 use super::store::{StoreHandle, panicked};
 use crate::proto::Key;
 use crate::proto::ledger::Ledger;
@@ -28,13 +29,18 @@ pub(in crate::net) struct Tombstones {
 }
 
 impl Tombstones {
-    pub(in crate::net) async fn open(store: &Arc<StoreHandle>, keep: Duration) -> Result<Self, StoreError> {
+    /// Also returns the history of the placement, which has a row among the tombstones.
+    pub(in crate::net) async fn open(
+        store: &Arc<StoreHandle>,
+        keep: Duration,
+    ) -> Result<(Self, Vec<u8>), StoreError> {
         let rows = store.with(|store| store.tombstones()).await.ok_or_else(|| panicked(&store.place))??;
-        let Some(rows) = rows else { return Ok(Self::default()) };
+        let Some(mut rows) = rows else { return Ok(Default::default()) };
+        let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);
         let ledger = Ledger::recover(rows, keep).map_err(|error| {
             StoreError::new(&store.place, StoreFault::Damaged { reason: format!("a tombstone: {error}") })
         })?;
-        Ok(Self { ledger: Mutex::new(ledger), ..Self::default() })
+        Ok((Self { ledger: Mutex::new(ledger), ..Self::default() }, history.unwrap_or_default()))
     }
 
     pub(in crate::net) fn ledger(&self) -> MutexGuard<'_, Ledger> {

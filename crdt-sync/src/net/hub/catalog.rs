@@ -46,7 +46,11 @@ impl Hub {
     /// Returns the terms of a substream with a peer. Returns `None` if the peer may not see the document, or if
     /// this host does not have it.
     pub(in crate::net) fn terms(&self, peer: &str, name: &str) -> Option<Terms> {
-        let access = self.access(peer, name);
+        self.terms_with(self.access(peer, name), name)
+    }
+
+    /// Like `terms`, for a peer with these rights.
+    pub(in crate::net) fn terms_with(&self, access: Access, name: &str) -> Option<Terms> {
         let key = self.key_of(name);
         let terms = self.documents.terms(&key).filter(|_| access != Access::None)?;
         Some(Terms { is_read_only: access == Access::Read, deletions: self.tombstones.hash(&key), ..terms })

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::Hub;
+use crate::net::document::access::Access;
 use crate::net::link::peer_table::Phase;
 use crate::proto::Machine;
+use crate::proto::placement::Progress;
 
 impl Hub {
     /// Returns whether the host knows that it has lost no data. Call it without the lock of a document.
@@ -18,10 +20,11 @@ impl Hub {
             let keeps_all = link.substreams.mux().peer_keeps_all() == Some(true);
             let backlog = link.substreams.backlog.lock();
             let has_arrived = backlog.is_compared() && backlog.missing() == 0;
-            links.insert(
-                link.name.clone(),
-                (has_arrived || !link.may_be_host(), keeps_all || !self.keeps_all),
-            );
+            drop(backlog);
+            // A host with another placement can withhold documents. With a placement, no single host has all.
+            let has_arrived = has_arrived && (!keeps_all || !self.keeps_all || self.has_same_placement(link));
+            let has_all = (keeps_all || !self.keeps_all) && self.placed.current().is_empty();
+            links.insert(link.name.clone(), (has_arrived || !link.may_be_host(), has_all));
         });
         let has_targets = self.links().peers.targets().any(|target| target.phase != Phase::Own);
         let expects_peers = has_targets || self.join.lock().has_cluster();
@@ -29,6 +32,11 @@ impl Hub {
         let is_sure = self.input(|engine, _| engine.check_sure(expects_peers, &documents));
         self.is_sure.fetch_or(is_sure, Ordering::AcqRel);
         is_sure
+    }
+
+    /// Like `check_sure`, for one document. A host that has gained its name can have missed agreements about it.
+    pub(in crate::net) fn check_sure_of(&self, document: &str) -> bool {
+        self.check_sure() && self.placed.has_always_held(&self.name, document)
     }
 
     /// Returns the other members that may keep a named document: all, except those that are known not to.
@@ -39,7 +47,12 @@ impl Hub {
                 names.retain(|name| *name != link.name);
             }
         });
-        names.retain(|name| self.may_see(name, document));
+        // Only its link shows that a host follows the placement.
+        let clear = self.placed_peers(Progress::Clear);
+        names.retain(|name| {
+            self.rule(name, document) != Access::None
+                && (self.placed.holds(name, document) || !clear.contains(name))
+        });
         names
     }
 }

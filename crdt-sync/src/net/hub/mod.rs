@@ -1,6 +1,8 @@
 //! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
 //!
 //! - `catalog`: finds documents by name
+//! - `placement`: the consequences of the placement for the links
+//! - `guests`: the facts about a whole host that its checked guests need
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `port`: one link as the policy sees it; opens and ends substreams
@@ -9,6 +11,7 @@ mod backlogs;
 mod catalog;
 mod engine;
 mod guests;
+mod placement;
 mod port;
 
 use std::collections::BTreeMap;
@@ -28,6 +31,7 @@ use super::document::access::{Access, Rule};
 use super::document::dirty::DirtySet;
 use super::document::loaded::Loaded;
 use super::document::loaded::PeerSink;
+use super::document::placed::Placed;
 use super::document::presence::Presences;
 use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
@@ -96,6 +100,7 @@ pub(super) struct Hub {
     /// Whether the node links to its neighbours only.
     pub(super) few_links: bool,
     access: Option<Rule>,
+    pub(super) placed: Placed,
     /// The names of all retired members.
     retired: Mutex<Vec<String>>,
     /// Whether a peer has refused this node as retired.
@@ -166,6 +171,7 @@ impl Hub {
             keeps_all,
             few_links,
             access,
+            placed: Placed::default(),
             retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
@@ -330,14 +336,23 @@ impl Hub {
         self.links_changed();
     }
 
-    /// Returns the rights of a peer for a named document.
+    /// Returns the rights of a peer for a named document. Only a holder has any.
     pub(super) fn access(&self, peer: &str, document: &str) -> Access {
+        if self.placed.holds(peer, document) { self.rule(peer, document) } else { Access::None }
+    }
+
+    /// Returns the rights of a peer in a substream. A former holder keeps them for its handover.
+    pub(super) fn substream_access(&self, link: &Link, document: &str) -> Access {
+        if self.exchanges(link, document) { self.rule(&link.name, document) } else { Access::None }
+    }
+
+    fn rule(&self, peer: &str, document: &str) -> Access {
         self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
     }
 
     /// Returns whether a peer may delete a document. Without its name, the rule cannot tell.
     pub(super) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
-        document.map_or(self.access.is_none(), |document| self.access(peer, document) == Access::Write)
+        document.map_or(self.access.is_none(), |document| self.rule(peer, document) == Access::Write)
     }
 
     pub(super) fn may_see(&self, peer: &str, document: &str) -> bool {

@@ -33,7 +33,7 @@ impl Hub {
         self.each_link(|link| {
             let substreams = link.substreams.mux().substreams();
             for (name, substream) in substreams {
-                if self.access(&link.name, &name) != substream.access {
+                if self.substream_access(link, &name) != substream.access {
                     self.release(link, &name, CloseReason::Absent);
                     policy::open(&mut self.port(link), &name);
                 }

@@ -170,6 +170,19 @@ pub enum Reason {
     },
     /// The program has [announced](crate::Host::announce_stop) its stop. The node still works. **Not ready.**
     Stopping,
+    /// Linked hosts have another [placement](crate::HostBuilder::placement). A document passes only between hosts that both
+    /// settings name as its holders, and from former holders to them.
+    PlacementDiffers {
+        /// Their names.
+        peers: Vec<String>,
+    },
+    /// The host has documents that its placement gives to other hosts. It drops each one when all its holders have stored it.
+    HandingOver {
+        /// Their number.
+        documents: usize,
+        /// The holders that have no link or another placement.
+        awaited: Vec<String>,
+    },
 }
 
 impl Reason {
@@ -219,6 +232,8 @@ impl Reason {
             Self::TooLargeForPeer { .. } => "too_large_for_peer",
             Self::Retired => "retired",
             Self::RightsStranded { .. } => "rights_stranded",
+            Self::PlacementDiffers { .. } => "placement_differs",
+            Self::HandingOver { .. } => "handing_over",
         }
     }
 
@@ -235,6 +250,7 @@ impl Reason {
                 | Self::Isolated { .. }
                 | Self::CatchingUp
                 | Self::GuestsWait
+                | Self::HandingOver { .. }
         )
     }
 }
@@ -270,6 +286,11 @@ impl fmt::Display for Readiness {
         }
         Ok(())
     }
+}
+
+fn handing_over(f: &mut fmt::Formatter<'_>, documents: usize, awaited: &[String]) -> fmt::Result {
+    write!(f, "the host still has documents of other holders ({documents})")?;
+    if awaited.is_empty() { Ok(()) } else { write!(f, ", and waits for {}", awaited.join(", ")) }
 }
 
 impl fmt::Display for Reason {
@@ -332,6 +353,10 @@ impl fmt::Display for Reason {
                 f,
                 "earlier starts of this node hold rights that no node can use ({rights}); `reclaim_rights` returns them"
             ),
+            Self::PlacementDiffers { peers } => {
+                write!(f, "these hosts have another placement: {}", peers.join(", "))
+            }
+            Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

@@ -223,7 +223,13 @@ fn publish(hub: &Hub, key: Key, name: Option<&str>, has_deletion: bool, is_dropp
         removed => hub.tombstones.save(key, removed),
     }
     hub.dirty.wake();
-    hub.each_link(|link| deletion::spread(&mut hub.port(link), key, name, has_deletion));
+    hub.each_link(|link| {
+        deletion::spread(&mut hub.port(link), key, name, has_deletion);
+        // A former holder can still have a copy. It gets the tombstone without the name.
+        if name.is_some_and(|name| !hub.placed.holds(&link.name, name)) {
+            deletion::spread(&mut hub.port(link), key, None, has_deletion);
+        }
+    });
 }
 
 async fn forget_volatile(hub: &Hub, name: &str) {

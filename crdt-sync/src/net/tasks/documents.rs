@@ -40,6 +40,9 @@ pub(in crate::net) fn open<'a>(
         if let Some(document) = opened(hub, name) {
             return Ok(document);
         }
+        if !hub.holds(name) && !hub.documents.contains(&hub.key_of(name)) {
+            return Err(OpenError::Elsewhere { name: name.to_owned() });
+        }
         unload_untyped(hub, name).await?;
         let is_draft = as_draft && !hub.documents.contains(&hub.key_of(name));
         let _in_use = load(hub, name, make, is_draft).await?;
@@ -112,7 +115,8 @@ pub(in crate::net) async fn find_or_load(
         return Err(CloseReason::Later);
     }
     let key = hub.key_of(name);
-    let room = Room { keeps_all: hub.keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
+    let keeps_all = hub.keeps_all && hub.holds(name);
+    let room = Room { keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
     admit(hub.documents.contains(&key), room)?;
     load_any(hub, name, theirs.is_struct).await.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
@@ -201,11 +205,7 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
         return Err(OpenError::InUse { name: name.to_owned() });
     }
     if hub.documents.is_untyped(&hub.key_of(name)) {
-        // Only documents with rights have a list of starts.
-        let called = name.to_owned();
-        let starts = hub.store_of(name).with(move |store| store.begin_start(&called, &[])).await;
-        let has_starts = matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty());
-        return if has_starts { Err(holds_rights()) } else { Ok(()) };
+        return if has_untyped_rights(hub, name).await { Err(holds_rights()) } else { Ok(()) };
     }
     hub.offer(name);
     if !document.input(hub, |engine, now| engine.give_up(now)) {
@@ -217,6 +217,17 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
     }
     document.input(hub, |engine, now| engine.stay(now));
     Err(holds_rights())
+}
+
+/// Returns whether this host may have rights in a document that is loaded without its type.
+pub(super) async fn has_untyped_rights(hub: &Hub, name: &str) -> bool {
+    if !hub.documents.is_untyped(&hub.key_of(name)) {
+        return false;
+    }
+    // Only documents with rights have a list of starts.
+    let called = name.to_owned();
+    let starts = hub.store_of(name).with(move |store| store.begin_start(&called, &[])).await;
+    matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty())
 }
 
 fn refused(name: &str, error: RecoverError) -> OpenError {

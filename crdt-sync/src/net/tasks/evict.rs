@@ -11,6 +11,7 @@ use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
 use crate::proto::Machine;
+use crate::proto::placement::Progress;
 use crate::proto::policy;
 use crate::proto::residence::{SWEEP, Usage};
 
@@ -21,10 +22,13 @@ const SWEEP_EACH: Duration = Duration::from_micros(30);
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     loop {
         let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);
+        let clear =
+            if hub.placed.current().is_empty() { Vec::new() } else { hub.placed_peers(Progress::Clear) };
         while let Some((key, document)) = hub.documents.next_loaded(from) {
             from = Bound::Excluded(key);
             count += 1;
             bytes += document.measure();
+            excuse(&hub, &document, &clear);
             evict_if_idle(&hub, document);
             tokio::task::coop::consume_budget().await;
         }
@@ -33,6 +37,15 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
             hub.documents_changed.notified().await;
         }
         sleep(SWEEP.max(SWEEP_EACH * count)).await;
+    }
+}
+
+/// Leaves those hosts out of the agreements about a document that do not hold it, and have dropped all such documents.
+fn excuse(hub: &Hub, document: &DocumentGuard, clear: &[String]) {
+    let names: Vec<String> =
+        clear.iter().filter(|name| !hub.placed.holds(name, &document.name)).cloned().collect();
+    if document.read(|engine| engine.excused() != names) {
+        document.input(hub, |engine, now| engine.excuse(names, now));
     }
 }
 

@@ -5,6 +5,7 @@
 //! - `persist`: writes to the store
 //! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
+//! - `handover`: hands over and drops the documents that the host no longer holds
 //! - `deletions`: deletes named documents, and merges the tombstones of peers
 //! - `reaper`: deletes expired documents, purges tombstones, and shrinks the store
 //! - `named_stream`: moves the frames of named documents
@@ -31,6 +32,7 @@ pub(super) mod dial;
 pub(super) mod documents;
 pub(super) mod evict;
 pub(super) mod feed;
+pub(super) mod handover;
 pub(super) mod handshake;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;

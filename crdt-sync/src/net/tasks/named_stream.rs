@@ -33,6 +33,7 @@ const DELETED: &str = "the document was deleted; upgrade this host";
 
 /// Exchanges the named documents with a peer until the connection ends. Waits forever if the peer has none.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
+    hub.announce_placement(&link);
     let connection = &link.connection;
     let opened = if link.dialled { connection.open_bi().await } else { connection.accept_bi().await };
     let Ok((send, receive)) = opened else { return };
@@ -147,6 +148,7 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         Action::Members(names) => deletions::note_members(hub, names),
         Action::Merge(theirs) => deletions::merge(hub, link, &theirs).await,
         Action::Sync(number) => deletions::answer_sync(hub, link, number),
+        Action::Placement(note) => hub.note_placement(link, note),
         Action::Resume => resume_later(hub, link),
         Action::Retry(name, text) => {
             if let Some(document) = hub.find(&name) {
@@ -207,7 +209,11 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
 /// Takes part in a substream of the peer, or declines it.
 async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) {
     let agrees = || deletion::agrees(&mut hub.port(link), name, theirs);
-    let may_see = hub.may_see(&link.name, name);
+    let may_see = hub.substream_access(link, name) != Access::None;
+    if !hub.exchanges(link, name) {
+        // The settings differ. The readiness must not wait for this document.
+        link.substreams.backlog.lock().forget(&hub.key_of(name), hub.started.elapsed());
+    }
     let document = match may_see {
         false => Err(CloseReason::Absent),
         true => documents::find_or_load(hub, name, theirs, agrees).await,
@@ -223,7 +229,7 @@ async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) 
 /// Connects the engine of a document to the peer.
 fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     document.keep(hub);
-    let Some(ours) = hub.terms(&link.name, &document.name) else {
+    let Some(ours) = hub.terms_with(hub.substream_access(link, &document.name), &document.name) else {
         link.substreams.close(&document.name, CloseReason::Absent);
         return;
     };

@@ -113,7 +113,7 @@ async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), Link
 
 /// Every member has the document of the empty name.
 fn may_see(hub: &Hub, link: &Link, record: &Record) -> bool {
-    record.document.is_empty() || hub.may_see(&link.name, &record.document)
+    record.document.is_empty() || hub.may_see(&link.name, &record.document) && hub.holds(&record.document)
 }
 
 fn encode(record: &Record) -> Vec<u8> {

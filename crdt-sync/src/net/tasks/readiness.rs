@@ -49,6 +49,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
+    reasons.extend(placement(hub));
     let inside = Inside::enter(&hub.root).ok();
     let Some((mut status, members)) =
         inside.and_then(|_inside| hub.root.try_read(BUSY, |engine| (engine.status(), engine.members())))
@@ -134,6 +135,19 @@ fn clocks(hub: &Hub) -> Vec<Reason> {
         _ => true,
     };
     step.into_iter().chain(ahead).filter(is_recent).collect()
+}
+
+fn placement(hub: &Hub) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    let peers = if hub.keeps_all { hub.differing_peers() } else { Vec::new() };
+    if !peers.is_empty() {
+        reasons.push(Reason::PlacementDiffers { peers });
+    }
+    let documents = hub.placed.leaving.load(Ordering::Relaxed);
+    if documents > 0 {
+        reasons.push(Reason::HandingOver { documents, awaited: hub.placed.awaited.lock().clone() });
+    }
+    reasons
 }
 
 fn document_problems(status: &Status) -> Vec<Reason> {

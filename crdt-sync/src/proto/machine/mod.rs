@@ -7,6 +7,7 @@ mod clones;
 mod first_rights;
 mod freeze;
 mod guests;
+pub(super) mod handover;
 mod hosting;
 mod input;
 mod limits;

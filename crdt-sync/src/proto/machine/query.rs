@@ -5,6 +5,7 @@ use std::hash::Hasher;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
+use crdt_core::{Doc, PnCounter};
 use siphasher::sip::SipHasher24;
 
 use super::Machine;
@@ -36,10 +37,12 @@ impl Machine {
 
     /// Returns a hash of the version vector and the state. Equal documents have equal hashes.
     pub(crate) fn state_hash(&self) -> u64 {
-        let mut hasher = SipHasher24::new();
-        hasher.write_u64(vector::hash(self.state.applied()));
-        hasher.write_u128(self.fingerprint());
-        hasher.finish()
+        state_hash(self.state.applied(), self.fingerprint())
+    }
+
+    /// Returns the state hash of a document without updates. It is the same for all types.
+    pub(crate) fn empty_state_hash() -> u64 {
+        state_hash(&CausalContext::default(), Doc::<PnCounter>::default().fingerprint())
     }
 
     /// Returns whether the machine can leave memory: the store has everything, and nothing depends on this machine.
@@ -252,4 +255,11 @@ impl Machine {
             too_large: peer.stuck.or(peer.too_large).map(|large| large.size),
         }
     }
+}
+
+fn state_hash(updates: &CausalContext, fingerprint: u128) -> u64 {
+    let mut hasher = SipHasher24::new();
+    hasher.write_u64(vector::hash(updates));
+    hasher.write_u128(fingerprint);
+    hasher.finish()
 }

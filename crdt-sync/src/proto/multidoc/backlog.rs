@@ -203,6 +203,11 @@ impl Backlog {
         self.missing.len()
     }
 
+    /// Returns whether this is one of the [missing](Self::missing) documents.
+    pub(crate) fn is_missing(&self, key: &Key) -> bool {
+        self.missing.contains(key)
+    }
+
     /// Returns whether a document is missing because of a fault.
     pub(crate) fn has_failed(&self) -> bool {
         !self.failed.is_empty()

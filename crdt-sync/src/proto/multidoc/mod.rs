@@ -1,6 +1,7 @@
 //! Many documents on one link. Each document has its own engine, which knows nothing of this.
 //!
 //! - `digest`: finds the documents that differ between two hosts
+//! - `placement`: which hosts hold which names
 //! - `tombstone`: the deletions and the expiry of one name
 //! - `ledger`: all tombstones of a host
 //! - `mux`: opens and closes one substream for each document
@@ -14,6 +15,7 @@ pub(crate) mod deletion;
 pub(super) mod digest;
 pub(crate) mod ledger;
 pub(super) mod mux;
+pub(crate) mod placement;
 pub(crate) mod policy;
 pub(crate) mod residence;
 pub(crate) mod tombstone;

@@ -11,6 +11,7 @@ use super::backlog::{Backlog, FENCE};
 use super::digest::{Answer, Digest, Key, Range, compare, plan};
 use super::ledger::{Horizon, Ledger, twin};
 use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
+use super::placement::Note;
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
@@ -73,6 +74,8 @@ pub(crate) enum Action<'a, P> {
     Merge(Report),
     /// Store all tombstones, and then call [`Mux::answer_sync`].
     Sync(u64),
+    /// Keep this note of the peer for the rest of the link.
+    Placement(Note),
 }
 
 /// Data for an engine.
@@ -102,7 +105,10 @@ pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Actio
         MuxEvent::Greeted => greet(port),
         MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
-        MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(port, key)),
+        MuxEvent::Want(keys) => match Note::from_keys(&keys) {
+            Some(note) => return Ok(Action::Placement(note)),
+            None => keys.into_iter().for_each(|key| open_differing(port, key)),
+        },
         MuxEvent::Deletes(theirs) => {
             greet_deleter(port);
             return Ok(Action::Deletes(theirs));

@@ -94,6 +94,8 @@ pub(in crate::proto) struct Roster {
     /// Other names under which this node's store ran, until a peer has accepted them.
     former: BTreeSet<String>,
     pub(in crate::proto) clones: Clones,
+    /// Members that have dropped the document by its placement, as far as their links show. The list is not stored.
+    pub(in crate::proto) excused: Vec<String>,
     addresses: Addresses,
     lags: BTreeMap<String, StoredLag>,
     links: ByPeer<Link>,
@@ -133,7 +135,7 @@ impl Roster {
         CAN_BE_MEMBER && !self.own.is_empty()
     }
 
-    /// Returns the members that are not retired, except this node.
+    /// Returns the members that are neither retired nor excused, except this node.
     pub(in crate::proto) fn others(&self) -> impl Iterator<Item = &str> {
         self.ids_of_others().map(|(name, _)| name)
     }
@@ -141,7 +143,7 @@ impl Roster {
     /// Returns the same members, each with the ids under which it has rights.
     pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
         let here = self.rows.iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
-        here.map(|(name, row)| (name.as_str(), &row.ids))
+        here.filter(|(name, _)| !self.excused.contains(name)).map(|(name, row)| (name.as_str(), &row.ids))
     }
 
     /// Returns the number of names, with the retired ones.
@@ -397,6 +399,7 @@ impl Roster {
         if !self.is_kept() {
             return;
         }
+        self.excused.retain(|excused| excused != name);
         self.join(name, Row::default(), None, config);
         if is_supported {
             // This member may be retired before the nodes have compared their rosters. Its heir needs the ids.

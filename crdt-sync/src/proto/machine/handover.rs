@@ -1,0 +1,78 @@
+//! The handover of a document that its host no longer holds.
+
+use std::collections::BTreeMap;
+
+use crdt_core::clock::CausalContext;
+
+use super::Machine;
+use crate::proto::peer::Peer;
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+use crate::proto::token::Token;
+
+/// The state of one attempt.
+#[derive(Debug, Default)]
+pub(crate) struct Handover {
+    is_announced: bool,
+    /// The questions to the holders after the announcement.
+    asked: BTreeMap<PeerId, u64>,
+    /// The updates that the holders must store. Later ones come from holders, so a busy document can leave too.
+    token: Option<Token>,
+}
+
+impl Machine {
+    /// Gives the rights to a holder, and asks all holders to store the document. Returns whether they have.
+    ///
+    /// No program may use the document during the attempt. Call [`stay`](Self::stay) if the document stays after all.
+    pub(crate) fn deliver_to(&mut self, handover: &mut Handover, holders: &[String], now: Now) -> bool {
+        let find = |name: &String| {
+            let is_holder = |peer: &Peer| peer.is_live() && peer.is_member() && peer.name == *name;
+            self.peers.iter().find(|(_, peer)| is_holder(peer)).map(|(id, _)| *id)
+        };
+        let Some(ids) = holders.iter().map(find).collect::<Option<Vec<_>>>() else { return false };
+        if self.peers.values().any(|peer| !peer.is_member()) {
+            handover.token = None;
+            return false;
+        }
+        if self.moves_rights() {
+            if !std::mem::replace(&mut handover.is_announced, true) {
+                self.give_up(now);
+            }
+            // A holder can have sent rights before it got the announcement.
+            if handover.token.is_none() && !self.catch_up(&mut handover.asked) || self.holds_rights() {
+                return false;
+            }
+        }
+        handover.token.take_if(|token| self.has_written_since(token));
+        let token = handover.token.get_or_insert_with(|| self.token());
+        self.flush_store(token, now);
+        self.ask_to_save(token, now);
+        ids.into_iter().all(|id| self.has_stored(id, token.updates()) == Some(true))
+    }
+
+    /// Returns whether nothing depends on this machine, after [`deliver_to`](Self::deliver_to) has succeeded.
+    pub(crate) fn is_handed_over(&self, handover: &Handover) -> bool {
+        let is_heir = !self.roster.retirements().is_empty();
+        let is_complete = handover.token.as_ref().is_some_and(|token| !self.has_written_since(token));
+        is_complete && !self.holds_rights() && !(is_heir && self.moves_rights())
+    }
+
+    /// Returns the members that agreements leave out.
+    pub(crate) fn excused(&self) -> &[String] {
+        &self.roster.excused
+    }
+
+    /// Lets agreements leave out members that have no copy, and that admit no guest before they have one again.
+    pub(crate) fn excuse(&mut self, names: Vec<String>, now: Now) {
+        self.roster.excused = names;
+        self.check_stability_soon(now);
+    }
+
+    fn has_written_since(&self, token: &Token) -> bool {
+        let last = |updates: &CausalContext| {
+            let (_, numbers) = updates.iter().find(|(id, _)| Some(*id) == self.state.replica())?;
+            numbers.iter().last()
+        };
+        last(self.vector()) != last(token.updates())
+    }
+}

@@ -1,0 +1,222 @@
+//! The setting that says which hosts hold which names, and the notes that hosts exchange about it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Bound;
+use std::str::FromStr;
+
+use super::digest::Key;
+
+/// The largest setting in bytes. It travels in one frame.
+const MAX_BYTES: usize = 32 << 10;
+/// A *want* that begins with one of these keys is a [`Note`]. Version 0.1.1 has no such documents, and ignores it.
+const SETTING: Key = *b"places documents";
+const PROGRESS: Key = *b"hands them over ";
+
+/// Says which hosts hold which documents, by the prefix of their names.
+///
+/// Each line has a prefix, `=`, and the names of hosts. The longest matching prefix decides, and `*` matches every name.
+/// All hosts hold a name without a match. A line that begins with `#` is a comment.
+///
+/// ```
+/// use crdt_sync::proto::Placement;
+///
+/// let placement: Placement = "eu/ = paris oslo\neu/no/ = oslo".parse()?;
+/// assert!(placement.holds("paris", "eu/fr/1") && !placement.holds("paris", "eu/no/1"));
+/// assert!(placement.holds("tokyo", "prices") && !placement.holds("tokyo", "eu/fr/1"));
+/// # Ok::<(), crdt_sync::proto::PlacementError>(())
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias("sharding", "partitioning", "data residency"))]
+pub struct Placement {
+    /// The sorted holders, by prefix.
+    rules: BTreeMap<String, Vec<String>>,
+}
+
+/// The reason why a placement cannot be used. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PlacementError {
+    /// A line is invalid.
+    #[error("line {line}: {reason}")]
+    Line {
+        /// The number of the line, from 1.
+        line: usize,
+        /// The fault.
+        reason: &'static str,
+    },
+    /// The lines have more than 32 KiB, without comments.
+    #[error("a placement has at most {MAX_BYTES} bytes; use shorter or fewer prefixes")]
+    TooLarge,
+    /// The host has few links, or does not keep all documents.
+    #[error("a placement needs a host that keeps all documents and links to all members, without few links")]
+    Unsupported,
+}
+
+/// The progress of a host with the documents that it no longer holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Progress {
+    #[default]
+    Pending,
+    /// The holders have stored each of them.
+    Delivered,
+    /// The host has none, and takes none while the link lasts.
+    Clear,
+}
+
+/// The news of a peer. A link has at most one setting, before all comparisons.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Note {
+    Setting(Placement),
+    Progress(Progress),
+}
+
+impl Placement {
+    /// Reads a stored or received setting. No host holds anything under an unreadable one.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
+        str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()).unwrap_or_else(Self::nobody)
+    }
+
+    pub(crate) fn nobody() -> Self {
+        Self { rules: [(String::new(), Vec::new())].into() }
+    }
+
+    /// Returns whether all hosts hold all names, because there is no line.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Returns the hosts that hold a name, sorted. Returns `None` if all hosts do.
+    #[must_use]
+    pub fn holders(&self, document: &str) -> Option<&[String]> {
+        let mut before = self.rules.range::<str, _>((Bound::Unbounded, Bound::Included(document)));
+        before.rfind(|(prefix, _)| document.starts_with(*prefix)).map(|(_, hosts)| &hosts[..])
+    }
+
+    /// Returns whether a host holds a name.
+    #[must_use]
+    pub fn holds(&self, host: &str, document: &str) -> bool {
+        self.holders(document).is_none_or(|hosts| hosts.iter().any(|holder| holder == host))
+    }
+
+    /// Returns each prefix with its holders. The prefix of `*` is empty.
+    pub fn rules(&self) -> impl Iterator<Item = (&str, &[String])> {
+        self.rules.iter().map(|(prefix, hosts)| (prefix.as_str(), &hosts[..]))
+    }
+
+    fn add(&mut self, line: &str) -> Result<(), &'static str> {
+        let (prefix, hosts) =
+            line.rsplit_once('=').ok_or("write PREFIX = HOST..., such as eu/ = paris oslo")?;
+        let prefix = match prefix.trim() {
+            "" => return Err("the prefix is missing; write * for all names"),
+            "*" => "",
+            prefix if prefix.contains(|sign: char| sign == '*' || sign.is_control()) => {
+                return Err(
+                    "a prefix has no * and no control character; eu/ matches all names that begin so",
+                );
+            }
+            prefix => prefix,
+        };
+        let mut hosts: Vec<String> = hosts.split_whitespace().map(str::to_owned).collect();
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if hosts.is_empty() || !hosts.iter().all(|host| host.len() <= 128 && host.bytes().all(is_plain)) {
+            return Err("name at least one host as in its certificate, with spaces between the names");
+        }
+        hosts.sort_unstable();
+        if hosts.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err("a host is named twice");
+        }
+        match self.rules.insert(prefix.to_owned(), hosts) {
+            Some(_) => Err("an earlier line has the same prefix"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl FromStr for Placement {
+    type Err = PlacementError;
+
+    fn from_str(text: &str) -> Result<Self, PlacementError> {
+        let mut placement = Self::default();
+        for (at, line) in text.lines().map(str::trim).enumerate() {
+            if !line.is_empty() && !line.starts_with('#') {
+                placement.add(line).map_err(|reason| PlacementError::Line { line: at + 1, reason })?;
+            }
+        }
+        if placement.to_string().len() > MAX_BYTES { Err(PlacementError::TooLarge) } else { Ok(placement) }
+    }
+}
+
+impl fmt::Display for Placement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (prefix, hosts) in self.rules() {
+            writeln!(f, "{} = {}", if prefix.is_empty() { "*" } else { prefix }, hosts.join(" "))?;
+        }
+        Ok(())
+    }
+}
+
+impl Note {
+    /// Returns `None` for an ordinary *want*.
+    pub(super) fn from_keys(keys: &[Key]) -> Option<Self> {
+        match keys {
+            [SETTING, text @ ..] if text.as_flattened().len() > MAX_BYTES => {
+                Some(Self::Setting(Placement::nobody()))
+            }
+            [SETTING, text @ ..] => Some(Self::Setting(Placement::from_bytes(text.as_flattened()))),
+            [PROGRESS, [1, ..]] => Some(Self::Progress(Progress::Delivered)),
+            [PROGRESS, [2, ..]] => Some(Self::Progress(Progress::Clear)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn to_keys(&self) -> Vec<Key> {
+        match self {
+            Self::Setting(placement) => {
+                let mut text = placement.to_string().into_bytes();
+                text.resize(text.len().next_multiple_of(size_of::<Key>()), b'\n');
+                [&[SETTING], text.as_chunks().0].concat()
+            }
+            Self::Progress(progress) => vec![PROGRESS, [*progress as u8; 16]],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_prefix_decides() {
+        let text = "# regions\n eu/ = paris oslo\r\neu/a/=rome\neu/a=b = kyiv\n\n* = tokyo";
+        let placement: Placement = text.parse().unwrap();
+        for (name, holders) in [
+            ("eu/a/1", "rome"),
+            ("eu/b", "oslo paris"),
+            ("eu/", "oslo paris"),
+            ("eu/a=b1", "kyiv"),
+            ("eu", "tokyo"),
+        ] {
+            assert_eq!(placement.holders(name).unwrap().join(" "), holders, "{name}");
+        }
+        assert_eq!("eu/ = oslo".parse::<Placement>().unwrap().holders("us/1"), None);
+        for note in
+            [Note::Setting(placement), Note::Progress(Progress::Delivered), Note::Progress(Progress::Clear)]
+        {
+            assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
+        }
+        assert_eq!(Placement::from_bytes(Placement::nobody().to_string().as_bytes()), Placement::nobody());
+    }
+
+    #[test]
+    fn an_invalid_line_is_named() {
+        for line in ["eu/", "eu/ =", "= oslo", "eu/* = oslo", "eu/ = a, b", "eu/ = a a", "us/ = b", "e\0 = a"]
+        {
+            let error = format!("us/ = a\n{line}").parse::<Placement>().unwrap_err();
+            assert!(matches!(error, PlacementError::Line { line: 2, .. }), "{line}: {error}");
+        }
+        let large: String = (0..4_000).map(|at| format!("tenant-{at}/ = oslo\n")).collect();
+        assert_eq!(large.parse::<Placement>(), Err(PlacementError::TooLarge));
+    }
+}
