@@ -4,7 +4,7 @@ import { Listeners, call } from "./listeners.js";
 import { addresses, checkOptions, socketClass } from "./options.js";
 import { createPresence } from "./presence.js";
 import { Waiters } from "./saved.js";
-import { Channel } from "./socket.js";
+import { Channel, redirected } from "./socket.js";
 import { openStorage } from "./storage.js";
 
 /** The pauses between attempts to connect, in milliseconds: the first, the longest, and the one after a refusal. */
@@ -21,6 +21,8 @@ const [AGAIN, CONFLICT, DELETED] = [1013, 4409, 4410];
 const REFUSED = 4422;
 /** The close code for an invalid token, and the number of times that a function gets to correct it at once. */
 const [UNAUTHORIZED, RENEWALS] = [4401, 2];
+/** The close code for a document of another server, and the number of such answers in a row that a page follows. */
+const [MOVED, REDIRECTS] = [4421, 4];
 /** After these events, the network may work again. */
 const HINTS = ["online", "pageshow", "visibilitychange"];
 
@@ -67,6 +69,7 @@ export class Replica {
   #isLocal = false;
   /** The addresses of the document. The first one is in use. */
   #urls;
+  #redirects = 0;
   #options;
   #channel;
   #storage;
@@ -458,6 +461,7 @@ export class Replica {
     const channel = this.#channel;
     this.#offered = deletions;
     this.#renewals = 0;
+    this.#redirects = 0;
     if (this.#isLocal && access === "read") {
       this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
     } else if (!this.#core || this.#isLocal) {
@@ -536,6 +540,10 @@ export class Replica {
       this.#tell("deleted");
       return;
     }
+    if (code === MOVED && this.#follow(reason)) {
+      return;
+    }
+    this.#redirects = 0;
     // A cache can return an expired token, for example after the device has slept.
     if (code === UNAUTHORIZED && typeof this.#options.token === "function" && !this.#settle && this.#renewals++ < RENEWALS) {
       code = undefined;
@@ -560,6 +568,18 @@ export class Replica {
     this.#tell("offline");
     this.#share();
     this.#timers.tabs ??= setTimeout(this.#mergeTabs);
+  }
+
+  /** Connects to the server that a refusal names. The other addresses stay, for the time when that server fails. */
+  #follow(reason) {
+    const urls = this.#urls;
+    const target = urls && this.#redirects++ < REDIRECTS && redirected(urls[0], reason);
+    if (target) {
+      urls.push(urls.shift());
+      urls.splice(0, urls.length, target, ...urls.filter(({ href }) => href !== target.href));
+      this.#connect();
+    }
+    return Boolean(target);
   }
 
   #disconnect() {

@@ -35,6 +35,22 @@ const pools = new WeakMap();
 /** @type {Map<string, number>} the time of silence for servers without channels, after it was too short for a message */
 const patience = new Map();
 
+/**
+ * Returns the address of a document at the server whose URL ends a reason. A token never moves from TLS to a plain socket.
+ * @param {URL} url
+ * @param {string} reason
+ */
+export function redirected(url, reason = "") {
+  const [, server] = / http(s?:\/\/\S+)$/.exec(reason) ?? [];
+  const [path] = /\/replicas\/.+/.exec(url.pathname) ?? [];
+  try {
+    const target = new URL(`ws${server}${path}${url.search}`);
+    return path && (target.protocol === "wss:" || url.protocol === "ws:") ? target : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** The link of one document. It ends with `close`, or with one call of `closed` of its owner. */
 export class Channel {
   /** @type {Socket | undefined} */

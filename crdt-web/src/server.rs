@@ -107,6 +107,13 @@ impl Refusal {
     pub fn new(code: u16, reason: impl Into<String>) -> Self {
         Self { code, reason: reason.into() }
     }
+
+    /// Sends a page to the server with this URL, such as `https://paris.example.org`. The npm package opens `/replicas/NAME`
+    /// below it, with the same token. A page of version 0.1.1 shows the URL. It may have 90 bytes.
+    #[must_use]
+    pub fn moved(url: &str) -> Self {
+        Self::new(4421, format!("open this document at {url}"))
+    }
 }
 
 /// Answers a request for a WebSocket, and serves the document to the page.
