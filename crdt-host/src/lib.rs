@@ -10,6 +10,7 @@ pub mod figures;
 pub mod health;
 pub mod http;
 pub mod jwt;
+pub mod placement;
 pub mod rules;
 pub mod signals;
 pub mod tls;

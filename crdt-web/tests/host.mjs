@@ -73,6 +73,7 @@ export async function startHost(t, { users, args = [], program = process.env.CRD
         return fetch(`${host.http}/ready`).then(({ ok }) => ok, () => false);
       });
     },
+    signal: (name) => child.kill(name),
     async stop(signal = "SIGTERM") {
       if (child.exitCode === null && child.signalCode === null) {
         child.kill(signal);

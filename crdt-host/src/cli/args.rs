@@ -34,7 +34,7 @@ For a running host, with --url URL and a token:
 A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
 and exact:NAME matches one. The right `operator` permits status and metrics, and `admin` also the other commands.
 {user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-*, and role:NAME is for --rules.
-SIGTERM and Ctrl-C stop a host in order. SIGHUP makes it read its tokens, keys, rules and certificates again.
+SIGTERM and Ctrl-C stop a host in order. SIGHUP makes it read its tokens, keys, rules, placement and certificates again.
 The exit code is 2 for a wrong command, option or limit, and 1 if the command was tried and failed.
 
 Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`

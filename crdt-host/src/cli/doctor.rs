@@ -48,6 +48,9 @@ fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
     if let Some(file) = &settings.rules {
         checks.push(("rules", settings.rules().map(|_| format!("{} is valid", file.display()))));
     }
+    if let Some(file) = &settings.placement {
+        checks.push(("placement", settings.placement().map(|_| format!("{} is valid", file.display()))));
+    }
     if settings.has_jwt() {
         checks.push(("jwt", jwt(settings)));
     }

@@ -101,6 +101,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "advertise" "HOST:PORT...", config.advertise += text, "the address of this host for others, behind port forwarding";
             "allow-from" "NETWORK...", allowed += text, "accept links only from these networks, such as 10.0.0.0/8";
             "revoke" "NAME...", revoked += text, "refuse the host with this name";
+            "placement" "FILE", placement = path, "which hosts hold which names, and their URLs; the same file on all hosts";
             "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 50 hosts";
             "only-peers" "", net.dial_members = negated_flag, "dial only the hosts of --peer, and no other members";
         },

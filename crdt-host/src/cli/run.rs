@@ -9,12 +9,13 @@ use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
 use crdt_host::http::{self, App, Backups, Guests, Options, Users};
 use crdt_host::jwt::Verifier;
+use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
 use crdt_host::signals::{Signal, Signals};
 use crdt_host::tls::Tls;
 use crdt_sync::StoreFormat;
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Host, Identity};
+use crdt_sync::{Host, Identity, OpenError};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
@@ -60,12 +61,14 @@ async fn serve(
     let listener = listener.map_err(|error| format!("cannot serve HTTP on {}: {error}", settings.http))?;
     let metrics = Figures::default();
     metrics::set_global_recorder(metrics.clone()).map_err(text)?;
-    let host = start(settings, identity).await?;
+    let placement = settings.placement()?;
+    let host = start(settings, identity, placement.as_ref()).await?;
     if settings.config.store_format == StoreFormat::Old {
         convert(&host).await?;
     }
     // The store has locked the data directory, so no earlier host still writes the usage.
     let app = app(settings, &host, users, metrics).with_rules(rules).with_quotas(settings.quotas()?);
+    let app = app.with_placement(placement);
     let app = Arc::new(match jwt {
         Some(jwt) => app.with_jwt(jwt),
         None => app,
@@ -93,8 +96,15 @@ async fn serve(
     hand_over(&host).await
 }
 
-async fn start(settings: &Settings, identity: Identity) -> Result<Host, String> {
+async fn start(
+    settings: &Settings,
+    identity: Identity,
+    placement: Option<&PlacementFile>,
+) -> Result<Host, String> {
     let mut builder = settings.builder(identity)?.listen(settings.listen);
+    if let Some(file) = placement {
+        builder = builder.placement(file.placement().clone());
+    }
     for (address, name) in settings.named_peers() {
         builder = match name {
             Some(name) => builder.peer(address, name),
@@ -110,7 +120,11 @@ async fn convert(host: &Host) -> Result<(), String> {
     const LIMIT: Duration = Duration::from_secs(600);
     for name in host.all_documents().into_iter().filter(|name| !name.starts_with("volatile/")) {
         let converted = async {
-            let node = host.open::<Json>(&name).await.map_err(text)?;
+            let node = match host.open::<Json>(&name).await {
+                // The host has handed the document over meanwhile.
+                Err(OpenError::Elsewhere { .. }) => return Ok(()),
+                opened => opened.map_err(text)?,
+            };
             node.durable(&node.token().map_err(text)?, LIMIT).await.map_err(text)
         };
         converted.await.map_err(|error| format!("cannot convert {name:?}: {error}"))?;
@@ -176,13 +190,14 @@ async fn hand_over(host: &Host) -> Result<(), String> {
     }
 }
 
-/// Reads tokens, rules and certificates again, and keeps those of which a file is invalid.
+/// Reads tokens, rules, placement and certificates again, and keeps those of which a file is invalid.
 fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
     let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(text));
     for (files, reloaded) in [
         ("tokens", app.reload_users()),
         ("secret for signed tokens", app.reload_jwt()),
         ("rules", app.rules.reload()),
+        ("placement", app.reload_placement()),
         ("certificate for links", renewed),
         ("certificate for HTTPS", tls.map_or(Ok(()), Tls::reload)),
     ] {

@@ -9,6 +9,7 @@ use crdt_core::Json;
 use crdt_host::access::{Tokens, User};
 use crdt_host::http::{Commit, Guests, Limits, Quotas, UserLimits, Users, revoked_in};
 use crdt_host::jwt::{JwtOptions, Verifier};
+use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
@@ -43,6 +44,7 @@ pub(crate) struct Settings {
     pub(crate) listen: SocketAddr,
     pub(crate) peers: Vec<String>,
     pub(crate) must_join: bool,
+    pub(crate) placement: Option<PathBuf>,
     /// `None` for the default directory, in which the first start makes certificates.
     pub(crate) certs: Option<PathBuf>,
     pub(crate) revoked: Vec<String>,
@@ -89,6 +91,7 @@ impl Default for Settings {
             listen: ([127, 0, 0, 1], 0).into(),
             peers: Vec::new(),
             must_join: false,
+            placement: None,
             certs: None,
             revoked: Vec::new(),
             allowed: Vec::new(),
@@ -217,6 +220,14 @@ impl Settings {
     /// Returns the rules of the application. Without a file, they accept every change.
     pub(crate) fn rules(&self) -> Result<Rules, String> {
         self.rules.as_deref().map_or_else(|| Ok(Rules::default()), Rules::load)
+    }
+
+    /// Returns the placement. Without one, all hosts hold all documents.
+    pub(crate) fn placement(&self) -> Result<Option<PlacementFile>, String> {
+        if self.placement.is_some() && self.config.few_links {
+            return Err("--placement needs links between all hosts; leave out --few-links".to_owned());
+        }
+        self.placement.as_deref().map(PlacementFile::load).transpose()
     }
 
     /// Returns the trust in pages. Options that only checks can keep need them.

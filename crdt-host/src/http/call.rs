@@ -5,12 +5,14 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
 use super::deletion::Expires;
 use super::quotas::Hold;
 use super::session::After;
 use super::{App, Caller, Commit, Problem};
+use crate::access::Right;
 
 /// The document that a request names, the user, and the parameters.
 pub(super) struct Call {
@@ -49,9 +51,21 @@ pub(super) struct Parameters {
 }
 
 impl FromRequestParts<Arc<App>> for Call {
-    type Rejection = Problem;
+    type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
+        let call = Self::read(parts, app).await.map_err(Problem::into_response)?;
+        // A user without a right gets the same refusal from each host.
+        if call.caller.0.right(&call.name) >= Right::Read {
+            app.route(&call.name).await.map_err(|detour| detour.answer(&parts.uri, &parts.headers))?;
+            app.check_copies(&call.name, call.parameters.copies).map_err(Problem::into_response)?;
+        }
+        Ok(call)
+    }
+}
+
+impl Call {
+    async fn read(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let invalid = |text| Problem::new(StatusCode::BAD_REQUEST, text);
         let caller = Caller::from_request_parts(parts, app).await?;
         let name = Path::<String>::from_request_parts(parts, app).await;

@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
-use axum::http::{HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
 use serde::Deserialize;
 
@@ -25,9 +25,17 @@ struct Page {
 }
 
 /// Lists the documents that the user may read, in the order of their bytes. If more follow, `Link` names the next page.
-pub(super) async fn list(State(app): State<Arc<App>>, caller: Caller, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn list(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
     let page = Query::<Page>::try_from_uri(&uri);
     let Query(page) = page.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
+    if let Some(detour) = app.route_list(&page.prefix, &caller) {
+        return Ok(detour.answer(&uri, &headers));
+    }
     let host = app.documents.host();
     Ok(heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(&host.documents(), &caller)))
 }

@@ -34,6 +34,7 @@ mod problem;
 mod quotas;
 mod rate;
 mod replica;
+mod routing;
 mod seen;
 mod session;
 mod site;
@@ -43,7 +44,7 @@ mod users;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -65,6 +66,7 @@ pub use users::Users;
 use crate::documents::Documents;
 use crate::figures::Figures;
 use crate::jwt::Verifier;
+use crate::placement::PlacementFile;
 use crate::rules::Rules;
 use followers::Followers;
 use rate::Rates;
@@ -154,6 +156,7 @@ pub struct App {
     /// The limits for each user.
     pub quotas: Quotas,
     jwt: Option<Verifier>,
+    placement: Option<RwLock<PlacementFile>>,
     limits: Limits,
     metrics: Figures,
     rates: Rates,
@@ -168,7 +171,7 @@ pub struct App {
     /// The errors of the last reload, by the kind of file.
     reload_errors: Mutex<BTreeMap<&'static str, String>>,
     feeds: feed::Feeds,
-    /// Signals that the tokens were read again.
+    /// Signals that the tokens or the placement were read again.
     reloads: watch::Sender<()>,
     /// Becomes true when the host stops.
     stopping: watch::Sender<bool>,
@@ -194,6 +197,7 @@ impl App {
             rules: Rules::default(),
             quotas: Quotas::default(),
             jwt: None,
+            placement: None,
             origins,
             pages,
             backups,

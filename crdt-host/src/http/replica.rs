@@ -111,6 +111,9 @@ async fn admit(
         ));
     }
     let right = user.right(&name);
+    if right >= Right::Read {
+        app.route(&name).await?;
+    }
     let most = app.quotas.sockets(&user, app.limits.followers);
     let permit = socket.places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
         NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),

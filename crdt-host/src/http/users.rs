@@ -99,18 +99,22 @@ impl App {
         Ok(Arc::new(user))
     }
 
-    /// Waits until the token of a user ends, or gives another right to a document. Rights above `most` are equal. Returns
-    /// the reason.
+    /// Waits until the token of a user ends or gives another right to a document, or until the document moves to other hosts.
+    /// Rights above `most` are equal. Returns the reason.
     pub(super) async fn access_ends(&self, user: &User, document: &str, most: Right) -> &'static str {
         let right_changes = async {
             let mut reloads = self.reloads.subscribe();
             while self.users.right(user, document).min(most) == user.right(document).min(most) {
+                if !self.documents.host().holds(document) {
+                    return "the document has moved to other hosts";
+                }
                 // The channel cannot close, because `self` owns the sender.
                 let _ = reloads.changed().await;
             }
+            "your rights have changed"
         };
         tokio::select! {
-            () = right_changes => "your rights have changed",
+            reason = right_changes => reason,
             reason = self.token_ends(user) => reason,
         }
     }

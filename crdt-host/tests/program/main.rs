@@ -14,6 +14,7 @@ mod http2;
 mod limits;
 mod monitoring;
 mod patches;
+mod placement;
 mod quotas;
 mod regions;
 mod replicas;

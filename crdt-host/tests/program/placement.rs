@@ -1,0 +1,197 @@
+//! Hosts that hold only some of the names.
+
+mod moves;
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::replicas::{connect, refusal};
+use crate::{Dir, Host, expect, header, run, token, until};
+
+const NAMES: [&str; 6] = ["paris", "oslo", "lima", "quito", "tokyo", "seoul"];
+
+/// The files of some hosts. The URLs in them are only compared, and never requested.
+struct Cluster(Dir);
+
+impl Cluster {
+    fn new() -> Self {
+        let dir = Dir::new();
+        assert!(run(&[&["certs", "--dir", &dir.join("certs")], &NAMES[..]].concat()).status.success());
+        Self(dir)
+    }
+
+    fn write(&self, name: &str, rules: &str) -> String {
+        let file = self.0.join(&format!("{name}.placement"));
+        let urls = NAMES.map(|name| format!("host {name} https://{name}.example.org/\n")).concat();
+        fs::write(&file, format!("{urls}{rules}")).unwrap();
+        file
+    }
+
+    /// Starts a host. Without rules, it has no placement.
+    fn start(&self, name: &str, rules: &str, peers: &[&Host], more: &[&str]) -> Host {
+        let (certs, file) = (self.0.join("certs"), self.write(name, rules));
+        let mut options = vec!["--certs", &certs, "--name", name, "--max-rate", "100000"];
+        if !rules.is_empty() {
+            options.extend(["--placement", &file]);
+        }
+        options.extend(peers.iter().flat_map(|peer| ["--peer", &peer.links]));
+        Host::start(&self.0.0.join(name), &[&options, more].concat())
+    }
+
+    fn reload(&self, name: &str, host: &Host, rules: &str) {
+        let reloads = || host.log().matches("placement changed").count();
+        let before = reloads();
+        self.write(name, rules);
+        host.signal("-HUP");
+        until("the reload", || reloads() > before);
+    }
+
+    /// Returns all bytes of a store file, as text.
+    fn stored(&self, name: &str) -> String {
+        let bytes = fs::read(self.0.0.join(name).join("documents.redb")).unwrap();
+        let pages = bytes.chunks(4096).filter(|page| *page != [0; 4096]);
+        pages.map(String::from_utf8_lossy).collect()
+    }
+}
+
+/// Returns the text of a reason in the status of a host.
+fn reason(host: &Host, name: &str) -> Option<String> {
+    let status = host.get("/status");
+    let found = status["reasons"].as_array().unwrap().iter().find(|reason| reason["name"] == name)?;
+    Some(found["text"].as_str().unwrap().to_owned())
+}
+
+/// Waits until a host has compared its documents with this many peers.
+fn linked(host: &Host, peers: usize) {
+    until("the links", || host.ask(&format!("PUT /documents/linked?copies={peers}"), "1").0 == 200);
+}
+
+/// Returns the names with this prefix that a host has.
+fn names(host: &Host, prefix: &str) -> Vec<String> {
+    let all: Vec<String> = serde_json::from_value(host.get("/documents")).unwrap();
+    all.into_iter().filter(|name| name.starts_with(prefix)).collect()
+}
+
+#[test]
+fn six_hosts_in_three_regions_store_a_third_each() {
+    const REGIONS: [&str; 3] = ["eu", "am", "as"];
+    const RULES: &str = "eu/ = paris oslo\nam/ = lima quito\nas/ = tokyo seoul";
+    let (cluster, mut hosts) = (Cluster::new(), Vec::new());
+    for name in NAMES {
+        hosts.push(cluster.start(name, RULES, &hosts.iter().collect::<Vec<_>>(), &[]));
+    }
+    for host in &hosts {
+        linked(host, 5);
+    }
+    // `PLACED=1000` and `--nocapture` give the figure of the guide.
+    let count: usize = std::env::var("PLACED").map_or(10, |count| count.parse().unwrap());
+    for (at, region) in REGIONS.iter().enumerate() {
+        let value = json!(format!("only-in-{region} ").repeat(100)).to_string();
+        for number in 0..count {
+            let line = format!("PUT /documents/{region}/name-{number}?commit=gathered");
+            hosts[2 * at + number % 2].change(&line, &value);
+        }
+        hosts[2 * at].change(&format!("PUT /documents/{region}/name-gone?copies=1"), &value);
+        hosts[2 * at].change(&format!("DELETE /documents/{region}/name-gone?copies=1"), "");
+    }
+    for (at, host) in hosts.iter().enumerate() {
+        until("the copies", || names(host, REGIONS[at / 2]).len() == count);
+        assert_eq!(host.get("/status")["documents"], count + 1);
+        until("the readiness", || host.ask("GET /ready", "").0 == 200);
+        assert_eq!(reason(host, "placement_differs"), None);
+    }
+    for (at, host) in hosts.into_iter().enumerate() {
+        assert!(host.stop());
+        let stored = cluster.stored(NAMES[at]);
+        for region in REGIONS {
+            for text in [format!("only-in-{region}"), format!("{region}/name-")] {
+                assert_eq!(stored.contains(&text), region == REGIONS[at / 2], "{at}: {text}");
+            }
+        }
+        let backup = cluster.0.join(&format!("{at}.backup"));
+        assert!(run(&["backup", "--data", &cluster.0.join(NAMES[at]), &backup]).status.success());
+        println!("{}: {} bytes", NAMES[at], fs::metadata(backup).unwrap().len());
+    }
+}
+
+#[test]
+fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
+    const RULES: &str = "eu/ = paris oslo";
+    let cluster = Cluster::new();
+    let tokens = cluster.0.join("tokens");
+    let [ann, bob] =
+        [("ann", "*=write"), ("bob", "as/=write")].map(|(name, right)| token(&tokens, name, &[right]));
+    let [as_ann, as_bob] = [&ann, &bob].map(|token| format!("Authorization: Bearer {token}\r\n"));
+    let paris = cluster.start("paris", RULES, &[], &["--tokens", &tokens]);
+    let tokyo = cluster.start(
+        "tokyo",
+        RULES,
+        &[&paris],
+        &["--tokens", &tokens, "--origin", "https://app.example.org"],
+    );
+    until("the link", || tokyo.ask_with("PUT /documents/all?copies=1", &as_ann, "1").0 == 200);
+
+    let lines = [
+        "PUT /documents/eu/a%20b?at=/x",
+        "DELETE /documents/eu/2",
+        "GET /events/eu/3",
+        "GET /documents/eu/4",
+    ];
+    for line in lines {
+        let (head, _) = tokyo.exchange(line, &as_ann, "");
+        let location = format!("https://paris.example.org{}", line.split_once(' ').unwrap().1);
+        assert!(head.starts_with("HTTP/1.1 307") && header(&head, "location") == Some(&location), "{head}");
+        assert_eq!(tokyo.ask_with(line, &as_bob, "1"), paris.ask_with(line, &as_bob, "1"));
+        assert_eq!((tokyo.ask_with(line, &as_bob, "1").0, tokyo.ask(line, "1").0), (404, 401));
+    }
+    let list = "GET /documents?prefix=eu/";
+    assert_eq!(
+        (tokyo.ask_with(list, &as_ann, "").0, tokyo.ask_with(list, &as_bob, "")),
+        (307, (200, json!([])))
+    );
+    let as_page = format!("{as_ann}Origin: https://app.example.org\r\nSec-Fetch-Site: same-site\r\n");
+    let (head, body) = tokyo.exchange("GET /documents/eu/1", &as_page, "");
+    assert!(
+        head.starts_with("HTTP/1.1 421") && header(&head, "access-control-allow-origin").is_some(),
+        "{head}"
+    );
+    assert_eq!(body.parse::<Value>().unwrap()["location"], "https://paris.example.org/documents/eu/1");
+
+    let moved = (4421, "open this document at https://paris.example.org".to_owned());
+    assert_eq!(refusal(&mut connect(&tokyo, "eu/1", &ann)), moved);
+    assert_eq!(refusal(&mut connect(&tokyo, "eu/1", &bob)).0, 4404);
+    assert_eq!(paris.ask_with("PUT /documents/eu/1?copies=2", &as_ann, "1").0, 400);
+    assert_eq!(tokyo.ask_with("GET /documents", &as_ann, "").1, json!(["all"]));
+}
+
+#[test]
+fn an_invalid_placement_is_refused_with_its_reason() {
+    let cluster = Cluster::new();
+    let data = cluster.0.join("data");
+    for (rules, text) in [
+        ("", "there is no line"),
+        ("eu/ paris", "line 7: write PREFIX = HOST"),
+        ("eu/ = rome", "the URL of rome"),
+        ("host rome rome.example.org", "line 7: write a URL"),
+        ("host oslo https://example.org", "line 7: an earlier line"),
+    ] {
+        expect(
+            &["--data", &data, "--http", "127.0.0.1:0", "--placement", &cluster.write("bad", rules)],
+            1,
+            text,
+        );
+    }
+    let file = cluster.write("good", "eu/ = oslo");
+    expect(
+        &["--data", &data, "--http", "127.0.0.1:0", "--placement", &file, "--few-links"],
+        1,
+        "leave out --few-links",
+    );
+
+    let paris = cluster.start("paris", "eu/ = oslo", &[], &[]);
+    cluster.write("paris", "");
+    paris.signal("-HUP");
+    until("the warning", || reason(&paris, "reload_failed").is_some());
+    assert_eq!(paris.ask("PUT /documents/eu/1", "1").0, 307);
+}

@@ -1,0 +1,129 @@
+//! Changes of the placement.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::json;
+
+use super::{Cluster, linked, names, reason};
+use crate::replicas::{closed, connect};
+use crate::{Host, until};
+
+const SELL: &str = r#"[{"op": "add", "at": "/tea", "amount": -1}]"#;
+
+fn dropped(host: &Host) {
+    until("the handover", || names(host, "eu/").is_empty() && reason(host, "handing_over").is_none());
+}
+
+#[test]
+fn a_document_stays_until_each_new_holder_has_stored_it() {
+    const NEW: &str = "eu/ = oslo lima";
+    let cluster = Cluster::new();
+    let paris = cluster.start("paris", "", &[], &[]);
+    for name in ["kept", "deleted", "expiring?expires=9999"] {
+        paris.change(&format!("PUT /documents/eu/{name}"), "1");
+    }
+    let stock = "crdt-kinds: {\"/tea\": \"stock\"}\r\n";
+    assert_eq!(paris.ask_with("PUT /documents/eu/stock", stock, r#"{"tea": 4}"#).0, 200);
+    paris.change("POST /documents/eu/stock", SELL);
+
+    // The old holder has no placement yet, so the new one gets nothing and does not claim that there is nothing.
+    let oslo = cluster.start("oslo", NEW, &[&paris], &[]);
+    until("the report", || reason(&oslo, "placement_differs").is_some_and(|text| text.ends_with("paris")));
+    until("the report", || reason(&paris, "placement_differs").is_some_and(|text| text.ends_with("oslo")));
+    until("the readiness", || oslo.ask("GET /ready", "").0 == 200);
+    assert_eq!(oslo.ask("GET /documents/eu/kept", "").0, 503);
+
+    drop(paris);
+    let paris = cluster.start("paris", NEW, &[&oslo], &[]);
+    oslo.wait_for("/documents/eu/deleted", &json!(1));
+    until("the report", || {
+        reason(&paris, "handing_over").is_some_and(|text| text.ends_with("(4), and waits for lima"))
+    });
+    oslo.change("DELETE /documents/eu/deleted", "");
+    until("the deletion", || names(&paris, "eu/") == ["eu/expiring", "eu/kept", "eu/stock"]);
+
+    let lima = cluster.start("lima", NEW, &[&oslo, &paris], &[]);
+    dropped(&paris);
+    drop((paris, oslo, lima));
+    assert_eq!(names(&cluster.start("paris", NEW, &[], &[]), "eu/"), [""; 0]);
+    let lima = cluster.start("lima", NEW, &[], &[]);
+    assert_eq!(names(&lima, "eu/"), ["eu/expiring", "eu/kept", "eu/stock"]);
+    let oslo = cluster.start("oslo", NEW, &[&lima], &[]);
+    linked(&oslo, 1);
+    assert_eq!([0; 4].map(|_| lima.ask("POST /documents/eu/stock", SELL).0), [200, 200, 200, 409]);
+}
+
+#[test]
+fn hosts_that_name_each_other_drop_nothing() {
+    let cluster = Cluster::new();
+    let paris = cluster.start("paris", "eu/ = paris oslo", &[], &[]);
+    let oslo = cluster.start("oslo", "eu/ = paris oslo", &[&paris], &[]);
+    linked(&oslo, 1);
+    paris.change("PUT /documents/eu/1?copies=1", "1");
+    let mut events = paris.events("/events/eu/1", "");
+    assert_eq!(events.next().as_deref(), Some("1"));
+    let mut page = connect(&paris, "eu/1", "");
+    assert!(page.read().unwrap().is_text());
+
+    cluster.reload("paris", &paris, "eu/ = oslo");
+    assert_eq!((events.next(), closed(&mut page)), (None, 1012));
+    cluster.reload("oslo", &oslo, "eu/ = paris");
+    for (host, other) in [(&paris, "oslo"), (&oslo, "paris")] {
+        until("the refusal", || host.ask("GET /documents/eu/1", "").0 == 503);
+        until("the report", || reason(host, "handing_over").is_some_and(|text| text.ends_with(other)));
+        assert_eq!(names(host, "eu/"), ["eu/1"]);
+    }
+    cluster.reload("oslo", &oslo, "eu/ = oslo");
+    dropped(&paris);
+    assert_eq!(oslo.get("/documents/eu/1"), 1);
+}
+
+#[test]
+fn each_acknowledged_write_and_unit_of_stock_survives_moves_there_and_back() {
+    const HOSTS: [&str; 4] = ["paris", "oslo", "lima", "quito"];
+    const RULES: [&str; 2] = ["eu/ = paris oslo", "eu/ = lima quito"];
+    let (cluster, mut hosts) = (Cluster::new(), Vec::new());
+    for name in HOSTS {
+        hosts.push(cluster.start(name, RULES[0], &hosts.iter().collect::<Vec<_>>(), &[]));
+    }
+    for host in &hosts {
+        linked(host, 3);
+    }
+    let stock = "crdt-kinds: {\"/tea\": \"stock\"}\r\n";
+    assert_eq!(hosts[0].ask_with("PUT /documents/eu/0?copies=1", stock, r#"{"tea": 100000}"#).0, 200);
+    let is_over = AtomicBool::new(false);
+    let write = |host: &Host| {
+        let mut counts = [0; 3];
+        for at in (0..3).cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            let (status, answer) = host.ask(&format!("POST /documents/eu/{at}"), SELL);
+            assert!([200, 307, 503].contains(&status), "{status} {answer}");
+            counts[at] += i64::from(status == 200);
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        counts
+    };
+    let counts = std::thread::scope(|scope| {
+        let writers: Vec<_> = hosts.iter().map(|host| scope.spawn(|| write(host))).collect();
+        let moves = scope.spawn(|| {
+            for (rules, order) in [(1, [0, 2, 1, 3]), (0, [1, 0, 3, 2]), (1, [3, 1, 0, 2])] {
+                until("the writes", || names(&hosts[2 - 2 * rules], "eu/").len() == 3);
+                for at in order {
+                    cluster.reload(HOSTS[at], &hosts[at], RULES[rules]);
+                }
+                hosts[2 - 2 * rules..][..2].iter().for_each(dropped);
+            }
+        });
+        let moved = moves.join();
+        is_over.store(true, Ordering::Relaxed);
+        moved.unwrap();
+        writers.into_iter().map(|writer| writer.join().unwrap()).collect::<Vec<_>>()
+    });
+    let sold = |at: usize| counts.iter().map(|counts| counts[at]).sum::<i64>();
+    for host in &hosts[2..] {
+        for (at, start) in [100_000, 0, 0].into_iter().enumerate() {
+            host.wait_for(&format!("/documents/eu/{at}"), &json!({ "tea": start - sold(at) }));
+        }
+    }
+    let rest = json!([{ "op": "add", "at": "/tea", "amount": sold(0) - 100_000 }]).to_string();
+    until("the sale of all other units", || hosts[2].ask("POST /documents/eu/0", &rest).0 == 200);
+}
