@@ -353,9 +353,7 @@ impl fmt::Display for Reason {
                 f,
                 "earlier starts of this node hold rights that no node can use ({rights}); `reclaim_rights` returns them"
             ),
-            Self::PlacementDiffers { peers } => {
-                write!(f, "these hosts have another placement: {}", peers.join(", "))
-            }
+            Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
             Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
