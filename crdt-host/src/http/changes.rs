@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Query, Request, State};
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -50,10 +50,18 @@ struct Parameters {
 type Scope = [u8; 7];
 
 /// Returns the next page of changed documents that the user may read.
-pub(super) async fn list(State(app): State<Arc<App>>, caller: Caller, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn list(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
     let Query::<Parameters>(asked) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
     if asked.wait > MAX_WAIT {
         return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")));
+    }
+    if let Some(detour) = app.route_list(&asked.prefix, &caller) {
+        return Ok(detour.answer(&uri, &headers));
     }
     let hash = digest(&json_of(&(&asked.prefix, caller.0.reading())));
     let scope: Scope = std::array::from_fn(|place| hash[place]);
@@ -108,7 +116,7 @@ pub(super) async fn absent(
     for name in &names {
         if caller.0.right(name) < Right::Read {
             unknown.push(name);
-        } else if !host.contains(name) {
+        } else if host.holds(name) && !host.is_arriving(name) && !host.contains(name) {
             let list = if host.deletion_mark(name).has_deletion() { &mut deleted } else { &mut unknown };
             list.push(name);
         }

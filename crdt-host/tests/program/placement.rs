@@ -74,6 +74,23 @@ fn names(host: &Host, prefix: &str) -> Vec<String> {
 }
 
 #[test]
+fn the_feed_reports_a_move_as_no_deletion_and_names_the_holder() {
+    let cluster = Cluster::new();
+    let paris = cluster.start("paris", "eu/ = paris", &[], &[]);
+    let oslo = cluster.start("oslo", "eu/ = paris", &[&paris], &[]);
+    paris.change("PUT /documents/eu/1", "1");
+    let next = format!("/changes?after={}", paris.get("/changes")["position"].as_str().unwrap());
+    cluster.reload("oslo", &oslo, "eu/ = oslo");
+    cluster.reload("paris", &paris, "eu/ = oslo");
+    until("the move", || paris.get(&next)["changes"] == json!([{ "name": "eu/1", "kind": "dropped" }]));
+    let (_, absent) = paris.ask("POST /changes/absent", r#"["eu/1", "other"]"#);
+    assert_eq!((&absent["deleted"], &absent["unknown"]), (&json!([]), &json!(["other"])));
+    let (status, answer) = paris.ask("GET /changes?prefix=eu/", "");
+    assert_eq!((status, &answer["location"]), (307, &json!("https://oslo.example.org/changes?prefix=eu/")));
+    until("the arrival", || oslo.get("/changes?prefix=eu/&values=true")["changes"][0]["value"] == 1);
+}
+
+#[test]
 fn six_hosts_in_three_regions_store_a_third_each() {
     const REGIONS: [&str; 3] = ["eu", "am", "as"];
     const RULES: &str = "eu/ = paris oslo\nam/ = lima quito\nas/ = tokyo seoul";
