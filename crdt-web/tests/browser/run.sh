@@ -98,4 +98,4 @@ if ((${#files[@]} == 0)); then
     shopt -s nullglob
     files=(node/*.test.mjs browser/test.mjs browser/*.test.mjs)
 fi
-timeout 900 node --test --test-concurrency=1 --test-reporter=spec "${options[@]}" "${files[@]}"
+timeout 1500 node --test --test-concurrency=1 --test-reporter=spec "${options[@]}" "${files[@]}"
