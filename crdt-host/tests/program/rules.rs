@@ -200,7 +200,7 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
 fn the_owner_is_the_user_whose_name_the_document_has_in_its_escaped_form() {
     let dir = Dir::new();
     let (tokens, file) = (dir.join("tokens"), dir.join("rules.json"));
-    std::fs::write(&file, example()).unwrap();
+    fs::write(&file, example()).unwrap();
     let users = ["a/x", "a%2Fx"]
         .map(|name| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &["*=write"])));
     let host = Host::start(&dir.0.join("data"), &["--tokens", &tokens, "--rules", &file]);
