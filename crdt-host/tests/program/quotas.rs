@@ -24,7 +24,7 @@ fn object(key: &str, len: usize) -> String {
 #[test]
 fn documents_count_for_their_creator_until_they_are_deleted_also_after_a_restart() {
     let (dir, [ann, bob]) = (Dir::new(), users());
-    let options = ["--max-user-documents", "2"];
+    let options = ["--max-user-documents", "2", "--guests", "open"];
     let host = start(&dir, &options);
     host.check(
         &ann,

@@ -201,9 +201,9 @@ fn the_owner_is_the_user_whose_name_the_document_has_in_its_escaped_form() {
     let dir = Dir::new();
     let (tokens, file) = (dir.join("tokens"), dir.join("rules.json"));
     fs::write(&file, example()).unwrap();
-    let users = ["a/x", "a%2Fx"]
+    let users = ["a%2Fx", "a/x"]
         .map(|name| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &["*=write"])));
     let host = Host::start(&dir.0.join("data"), &["--tokens", &tokens, "--rules", &file]);
     let ask = |user: &String| host.ask_with("PUT /documents/users/a%252Fx/p?at=/profile", user, "1").0;
-    assert_eq!(users.each_ref().map(ask), [200, 403]);
+    assert_eq!(users.each_ref().map(ask), [403, 200]);
 }
