@@ -60,7 +60,7 @@ pub(super) async fn list(
     if asked.wait > MAX_WAIT {
         return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")));
     }
-    if let Some(detour) = app.route_list(&asked.prefix, &caller) {
+    if let Some(detour) = app.route_list(&asked.prefix, &caller).await {
         return Ok(detour.answer(&uri, &headers));
     }
     let hash = digest(&json_of(&(&asked.prefix, caller.0.reading())));

@@ -33,7 +33,7 @@ pub(super) async fn list(
 ) -> Result<Response, Problem> {
     let page = Query::<Page>::try_from_uri(&uri);
     let Query(page) = page.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
-    if let Some(detour) = app.route_list(&page.prefix, &caller) {
+    if let Some(detour) = app.route_list(&page.prefix, &caller).await {
         return Ok(detour.answer(&uri, &headers));
     }
     let host = app.documents.host();

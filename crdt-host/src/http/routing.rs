@@ -61,12 +61,13 @@ impl App {
         self.detour(name).map_or(Ok(()), Err)
     }
 
-    /// Returns the way to the holders if they have all names with a prefix, and this host has none.
-    pub(super) fn route_list(&self, prefix: &str, caller: &Caller) -> Option<Detour> {
-        let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
-        let is_split = file.placement.rules().any(|(rule, _)| rule != prefix && rule.starts_with(prefix));
-        drop(file);
-        if is_split || caller.0.right(prefix) < Right::Read { None } else { self.detour(prefix) }
+    /// Checks, as for one name, that this host serves a prefix whose names all have the same holders.
+    pub(super) async fn route_list(&self, prefix: &str, caller: &Caller) -> Option<Detour> {
+        let is_split = {
+            let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
+            file.placement.rules().any(|(rule, _)| rule != prefix && rule.starts_with(prefix))
+        };
+        if is_split || caller.0.right(prefix) < Right::Read { None } else { self.route(prefix).await.err() }
     }
 
     /// Refuses a wait for more copies than the other holders can have.

@@ -87,7 +87,9 @@ fn the_feed_reports_a_move_as_no_deletion_and_names_the_holder() {
     assert_eq!((&absent["deleted"], &absent["unknown"]), (&json!([]), &json!(["other"])));
     let (status, answer) = paris.ask("GET /changes?prefix=eu/", "");
     assert_eq!((status, &answer["location"]), (307, &json!("https://oslo.example.org/changes?prefix=eu/")));
-    until("the arrival", || oslo.get("/changes?prefix=eu/&values=true")["changes"][0]["value"] == 1);
+    until("the arrival", || {
+        oslo.ask("GET /changes?prefix=eu/&values=true", "").1["changes"][0]["value"] == 1
+    });
 }
 
 #[test]

@@ -31,7 +31,12 @@ fn a_document_stays_until_each_new_holder_has_stored_it() {
     until("the report", || reason(&oslo, "placement_differs").is_some_and(|text| text.ends_with("paris")));
     until("the report", || reason(&paris, "placement_differs").is_some_and(|text| text.ends_with("oslo")));
     until("the readiness", || oslo.ask("GET /ready", "").0 == 200);
-    assert_eq!(oslo.ask("GET /documents/eu/kept", "").0, 503);
+    std::thread::scope(|scope| {
+        for line in ["GET /documents/eu/kept", "GET /documents?prefix=eu/", "GET /changes?prefix=eu/"] {
+            let oslo = &oslo;
+            scope.spawn(move || assert_eq!(oslo.ask(line, "").0, 503, "{line}"));
+        }
+    });
 
     drop(paris);
     let paris = cluster.start("paris", NEW, &[&oslo], &[]);
