@@ -131,7 +131,7 @@ pub(crate) fn help() -> String {
     for (topic, options) in options::HOST.into_iter().chain([options::COMMANDS]) {
         let _ = writeln!(text, "\n{topic}:");
         for Opt { name, value, help, .. } in options {
-            let _ = writeln!(text, "  {:<28}{help}", format!("--{name} {value}"));
+            let _ = writeln!(text, "  {:<27} {help}", format!("--{name} {value}"));
         }
     }
     text
