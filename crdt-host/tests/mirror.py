@@ -207,10 +207,12 @@ def check_texts(host: Host) -> None:
         "x%_/'); DROP TABLE taken; -- \\ $1 🌱": {"'": '"\\u0000', "": [None, {}]},
         "x%_/numbers": [2**63 - 1, -(2**63), 0.1, 5e-324, 2.0**1023],
         "x%_/deep": deep,
+        "x%_/raw": [{"$serde_json::private::RawValue": "no JSON"}, {"$serde_json::private::RawValue": "1"}],
+        "x%_/raw2": {"$serde_json::private::RawValue": "\\u0000"},
     }
     host.write([*plain.items(), ("xyz/other", 1), ("x%_/nul", {"a\0": "b\0", "a\ufffd": 1})])
     process = mirror(host, name, "x%_/")
-    until("the rows", lambda: len(database.rows(table) or {}) == 4)
+    until("the rows", lambda: len(database.rows(table) or {}) == len(plain) + 1)
     rows = database.rows(table)
     # PostgreSQL prints a large double as an integer.
     rows["x%_/numbers"][-1] = float(rows["x%_/numbers"][-1])
@@ -306,6 +308,33 @@ def check_other_hosts() -> None:
         running.kill()
 
 
+def check_moves() -> None:
+    file = folder / "placement"
+    urls = "host lima https://lima.example.org\nhost quito https://quito.example.org\n"
+    file.write_text(urls + "m/ = lima")
+    lima = Host("lima", "--placement", file)
+    quito = Host("quito", "--placement", file, "--peer", lima.links)
+
+    def place(rules: str) -> None:
+        file.write_text(urls + rules)
+        for host in [lima, quito]:
+            host.process.send_signal(signal.SIGHUP)
+
+    lima.write([("m/1", 1), ("m/vip/1", 2)])
+    process, marked = mirror(lima, "moves", "m/"), "moves WHERE problem IS NOT NULL"
+    process.wait_for_log("and no others")
+    place("m/ = lima\nm/vip/ = quito")
+    database.wait_for(marked, {"m/vip/1": 2})
+    quito.write([("m/vip/1", None)])
+    place("m/ = lima")
+    database.wait_for("moves", {"m/1": 1})
+    assert database.rows(marked) == {}
+    place("m/ = quito")
+    database.wait_for(marked, {"m/1": 1})
+    for running in [process, lima, quito]:
+        running.kill()
+
+
 def measure_delay(host: Host) -> None:
     """Measures from the planned time of each request to the commit of its row."""
     process = mirror(host, "delay", "d/")
@@ -344,7 +373,7 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
 with tempfile.TemporaryDirectory() as temporary:
     folder = Path(temporary)
     try:
-        names = ["main", "paris", "oslo", "empty", "restored"]
+        names = ["main", "paris", "oslo", "empty", "restored", "lima", "quito"]
         subprocess.run([options.program, "certs", "--dir", folder / "certs", *names], check=True, capture_output=True)
         writer_token, reader_token = token("writer", "*=write"), token("mirror", "*=read")
         database, main = Database(), Host("main")
@@ -355,6 +384,7 @@ with tempfile.TemporaryDirectory() as temporary:
             check_report(main)
             check_texts(main)
             check_other_hosts()
+            check_moves()
             check_kills(main)
         assert not any("s3cret" in log.read_text() for log in folder.glob("*.log"))
     except BaseException:

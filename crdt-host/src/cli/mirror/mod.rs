@@ -119,7 +119,13 @@ impl Mirror<'_> {
                 (false, true) => 1,
                 (false, false) => WAIT,
             };
-            let page = match self.source.page(table.position(), wait).await? {
+            let page = self.source.page(table.position(), wait).await;
+            // The whole prefix has moved, so the feed names no single document.
+            if self.source.is_redirected && self.pages > 0 && table.position().is_some() {
+                table.begin_pass().await?;
+                table.mark_leftovers().await?;
+            }
+            let page = match page? {
                 Ok(page) => page,
                 Err(reason) => {
                     tracing::warn!(reason, "the host cannot continue, reading all documents again");

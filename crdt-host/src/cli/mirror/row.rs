@@ -1,10 +1,15 @@
 //! A change as a row. PostgreSQL has no NUL in `text` or `jsonb`.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::source::Change;
 
 const REPLACED: &str = "NUL characters were replaced by U+FFFD";
+/// Bounds the stack. Documents are less deep.
+const MAX_DEPTH: usize = 256;
 
 /// The new state of a name.
 #[derive(Debug, PartialEq)]
@@ -30,13 +35,36 @@ impl Row {
             ("deleted", _) => Action::Delete,
             ("dropped", _) => Action::Abandon,
             (_, Some(error)) => Action::Write { json: None, problem: Some(error) },
-            (_, None) => {
-                let mut value = change.value;
-                let problem = replace_nul(&mut value).then(|| REPLACED.to_owned());
-                Action::Write { json: Some(value.to_string()), problem }
-            }
+            (_, None) => write(change.value.as_deref().map_or("null", RawValue::get)),
         };
         Self { name: table_name(&change.name), action }
+    }
+}
+
+fn write(json: &str) -> Action {
+    if !json.contains("\\u0000") {
+        return Action::Write { json: Some(json.to_owned()), problem: None };
+    }
+    match parse(json, 0) {
+        Ok(mut value) => {
+            let problem = replace_nul(&mut value).then(|| REPLACED.to_owned());
+            Action::Write { json: Some(value.to_string()), problem }
+        }
+        Err(error) => Action::Write { json: None, problem: Some(error.to_string()) },
+    }
+}
+
+/// Parses one level at a time, so that each key stays a key.
+fn parse(json: &str, depth: usize) -> serde_json::Result<Value> {
+    let child = |raw: &RawValue| parse(raw.get(), depth + 1);
+    match json.as_bytes().first() {
+        _ if depth > MAX_DEPTH => Err(serde::de::Error::custom("the value is nested too deeply")),
+        Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(json)?.into_iter().map(child).collect(),
+        Some(b'{') => {
+            let members: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
+            members.into_iter().map(|(key, raw)| child(raw).map(|value| (key, value))).collect()
+        }
+        _ => serde_json::from_str(json),
     }
 }
 

@@ -8,6 +8,7 @@ use crdt_host::client;
 use hyper::client::conn::http1::SendRequest;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -31,8 +32,8 @@ pub(super) struct Page {
 pub(super) struct Change {
     pub(super) name: String,
     pub(super) kind: String,
-    #[serde(default)]
-    pub(super) value: Value,
+    /// The parser of `Value` gives the key `$serde_json::private::RawValue` a meaning, so this stays text.
+    pub(super) value: Option<Box<RawValue>>,
     pub(super) error: Option<String>,
 }
 
@@ -46,6 +47,8 @@ pub(super) struct Absent {
 pub(super) struct Source<'a> {
     settings: &'a Settings,
     connection: Option<SendRequest<Body>>,
+    /// Whether the last answer has named another holder of the prefix.
+    pub(super) is_redirected: bool,
 }
 
 impl<'a> Source<'a> {
@@ -55,7 +58,7 @@ impl<'a> Source<'a> {
         if uri.scheme_str() == Some("https") {
             client::trusting(&settings.url_ca, "--url-ca")?;
         }
-        Ok(Self { settings, connection: None })
+        Ok(Self { settings, connection: None, is_redirected: false })
     }
 
     /// Returns the next page, or the reason why the host cannot continue at this position.
@@ -109,6 +112,7 @@ impl<'a> Source<'a> {
         let answer = answer.map_err(|error| {
             Failure::passing(format!("no answer from {}: {error}", remote::url(settings)))
         })?;
+        self.is_redirected = answer.0 == StatusCode::TEMPORARY_REDIRECT;
         // After a failure of the host, a load balancer can choose another one.
         self.connection = connection.filter(|_| !answer.0.is_server_error());
         Ok(answer)

@@ -130,6 +130,7 @@ impl<'a> Table<'a> {
         self.state.write(&transaction, &rows).await?;
         transaction.commit().await?;
         self.state.position = Some(position);
+        self.state.has_leftovers |= rows.iter().any(|row| row.action == Action::Abandon);
         Ok(())
     }
 
@@ -256,8 +257,11 @@ impl State<'_> {
             transaction.execute(&format!("DELETE FROM {table} WHERE name = ANY($1)"), &[&deleted]).await?;
         }
         if !abandoned.is_empty() {
-            let mark = format!("UPDATE {table} SET problem = $2 WHERE name = ANY($1)");
+            // The rows become leftovers, because the feed does not name a deletion on their new holders.
+            let mark = format!("UPDATE {table} SET problem = $2, pass = 0 WHERE name = ANY($1)");
             transaction.execute(&mark, &[&abandoned, &LACKING]).await?;
+            let note = format!("UPDATE {} SET has_leftovers = true WHERE prefix = $1", self.names.positions);
+            transaction.execute(&note, &[&self.prefix]).await?;
         }
         if !names.is_empty() {
             let upsert = format!(
