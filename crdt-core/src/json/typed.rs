@@ -142,7 +142,8 @@ set_from! {
         count.add(value.to_serde::<u64>()?.checked_sub(old).ok_or_else(|| Error::mismatch("a `GCounter` cannot fall"))?)
     };
     [] BoundedCounterEditor<'_>: |stock| stock.value(), |_value| {
-        let cause = format_args!("a `BoundedCounter` of {} changes only by `add` and `sub`", stock.value());
+        let value = stock.value();
+        let cause = format_args!("a `BoundedCounter` of {value} changes only by `add` and `sub`");
         Err::<(), _>(Error::mismatch(cause))?
     };
     [K: Plain + Hash + Ord] OrSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
