@@ -35,7 +35,7 @@ pub struct Offered<'a, T: Crdt> {
 }
 
 impl<T: Crdt> Doc<T> {
-    /// Returns what a delta would do to this document. The document has seen none of its entries.
+    /// Returns the entries that a delta would add and remove. The added entries must be new to this document.
     #[must_use]
     pub fn offered<'a>(&self, delta: &'a Delta<T>) -> Offered<'a, T> {
         Offered { added: delta, removed: self.entries_of(delta.dead()) }
