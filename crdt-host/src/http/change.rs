@@ -5,26 +5,23 @@ mod rules;
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::response::Response;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use crdt_core::json::{Kind, Kinds, Value};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
-use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::acknowledgement::{Awaited, acknowledge};
+use self::acknowledgement::{Applied, Pending};
 use super::call::Call;
 use super::conditions::{self, Conditions, Digest};
-use super::problem::json_response;
 use super::seen::{self, Dependence, Read, Seen};
 use super::{Problem, deletion, heavy, session};
 use crate::access::Right;
 use crate::documents::check_name;
 
-const KINDS: &str = "crdt-kinds";
-const KEY: &str = "idempotency-key";
+pub(super) const KINDS: &str = "crdt-kinds";
+pub(super) const KEY: &str = "idempotency-key";
 const MAX_KEY_BYTES: usize = 255;
 /// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
 const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
@@ -58,6 +55,20 @@ struct Outcome {
     digest: Option<Digest>,
 }
 
+/// Refuses a second value of a header that can have only one, and an impossible key.
+pub(super) fn check_headers(headers: &HeaderMap) -> Result<(), Problem> {
+    let invalid = |text: String| Err(Problem::new(StatusCode::BAD_REQUEST, text));
+    if let Some(name) =
+        [KINDS, KEY, seen::SEEN].into_iter().find(|name| headers.get_all(*name).iter().count() > 1)
+    {
+        return invalid(format!("a request can have the header {name} only once"));
+    }
+    if headers.get(KEY).is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
+        return invalid(format!("the header {KEY} needs 1 to {MAX_KEY_BYTES} bytes"));
+    }
+    Ok(())
+}
+
 impl Change {
     pub(super) fn new(call: Call, headers: &HeaderMap) -> Result<Self, Problem> {
         call.caller.check(&call.name, Right::Write)?;
@@ -66,11 +77,7 @@ impl Change {
             call.app.rules.check_deletion(&call.name, &call.caller.0)?;
         }
         let invalid = |text: String| Problem::new(StatusCode::BAD_REQUEST, text);
-        if let Some(name) =
-            [KINDS, KEY, seen::SEEN].into_iter().find(|name| headers.get_all(*name).iter().count() > 1)
-        {
-            return Err(invalid(format!("a request can have the header {name} only once")));
-        }
+        check_headers(headers)?;
         let kinds =
             headers.get(KINDS).map(|kinds| serde_json::from_slice::<Kinds>(kinds.as_bytes())).transpose();
         let kinds = kinds
@@ -78,9 +85,6 @@ impl Change {
             .unwrap_or_default();
         let kinds = call.app.rules.kinds(&call.name).unwrap_or_default().overridden_by(&kinds);
         let key = headers.get(KEY).map(HeaderValue::as_bytes);
-        if key.is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
-            return Err(invalid(format!("the header {KEY} needs 1 to {MAX_KEY_BYTES} bytes")));
-        }
         Ok(Self {
             conditions: Conditions::from_headers(headers)?,
             seen: Seen::from_headers(headers, &call.name)?,
@@ -117,13 +121,13 @@ impl Change {
     }
 
     /// Runs `edit` with the document and the JSON Pointer of the request.
-    pub(super) async fn write(self, edit: Edit<'_>) -> Result<Response, Problem> {
+    pub(super) async fn write(self, edit: Edit<'_>) -> Result<Pending, Problem> {
         self.wait().await?;
-        Ok(session::attach(&self.call, self.apply(edit).await).await)
+        Ok(Pending { applied: self.apply(edit).await, call: self.call })
     }
 
     /// Writes a value if the document never had one.
-    pub(super) async fn initialize(self, value: &Value) -> Result<Response, Problem> {
+    pub(super) async fn initialize(self, value: &Value) -> Result<Pending, Problem> {
         let Call { app, name, .. } = &self.call;
         if !self.conditions.is_empty() || self.seen.is_some() {
             let text =
@@ -145,13 +149,13 @@ impl Change {
         };
         let is_created = written.update.is_some();
         let has_tombstone = is_created && deletion::set_expiry(&self.call).await?;
-        let awaited = Awaited { update: Some((&node, &written.token)), has_tombstone };
-        let answer = acknowledge(&self.call, awaited, json!({ "created": is_created })).await;
-        Ok(session::attach(&self.call, Ok(answer)).await)
+        let update = Some((node, written.token));
+        let applied = Applied { update, has_tombstone, created: Some(is_created), ..Applied::default() };
+        Ok(Pending { call: self.call, applied: Ok(Some(applied)) })
     }
 
     /// Makes the change, when the host has the state that the client knows.
-    pub(super) async fn apply(&self, edit: Edit<'_>) -> Result<Response, Problem> {
+    pub(super) async fn apply(&self, edit: Edit<'_>) -> Result<Option<Applied>, Problem> {
         let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
         let (node, Written { value: outcome, token, .. }) = loop {
             let node = if self.is_heavy {
@@ -162,7 +166,7 @@ impl Change {
             } else if self.call.parameters.expires.is_some() {
                 return Err(Problem::absent());
             } else {
-                return Ok(json_response(StatusCode::OK, &json!({ "stored": true, "copies": 0 })));
+                return Ok(None);
             };
             // A small request can remove or compare much.
             let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
@@ -183,13 +187,8 @@ impl Change {
         };
         // A repeat must not move a deadline that a later request has set.
         let has_tombstone = !outcome.is_repeated && deletion::set_expiry(&self.call).await?;
-        let notes = if outcome.is_repeated { json!({ "repeated": true }) } else { json!({}) };
-        let mut answer =
-            acknowledge(&self.call, Awaited { update: Some((&node, &token)), has_tombstone }, notes).await;
-        if let Some(Ok(etag)) = outcome.digest.map(|digest| conditions::etag(&digest).try_into()) {
-            answer.headers_mut().insert(header::ETAG, etag);
-        }
-        Ok(answer)
+        let Outcome { is_repeated, digest } = outcome;
+        Ok(Some(Applied { update: Some((node, token)), has_tombstone, created: None, is_repeated, digest }))
     }
 
     fn update(&self, node: &Node<Json>, edit: Edit<'_>) -> Result<Written<Outcome>, TryError<Problem>> {

@@ -3,18 +3,16 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
 use crdt_core::Json;
 use crdt_sync::{DeleteError, OpenError};
 use serde::Deserialize;
-use serde_json::json;
 
+use super::Problem;
 use super::call::Call;
 use super::change::Change;
-use super::change::acknowledgement::{Awaited, acknowledge};
+use super::change::acknowledgement::{Applied, Pending};
 use super::quotas::Hold;
 use super::seen::{Dependence, Seen};
-use super::{Problem, session};
 use crate::documents::Refused;
 
 /// The value of the parameter `expires`. `None` is never.
@@ -35,21 +33,21 @@ impl TryFrom<String> for Expires {
 }
 
 /// Deletes a document, or removes a part of it.
-pub(super) async fn remove(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
-    let mut change = Change::new(call, &headers)?;
+pub(super) async fn remove(call: Call, headers: &HeaderMap) -> Result<Pending, Problem> {
+    let mut change = Change::new(call, headers)?;
     change.call.hold = Hold::new(&change.call.app, &change.call.name);
     change.dependence = Dependence::Fields;
     change.wait().await?;
-    let answer = match delete(&change).await.transpose() {
-        Some(answer) => answer,
-        None => change.apply(&|json, at| Ok(json.remove_at(at)?)).await,
+    let applied = match delete(&change).await {
+        Ok(None) => change.apply(&|json, at| Ok(json.remove_at(at)?)).await,
+        deleted => deleted,
     };
-    Ok(session::attach(&change.call, answer).await)
+    Ok(Pending { call: change.call, applied })
 }
 
 /// Deletes a document on all hosts. Returns `None` if the request only removes a value: it names a part, a member cannot
 /// delete yet, the name is unknown, or the document has values that the client has not read.
-async fn delete(change: &Change) -> Result<Option<Response>, Problem> {
+async fn delete(change: &Change) -> Result<Option<Applied>, Problem> {
     let Change { call, conditions, seen, .. } = change;
     if !call.parameters.at.is_empty() {
         return Ok(None);
@@ -79,7 +77,7 @@ async fn delete(change: &Change) -> Result<Option<Response>, Problem> {
         Ok(false) if !host.deletion_mark(&call.name).has_deletion() => return Ok(None),
         deleted => deleted?,
     };
-    Ok(Some(acknowledge(call, Awaited { update: None, has_tombstone: true }, json!({})).await))
+    Ok(Some(Applied { has_tombstone: true, ..Applied::default() }))
 }
 
 /// Refuses the parameter `expires` until all members can delete. Call it before the change.

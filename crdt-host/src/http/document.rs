@@ -1,18 +1,19 @@
-//! Documents: read, replace and operate.
+//! The routes of one document.
 
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::json::Value;
 
 use super::call::Call;
 use super::change::Change;
+use super::change::acknowledgement::Pending;
 use super::conditions::{self, Conditions};
 use super::json_patch::check_pointer;
 use super::operation::{self, Operation};
 use super::problem::json_bytes;
 use super::session::{self, After};
-use super::{Problem, heavy, seen};
+use super::{Problem, deletion, heavy, patch, seen};
 use crate::access::Right;
 
 /// Returns a document or a part of it, or the conflicts in it.
@@ -59,8 +60,23 @@ pub(super) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
     Ok(session::with_token(answer.into_response(), &token))
 }
 
+/// Changes a document, and answers when the change is as safe as the client wants.
+pub(super) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
+    Ok(begin_change(call, request).await?.answer().await)
+}
+
+/// Changes a document in memory.
+pub(super) async fn begin_change(call: Call, request: Request) -> Result<Pending, Problem> {
+    match *request.method() {
+        Method::PUT => replace(call, request).await,
+        Method::PATCH => patch::patch(call, request).await,
+        Method::DELETE => deletion::remove(call, &request.into_parts().0.headers).await,
+        _ => operate(call, request).await,
+    }
+}
+
 /// Makes a document or a part of it equal to a JSON value.
-pub(super) async fn replace(call: Call, request: Request) -> Result<Response, Problem> {
+async fn replace(call: Call, request: Request) -> Result<Pending, Problem> {
     let mut change = Change::new(call, request.headers())?;
     let value: Value = change.body(request).await?;
     if change.call.parameters.initial {
@@ -70,7 +86,7 @@ pub(super) async fn replace(call: Call, request: Request) -> Result<Response, Pr
 }
 
 /// Performs operations, all or none.
-pub(super) async fn operate(call: Call, request: Request) -> Result<Response, Problem> {
+async fn operate(call: Call, request: Request) -> Result<Pending, Problem> {
     let mut change = Change::new(call, request.headers())?;
     let operations: Vec<Operation> = change.body(request).await?;
     change.dependence = operation::dependence(&operations, &change.call.parameters.at);

@@ -299,11 +299,8 @@ impl App {
 
 /// Returns all routes.
 pub fn router(app: Arc<App>) -> Router {
-    let document = get(document::read)
-        .put(document::replace)
-        .patch(patch::patch)
-        .post(document::operate)
-        .delete(deletion::remove);
+    let change = document::change;
+    let document = get(document::read).put(change).patch(change).post(change).delete(change);
     Router::new()
         .route("/ready", get(monitoring::ready))
         .route("/live", get(monitoring::live))

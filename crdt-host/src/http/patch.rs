@@ -2,19 +2,19 @@
 
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::response::Response;
 use crdt_core::JsonEditor;
 use crdt_core::json::{Kind, Value};
 
 use super::Problem;
 use super::call::Call;
 use super::change::Change;
+use super::change::acknowledgement::Pending;
 use super::json_patch::JsonPatch;
 use super::media::{self, JSON_PATCH, MERGE_PATCH};
 use super::seen::Dependence;
 
 /// Applies a JSON Patch or a JSON Merge Patch. The media type decides.
-pub(super) async fn patch(call: Call, request: Request) -> Result<Response, Problem> {
+pub(super) async fn patch(call: Call, request: Request) -> Result<Pending, Problem> {
     let most = call.app.limits.request_bytes;
     let mut change = Change::new(call, request.headers())?;
     let kind = media::json_type(request.headers())?;

@@ -2,29 +2,69 @@
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::response::Response;
 use crdt_core::Json;
 use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
-use serde_json::Value;
+use serde::Serialize;
 
-use crate::http::Commit;
 use crate::http::call::Call;
+use crate::http::conditions::{self, Digest};
 use crate::http::problem::json_response;
+use crate::http::{Commit, Problem, session};
 
 /// The time to wait for the store and for other hosts.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// The parts of a change.
-pub(in crate::http) struct Awaited<'a> {
-    pub(in crate::http) update: Option<(&'a Node<Json>, &'a Token)>,
-    /// Whether the change has deleted the document or set its deadline.
-    pub(in crate::http) has_tombstone: bool,
+/// A request that has reached its document, and waits for its answer.
+pub(in crate::http) struct Pending {
+    pub(in crate::http) call: Call,
+    /// `None` if the document is absent and stays so.
+    pub(in crate::http) applied: Result<Option<Applied>, Problem>,
 }
 
-impl Awaited<'_> {
+/// A change in memory.
+#[derive(Default)]
+pub(in crate::http) struct Applied {
+    pub(in crate::http) update: Option<(Node<Json>, Token)>,
+    /// Whether the change has deleted the document or set its deadline.
+    pub(in crate::http) has_tombstone: bool,
+    /// For initial content, whether it is the first value.
+    pub(in crate::http) created: Option<bool>,
+    pub(in crate::http) is_repeated: bool,
+    /// The hash of the new value, for a request with a condition.
+    pub(in crate::http) digest: Option<Digest>,
+}
+
+/// The body of the answer.
+#[derive(Default, Serialize)]
+struct Receipt {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    commit: Option<&'static str>,
+    copies: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created: Option<bool>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    repeated: bool,
+    stored: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting: Option<String>,
+}
+
+impl Pending {
+    pub(in crate::http) async fn answer(self) -> Response {
+        let answer = match self.applied {
+            Ok(Some(applied)) => Ok(acknowledge(&self.call, &applied).await),
+            Ok(None) => Ok(json_response(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() })),
+            Err(problem) => Err(problem),
+        };
+        session::attach(&self.call, answer).await
+    }
+}
+
+impl Applied {
     async fn durable(&self, host: &Host) -> Result<(), WaitError> {
-        let Some((node, token)) = self.update else { return host.deletions_durable(LIMIT).await };
+        let Some((node, token)) = &self.update else { return host.deletions_durable(LIMIT).await };
         if needs_tombstone(node.durable(token, LIMIT).await, self.has_tombstone)? {
             host.deletions_durable(LIMIT).await?;
         }
@@ -32,7 +72,7 @@ impl Awaited<'_> {
     }
 
     async fn replicated(&self, host: &Host, copies: usize) -> Result<(), WaitError> {
-        let Some((node, token)) = self.update else { return host.deletions_replicated(copies, LIMIT).await };
+        let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, LIMIT).await };
         if needs_tombstone(node.replicated(token, copies, LIMIT).await, self.has_tombstone)? {
             host.deletions_replicated(copies, LIMIT).await?;
         }
@@ -50,31 +90,32 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
 
 /// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
 /// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
-/// `answer` is an object with further fields for the body.
-pub(in crate::http) async fn acknowledge(call: &Call, change: Awaited<'_>, mut answer: Value) -> Response {
+async fn acknowledge(call: &Call, change: &Applied) -> Response {
     let (host, copies) = (call.app.documents.host(), call.parameters.copies);
-    (answer["stored"], answer["copies"]) = (false.into(), copies.into());
-    let mut waiting = None;
+    let mut receipt =
+        Receipt { copies, created: change.created, repeated: change.is_repeated, ..Receipt::default() };
     match call.parameters.commit.unwrap_or(call.app.options.commit) {
         Commit::Now => match change.durable(host).await {
-            Ok(()) => answer["stored"] = true.into(),
+            Ok(()) => receipt.stored = true,
             Err(WaitError::Volatile) => {}
-            Err(error) => waiting = Some(error.to_string()),
+            Err(error) => receipt.waiting = Some(error.to_string()),
         },
         Commit::Gathered => {
-            answer["commit"] = "gathered".into();
+            receipt.commit = Some("gathered");
             let health = host.health();
-            waiting = (health != Health::Healthy).then(|| health.to_string());
+            receipt.waiting = (health != Health::Healthy).then(|| health.to_string());
         }
     }
     if copies > 0
         && let Err(error) = change.replicated(host, copies).await
     {
-        let found = if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
-        answer["copies"] = found.into();
-        waiting.get_or_insert(error.to_string());
+        receipt.copies = if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
+        receipt.waiting.get_or_insert(error.to_string());
     }
-    let Some(waiting) = waiting else { return json_response(StatusCode::OK, &answer) };
-    answer["waiting"] = waiting.into();
-    json_response(StatusCode::ACCEPTED, &answer)
+    let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
+    let mut answer = json_response(status, &receipt);
+    if let Some(Ok(etag)) = change.digest.map(|digest| conditions::etag(&digest).try_into()) {
+        answer.headers_mut().insert(header::ETAG, etag);
+    }
+    answer
 }
