@@ -176,7 +176,10 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
 
     fs::write(&file, rules(json!({"schema": {"additionalProperties": false}, "maxBytes": 1}))).unwrap();
     site.host.signal("-HUP");
-    until("the new rules", || site.host.ask_with("PUT /documents/b", ann, "[]").0 == 422);
+    // No rule refuses a request that changes nothing, so each attempt needs a new document.
+    let mut attempts =
+        (0..).map(|number| site.host.ask_with(&format!("PUT /documents/b{number}"), ann, "[]").0);
+    until("the new rules", || attempts.next() == Some(422));
     fs::write(&file, rules(json!({"schema": {"required": ["n"]}}))).unwrap();
     site.host.signal("-HUP");
     until("the warning", || site.host.log().contains("`required` cannot hold"));
