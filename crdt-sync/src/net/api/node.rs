@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crdt_core::{Delta, Doc, Dot, Observed};
@@ -55,7 +55,7 @@ struct Inner<T: Replicated> {
     /// Keeps the document in memory.
     in_use: DocumentGuard,
     /// Closed with this use. Subscriptions then end.
-    dropped: watch::Sender<()>,
+    dropped: OnceLock<watch::Sender<()>>,
     running: Arc<Running>,
 }
 
@@ -86,7 +86,7 @@ impl<T: Replicated> Node<T> {
         document: Arc<Document<T>>,
     ) -> Self {
         in_use.taken();
-        Self { inner: Arc::new(Inner { document, in_use, dropped: watch::Sender::new(()), running }) }
+        Self { inner: Arc::new(Inner { document, in_use, dropped: OnceLock::new(), running }) }
     }
 
     pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
@@ -477,7 +477,11 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("watch", "on_change"))]
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
-        Subscription::new(self.hub(), self.loaded(), self.inner.dropped.subscribe())
+        Subscription::new(
+            self.hub(),
+            self.loaded(),
+            self.inner.dropped.get_or_init(watch::Sender::default).subscribe(),
+        )
     }
 
     /// Returns the name of the document. It is empty for a node from [`builder`](Node::builder).

@@ -42,8 +42,10 @@ impl Loaded {
         limit: Duration,
     ) -> Boxed<'a, Result<(), WaitError>> {
         Box::pin(async move {
-            if self.ask(|engine| engine.durable().is_none())? {
-                return Err(WaitError::Volatile);
+            match self.ask(|engine| engine.durable().map(|_| engine.covers_durably(token)))? {
+                None => return Err(WaitError::Volatile),
+                Some(true) => return Ok(()),
+                Some(false) => {}
             }
             self.input(hub, |engine, now| engine.flush_store(token, now));
             if self.wait(hub, limit, |engine| engine.covers_durably(token)).await? {
