@@ -111,7 +111,9 @@ async fn start(
             None => builder.peers([address]),
         };
     }
-    let store = RedbStore::options().longest_wait(settings.commit_interval).open(settings.store_file());
+    // Version 0.1.1 must be able to open the old format after a crash too.
+    let options = RedbStore::options().journal(settings.config.store_format != StoreFormat::Old);
+    let store = options.longest_wait(settings.commit_interval).open(settings.store_file());
     builder.store(store.map_err(text)?).start().await.map_err(text)
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{Dir, Host, expect};
+use crate::{Dir, Host, expect, until};
 
 #[test]
 fn a_backup_of_a_wrong_folder_fails_and_makes_no_file() {
@@ -42,4 +42,32 @@ fn backups_show_their_progress_change_no_store_and_are_restored() {
         expect(&["restore", "--data", &restored, backup], 0, "(100 %)");
         assert_eq!(Host::start(restored.as_ref(), &[]).get("/documents/a"), value);
     }
+}
+
+#[test]
+fn frequent_commits_outlive_a_kill_and_their_journal_ends_with_them() {
+    let dir = Dir::new();
+    let [data, backup, restored] = ["data", "backup", "restored"].map(|name| dir.join(name));
+    let (journal, mut count) = (dir.0.join("data/documents.redb.journal"), 0);
+    let mut add_until_logged = |host: &Host| {
+        until("an entry of the journal", || {
+            for _ in 0..10 {
+                host.change("POST /documents/a", r#"[{"op": "add", "at": "/n", "amount": 1}]"#);
+                count += 1;
+            }
+            journal.metadata().is_ok_and(|file| file.len() > 0)
+        });
+        count
+    };
+    let options = ["--max-rate", "100000"];
+    let first = add_until_logged(&Host::start(data.as_ref(), &options));
+    expect(&["backup", "--data", &data, &backup], 0, "1 document,");
+    expect(&["restore", "--data", &restored, &backup], 0, "1 document,");
+    assert_eq!(Host::start(restored.as_ref(), &[]).get("/documents/a?at=/n"), first);
+    let host = Host::start(data.as_ref(), &options);
+    assert_eq!(host.get("/documents/a?at=/n"), first);
+    let second = add_until_logged(&host);
+    until("the end of the journal", || !journal.exists());
+    drop(host);
+    assert_eq!(Host::start(data.as_ref(), &[]).get("/documents/a?at=/n"), second);
 }

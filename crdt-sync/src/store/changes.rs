@@ -51,8 +51,10 @@ pub(super) enum Note {
 }
 
 impl Note {
-    pub(super) fn of_batches(batches: &[NamedBatch]) -> impl Iterator<Item = (&str, Self)> {
-        batches.iter().map(|NamedBatch { name, batch, .. }| {
+    pub(super) fn of_batches<'a>(
+        batches: impl IntoIterator<Item = &'a NamedBatch>,
+    ) -> impl Iterator<Item = (&'a str, Self)> {
+        batches.into_iter().map(|NamedBatch { name, batch, .. }| {
             let has_content = batch.snapshot.is_some() || !batch.records.is_empty();
             (name.as_str(), if has_content { Self::Content } else { Self::Roster })
         })

@@ -58,7 +58,10 @@ pub(super) fn begin(write: &WriteTransaction, start: u64) -> Result<(), Error> {
 }
 
 /// Changes a current list. Returns its last number.
-pub(super) fn record(write: &WriteTransaction, notes: &[(&str, Note)]) -> Result<u64, Error> {
+pub(super) fn record<'a>(
+    write: &WriteTransaction,
+    notes: impl Iterator<Item = (&'a str, Note)>,
+) -> Result<u64, Error> {
     let (mut rows, mut numbers) = (write.open_table(ROWS)?, write.open_table(NUMBERS)?);
     let (mut removals, mut last) = (write.open_table(REMOVALS)?, last(&rows)?);
     for (name, note) in notes {
@@ -70,7 +73,7 @@ pub(super) fn record(write: &WriteTransaction, notes: &[(&str, Note)]) -> Result
             removals.remove(old)?;
         }
         last += 1;
-        rows.insert(last, (*name, code(kind)))?;
+        rows.insert(last, (name, code(kind)))?;
         numbers.insert(name, last)?;
         if kind != ChangeKind::Changed {
             removals.insert(last, ())?;

@@ -26,6 +26,7 @@
 // - `source`: reads entries from a database or a backup
 // - `backup`: writes and restores backups
 // - `file`: creates and replaces the file of a store
+// - `journal`: the write-ahead log for frequent commits
 // - `options`: the settings of a store in a file
 // - `redb`: a store in one file
 // - `overlay`: reads a file and keeps all changes in memory
@@ -53,6 +54,8 @@ mod feed;
 mod file;
 #[cfg(any(feature = "quic", feature = "sim"))]
 mod inherit;
+#[cfg(feature = "redb")]
+mod journal;
 mod memory;
 #[cfg(feature = "redb")]
 mod named;
@@ -352,8 +355,21 @@ pub trait Store: Send {
     }
 
     /// Returns [`StoredChanges::last`] without reading the disk. It may be 0 until [`changes`](Store::changes) was called.
+    /// If there can be newer changes that have no number yet, it is higher.
     fn last_change(&self) -> u64 {
         0
+    }
+
+    /// Moves the data of a [journal](RedbOptions::journal) into the store itself. Returns whether the journal continues. A
+    /// host calls this a second after a commit of named documents, and then each second until it returns `false`.
+    ///
+    /// Default: there is no journal. A store that wraps another one forwards this call.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails. No data is lost.
+    fn checkpoint(&mut self) -> Result<bool, StoreError> {
+        Ok(false)
     }
 
     /// Returns the space of removed documents to the system, if that is worth its time. A host calls this when deletions

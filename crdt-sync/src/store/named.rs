@@ -117,9 +117,9 @@ fn entries_of(
 }
 
 /// Writes the batches of some documents.
-pub(super) fn write(
+pub(super) fn write<'a>(
     write: &WriteTransaction,
-    documents: &[NamedBatch],
+    documents: impl IntoIterator<Item = &'a NamedBatch>,
     encode: impl Fn(&Record) -> Vec<u8>,
 ) -> Result<(), Error> {
     let (mut rows, mut parts) = (write.open_table(DOCUMENTS)?, write.open_table(PARTS)?);

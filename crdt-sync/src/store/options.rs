@@ -29,11 +29,18 @@ pub struct RedbOptions {
     cache_bytes: usize,
     is_moved: bool,
     has_clones: bool,
+    has_journal: bool,
 }
 
 impl Default for RedbOptions {
     fn default() -> Self {
-        Self { longest_wait: LONGEST_WAIT, cache_bytes: CACHE_BYTES, is_moved: false, has_clones: false }
+        Self {
+            longest_wait: LONGEST_WAIT,
+            cache_bytes: CACHE_BYTES,
+            is_moved: false,
+            has_clones: false,
+            has_journal: false,
+        }
     }
 }
 
@@ -85,6 +92,19 @@ impl RedbOptions {
         self
     }
 
+    /// Lets a [`Host`](crate::Host) commit named documents to a write-ahead log while commits are frequent. Default no.
+    ///
+    /// Such a commit is as durable as others, and takes a fraction of their time. The log is the file `NAME.journal`. Its
+    /// data moves into the store each second, and the file disappears when commits become rare or the store closes.
+    ///
+    /// After a crash, keep the two files together. Each store reads a journal that it finds, whatever this setting is.
+    /// Without it, the file is like a copy that is about a second older. Version 0.1.1 refuses the file until a later
+    /// version has opened it.
+    pub fn journal(mut self, journal: bool) -> Self {
+        self.has_journal = journal;
+        self
+    }
+
     /// Opens or creates the file, like [`RedbStore::open`].
     ///
     /// # Errors
@@ -94,6 +114,21 @@ impl RedbOptions {
         let path = path.as_ref();
         prepare(path).map_err(|fault| StoreError::new(path.display().to_string(), fault))?;
         self.open_existing(path)
+    }
+
+    /// Opens a simulated disk, like [`RedbStore::with_backend`]. A journal is a real file beside the file `name`.
+    ///
+    /// # Errors
+    ///
+    /// See [`open`](Self::open).
+    #[cfg(feature = "sim")]
+    pub fn open_with_backend<B: redb::StorageBackend>(
+        self,
+        name: impl AsRef<Path>,
+        backend: impl Fn() -> B + Send + 'static,
+    ) -> Result<RedbStore, StoreError> {
+        let options = self.clone();
+        RedbStore::open_by(name.as_ref(), self, move |_| options.database().create_with_backend(backend()))
     }
 
     pub(super) fn open_existing(self, path: &Path) -> Result<RedbStore, StoreError> {
@@ -107,6 +142,10 @@ impl RedbOptions {
 
     pub(super) fn is_moved(&self) -> bool {
         self.is_moved
+    }
+
+    pub(super) fn has_journal(&self) -> bool {
+        self.has_journal
     }
 
     pub(super) fn has_clones(&self) -> bool {

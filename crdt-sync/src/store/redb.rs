@@ -13,6 +13,7 @@ use redb::{
 use super::changes::{ChangeKind, Note, StoredChanges};
 use super::faults::{fault, guarded, opening, reading};
 use super::file::{FileId, Found, file_at};
+use super::journal::{self, Journal, Recovered};
 use super::options::RedbOptions;
 use super::root::{check, decode, encode, load, members, write};
 use super::source::Source;
@@ -27,8 +28,10 @@ use crate::proto::{Batch, Stored};
 const LEAST_GAIN: u64 = 1 << 20;
 /// Nor does it with more bytes in use, because commits wait while these move.
 const MOST_MOVED: u64 = 256 << 20;
+/// This many commits of named documents between two [checkpoints](Store::checkpoint) are frequent. A slow disk must reach it too.
+const FREQUENT: u32 = 8;
 
-/// Stores the data of a node in one file. Each batch is one transaction.
+/// Stores the data of a node in one file. Each batch is one transaction, or an entry of a [journal](RedbOptions::journal).
 ///
 /// A second process that opens the file is refused. If the file is removed or replaced while it is open, all
 /// further commits fail. After an error of the disk, the store opens the file again at the next commit,
@@ -87,6 +90,9 @@ pub struct RedbStore {
     last_change: Option<u64>,
     /// The start that this process has added to that list.
     reader: Option<u64>,
+    journal: Journal,
+    /// The commits of named documents since the last call of [`Store::checkpoint`].
+    recent: u32,
     /// Opens the file, or the replacement in a test.
     open: Open,
 }
@@ -139,10 +145,7 @@ impl RedbStore {
         name: &str,
         backend: impl Fn() -> B + Send + 'static,
     ) -> Result<Self, StoreError> {
-        let options = RedbOptions::default();
-        let database = options.clone();
-        let open = move |_: &Path| database.database().create_with_backend(backend());
-        Self::open_by(Path::new(name), options, open)
+        RedbOptions::default().open_with_backend(name, backend)
     }
 
     /// Shrinks the file to about the size of its content. Returns whether it moved any data. This takes
@@ -164,6 +167,7 @@ impl RedbStore {
     ///
     /// If the disk fails. All acknowledged data is still there, and you can call the store again.
     pub fn compact(&mut self) -> Result<bool, StoreError> {
+        self.catch_up(None)?;
         let compacted = self.database().and_then(|database| guarded(|| database.compact().map_err(reading)));
         compacted.map_err(|fault| {
             self.close();
@@ -194,6 +198,7 @@ impl RedbStore {
 
     /// Begins a read transaction over all committed data.
     fn backup(&mut self) -> Result<Backup, StoreError> {
+        self.catch_up(None)?;
         let source = self.database().and_then(|database| guarded(|| Source::of(database)));
         Ok(Backup::new(self.place(), source.map_err(|fault| self.error(fault))?))
     }
@@ -206,6 +211,8 @@ impl RedbStore {
         let path = path.to_owned();
         let open = Box::new(open);
         let mut store = Self {
+            journal: Journal::beside(&path),
+            recent: 0,
             path,
             database: None,
             file: None,
@@ -219,8 +226,22 @@ impl RedbStore {
             open,
         };
         let (database, commits) = store.reopen().map_err(|fault| store.error(fault))?;
+        let recovered = guarded(|| store.journal.recover(&database)).map_err(|fault| store.error(fault))?;
         (store.database, store.commits) = (Some(database), commits);
         store.file = file_at(&store.path);
+        match recovered {
+            Recovered::Nothing if store.options.has_journal() => store.journal.remove(),
+            Recovered::Nothing => {}
+            Recovered::Batches => store.end_journal(|_| Ok(()))?,
+            Recovered::Missing => {
+                #[cfg(feature = "quic")]
+                tracing::warn!(
+                    file = store.place(),
+                    "journal missing, the last writes before a crash can be absent"
+                );
+                store.end_journal(starts::note_loss)?;
+            }
+        }
         Ok(store)
     }
 
@@ -251,11 +272,36 @@ impl RedbStore {
         self.write_noted(batch, &[], also)
     }
 
+    /// Gives the database the batches of the journal, if it lacks one of this document, or of any.
+    fn catch_up(&mut self, name: Option<&str>) -> Result<(), StoreError> {
+        if self.journal.has(name) { self.commit(&Batch::default()) } else { Ok(()) }
+    }
+
+    fn end_journal(
+        &mut self,
+        also: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
+    ) -> Result<(), StoreError> {
+        self.transact((&Batch::default(), &[]), false, also)?;
+        self.journal.remove();
+        Ok(())
+    }
+
     /// Also changes the list of changed documents, if there is one.
     fn write_noted<R>(
         &mut self,
         batch: &Batch,
         notes: &[(&str, Note)],
+        also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
+    ) -> Result<R, StoreError> {
+        let is_frequent = self.options.has_journal() && self.recent >= FREQUENT;
+        self.transact((batch, notes), is_frequent || self.journal.is_open(), also)
+    }
+
+    /// Runs a transaction. It begins with the batches of the journal.
+    fn transact<R>(
+        &mut self,
+        (batch, notes): (&Batch, &[(&str, Note)]),
+        wants_journal: bool,
         also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
         let commits = match self.database() {
@@ -264,17 +310,26 @@ impl RedbStore {
         };
         let unlisted = std::mem::take(&mut self.unlisted);
         let is_first = self.last_change.is_none();
+        let epoch = self.journal.begin_checkpoint(wants_journal.then_some(&self.path));
+        let journal = &self.journal;
         let also = |write: &WriteTransaction| {
             starts::list(write, &unlisted)?;
             let has_list = feed::maintain(write, commits, is_first)?;
+            let notes = Note::of_batches(journal.batches()).chain(notes.iter().copied());
             let last_change = if has_list { feed::record(write, notes)? } else { 0 };
+            if journal.has(None) {
+                named::write(write, journal.batches(), encode)?;
+            }
+            epoch.map_or(Ok(()), |epoch| journal::mark(write, epoch))?;
             Ok((also(write)?, last_change))
         };
-        let written = self.database().and_then(|database| guarded(|| write(database, batch, commits, also)));
+        let database = self.database.as_ref().ok_or(StoreFault::Replaced);
+        let written = database.and_then(|database| guarded(|| write(database, batch, commits, also)));
         let in_place = file_at(&self.path) == self.file;
         match written.and_then(|result| if in_place { Ok(result) } else { Err(StoreFault::Replaced) }) {
             Ok((result, last_change)) => {
                 (self.commits, self.last_change) = (commits, Some(last_change));
+                self.journal.end_checkpoint(epoch);
                 Ok(result)
             }
             Err(fault) => {
@@ -305,6 +360,9 @@ impl RedbStore {
             if commits < self.commits || commits > self.commits + 1 {
                 return Err(StoreFault::Replaced);
             }
+            if commits > self.commits {
+                self.journal.clear();
+            }
             (self.database, self.commits) = (Some(database), commits);
             self.file = file_at(&self.path);
         }
@@ -314,6 +372,10 @@ impl RedbStore {
 
 impl Drop for RedbStore {
     fn drop(&mut self) {
+        if self.journal.is_open() {
+            // After an error, the next start reads the journal.
+            let _ = self.end_journal(|_| Ok(()));
+        }
         self.close();
     }
 }
@@ -388,10 +450,12 @@ impl Store for RedbStore {
     }
 
     fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
+        self.catch_up(None)?;
         self.read(named::list).map(Some)
     }
 
     fn load_document(&mut self, name: &str) -> Result<Stored, StoreError> {
+        self.catch_up(Some(name))?;
         let (state, records) = self.read(|read| named::load(read, name))?;
         let records = records.iter().map(|(index, bytes)| decode(*index, bytes)).collect::<Result<_, _>>();
         let records = records.map_err(|fault| self.error(fault))?;
@@ -399,10 +463,20 @@ impl Store for RedbStore {
     }
 
     fn document_members(&mut self, name: &str) -> Result<Vec<u8>, StoreError> {
+        self.catch_up(Some(name))?;
         self.read(|read| named::members(read, name))
     }
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
+        self.recent = self.recent.saturating_add(1);
+        let is_in_place = || self.database.is_some() && file_at(&self.path) == self.file;
+        if self.journal.is_open()
+            && self.unlisted.is_empty()
+            && is_in_place()
+            && self.journal.append(documents)
+        {
+            return Ok(());
+        }
         let notes: Vec<_> = Note::of_batches(documents).collect();
         self.write_noted(&Batch::default(), &notes, |write| named::write(write, documents, encode))
     }
@@ -431,13 +505,23 @@ impl Store for RedbStore {
             self.write(&Batch::default(), |write| feed::begin(write, start))?;
             self.reader = Some(start);
         }
+        self.catch_up(None)?;
         let list = self.read(|read| feed::read(read, after, limit))?;
         self.last_change = Some(list.last);
         Ok(Some(list))
     }
 
     fn last_change(&self) -> u64 {
-        self.last_change.unwrap_or(0)
+        self.last_change.unwrap_or(0) + u64::from(self.journal.has(None))
+    }
+
+    fn checkpoint(&mut self) -> Result<bool, StoreError> {
+        if std::mem::take(&mut self.recent) >= FREQUENT {
+            self.catch_up(None)?;
+        } else if self.journal.is_open() {
+            self.end_journal(|_| Ok(()))?;
+        }
+        Ok(self.journal.is_open())
     }
 
     fn shrink(&mut self) -> Result<(), StoreError> {

@@ -23,9 +23,13 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 /// The list of members, under one key.
 const MEMBERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("members");
 
-const FORM: &str = "form";
+pub(super) const FORM: &str = "form";
+/// The epoch of the journal, while there is one.
+pub(super) const JOURNAL: &str = "journal";
 pub(super) const COMMITS: &str = "commits";
 const VERSION: u64 = 2;
+/// The version while a journal can have further data.
+pub(super) const WITH_JOURNAL: u64 = 3;
 /// Bytes before the update in a record.
 const HEAD: usize = 24;
 
@@ -39,8 +43,10 @@ pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
     let meta = read.open_table(META).map_err(|error| foreign(error.to_string()))?;
     let number = |name| meta.get(name).map(|found| found.map(|value| value.value())).map_err(reading);
     match number(FORM)? {
-        Some(VERSION) => Ok(number(COMMITS)?.unwrap_or(0)),
-        Some(version) => Err(foreign(format!("its form is {version}, and this program reads {VERSION}"))),
+        Some(VERSION | WITH_JOURNAL) => Ok(number(COMMITS)?.unwrap_or(0)),
+        Some(version) => Err(foreign(format!(
+            "its form is {version}, and this program reads {VERSION} and {WITH_JOURNAL}"
+        ))),
         None => Err(foreign("a database without a form".to_owned())),
     }
 }
@@ -117,6 +123,7 @@ pub(super) fn write<R>(
 pub(super) fn fill(write: &WriteTransaction, batch: &Batch, commits: u64) -> Result<(), Error> {
     let mut meta = write.open_table(META)?;
     meta.insert(FORM, VERSION)?;
+    meta.remove(JOURNAL)?;
     meta.insert(COMMITS, commits)?;
     let mut log = write.open_table(LOG)?;
     if let Some(snapshot) = &batch.snapshot {

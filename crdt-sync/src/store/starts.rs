@@ -139,6 +139,12 @@ pub(super) fn disown(write: &WriteTransaction) -> Result<(), Error> {
     set_all(write, false)
 }
 
+/// Notes that the file lacks acknowledged data, like an older copy.
+pub(super) fn note_loss(write: &WriteTransaction) -> Result<(), Error> {
+    write.open_table(PLACE)?.remove(CONFIRMED)?;
+    disown(write)
+}
+
 fn set_all(write: &WriteTransaction, are_ours: bool) -> Result<(), Error> {
     let mut listed = write.open_table(STARTS)?;
     let all: Vec<(String, Vec<u8>)> = listed

@@ -11,7 +11,7 @@ fn record(index: u64) -> Record {
     Record { index, number, bytes: index.to_le_bytes().into() }
 }
 
-fn state(first: bool, pieces: &[&[u8]], keep_from: Option<u64>) -> Batch {
+pub(crate) fn state(first: bool, pieces: &[&[u8]], keep_from: Option<u64>) -> Batch {
     let mut snapshot = Snapshot::default();
     (snapshot.first, snapshot.keep_from) = (first, keep_from);
     snapshot.pieces = pieces.iter().map(|piece| piece.to_vec()).collect();
@@ -20,7 +20,7 @@ fn state(first: bool, pieces: &[&[u8]], keep_from: Option<u64>) -> Batch {
     batch
 }
 
-fn records(indices: std::ops::Range<u64>) -> Batch {
+pub(crate) fn records(indices: std::ops::Range<u64>) -> Batch {
     let mut batch = Batch::default();
     batch.records = indices.map(record).collect();
     batch

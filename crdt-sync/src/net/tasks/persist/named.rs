@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::commit::{PAUSES, commit, next_batch};
+use super::commit::{PAUSES, commit, next_batch, note};
 use super::deletions;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
@@ -21,8 +22,35 @@ const BYTES: usize = 4 << 20;
 /// The pause while only busy documents wait.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
+/// The interval of [`Store::checkpoint`].
+const CHECKPOINTS: Duration = Duration::from_secs(1);
+
 /// Writes all changes until the host ends.
 pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
+    let commits = Notify::new();
+    tokio::select! {
+        () = write_until_end(hub, &commits) => {}
+        () = checkpoint(hub, &commits) => {}
+    }
+}
+
+/// Asks the store for checkpoints while it commits. It never ends.
+async fn checkpoint(hub: &Hub, commits: &Notify) {
+    let (mut continues, mut has_failed) = (false, false);
+    loop {
+        if !continues {
+            commits.notified().await;
+        }
+        sleep(CHECKPOINTS).await;
+        let result = hub.store_handle.with(|store| store.checkpoint()).await.unwrap_or(Ok(false));
+        continues = result != Ok(false);
+        if std::mem::replace(&mut has_failed, result.is_err()) || result.is_err() {
+            note(hub, result.err());
+        }
+    }
+}
+
+async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
     let (mut ended, mut pause) = (hub.ended(), PAUSES);
     loop {
         tokio::select! {
@@ -30,7 +58,7 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
             _ = ended.wait_for(|ended| *ended) => {}
         }
         // Also writes the changes from before the end.
-        let has_failed = write(hub).await.is_err();
+        let has_failed = write(hub, commits).await.is_err();
         if *ended.borrow() {
             return;
         }
@@ -46,7 +74,7 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
 }
 
 /// Writes the waiting documents.
-async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
+async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
     loop {
         let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut has_rest = false;
@@ -73,6 +101,7 @@ async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
             }
             sleep(BUSY_PAUSE).await;
         }
+        commits.notify_one();
         let in_memory = commit_all(hub, volatile).await;
         commit_all(hub, durable).await.and(in_memory).and(deleted)?;
         tokio::task::yield_now().await;

@@ -1,0 +1,147 @@
+//! The bytes of the entries of a journal.
+
+use crdt_core::{Dot, ReplicaId};
+use siphasher::sip::SipHasher13;
+
+use crate::proto::{Batch, Record, Snapshot};
+use crate::store::{DocumentInfo, NamedBatch};
+
+/// The epoch, the checksum and the length.
+const HEAD: usize = 20;
+
+const IS_STRUCT: u8 = 1;
+const HAS_MEMBERS: u8 = 2;
+const HAS_PIECES: u8 = 4;
+const BEGINS_STATE: u8 = 8;
+const ENDS_STATE: u8 = 16;
+
+fn checksum(epoch: u64, at: usize, body: &[u8]) -> u64 {
+    SipHasher13::new_with_keys(epoch, at as u64).hash(body)
+}
+
+/// Returns the entry for a position in the file, unless it is longer than `room`.
+pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) -> Option<Vec<u8>> {
+    let mut to = Writer { bytes: vec![0; HEAD], room };
+    batches.iter().try_for_each(|batch| to.batch(batch))?;
+    let (head, body) = to.bytes.split_at_mut(HEAD);
+    head[..8].copy_from_slice(&epoch.to_le_bytes());
+    head[8..16].copy_from_slice(&checksum(epoch, at, body).to_le_bytes());
+    head[16..].copy_from_slice(&u32::try_from(body.len()).ok()?.to_le_bytes());
+    (to.bytes.len() <= room).then_some(to.bytes)
+}
+
+/// Returns the batches of an epoch, or the position of a damaged entry.
+///
+/// A crash can tear only the last entry, which was not acknowledged. So a wrong entry before a right one is damage.
+pub(super) fn read(file: &[u8], epoch: u64) -> Result<Vec<NamedBatch>, usize> {
+    let body_at = |at: usize| {
+        let mut from = Reader(&file[at..]);
+        let sum = from.number().filter(|found| *found == epoch).and_then(|_| from.number())?;
+        from.bytes().filter(|body| checksum(epoch, at, body) == sum)
+    };
+    let (mut batches, mut at) = (Vec::new(), 0);
+    while let Some(body) = body_at(at) {
+        let mut from = Reader(body);
+        while !from.0.is_empty() {
+            batches.push(from.batch().ok_or(at)?);
+        }
+        at += HEAD + body.len();
+    }
+    if (at..file.len()).any(|later| body_at(later).is_some()) { Err(at) } else { Ok(batches) }
+}
+
+struct Writer {
+    bytes: Vec<u8>,
+    room: usize,
+}
+
+impl Writer {
+    fn raw(&mut self, bytes: &[u8]) -> Option<()> {
+        (self.bytes.len() + bytes.len() <= self.room).then(|| self.bytes.extend_from_slice(bytes))
+    }
+
+    fn number(&mut self, number: u64) -> Option<()> {
+        self.raw(&number.to_le_bytes())
+    }
+
+    fn count(&mut self, count: usize) -> Option<()> {
+        self.raw(&u32::try_from(count).ok()?.to_le_bytes())
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) -> Option<()> {
+        self.count(bytes.len())?;
+        self.raw(bytes)
+    }
+
+    fn batch(&mut self, NamedBatch { name, info, batch }: &NamedBatch) -> Option<()> {
+        let Batch { snapshot, records, members } = batch;
+        let keep_from = snapshot.as_ref().and_then(|snapshot| snapshot.keep_from);
+        let flags = [
+            (IS_STRUCT, info.is_struct),
+            (HAS_MEMBERS, members.is_some()),
+            (HAS_PIECES, snapshot.is_some()),
+            (BEGINS_STATE, snapshot.as_ref().is_some_and(|snapshot| snapshot.first)),
+            (ENDS_STATE, keep_from.is_some()),
+        ];
+        self.bytes(name.as_bytes())?;
+        self.number(info.state)?;
+        self.raw(&[flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum()])?;
+        members.iter().try_for_each(|members| self.bytes(members))?;
+        if let Some(Snapshot { pieces, .. }) = snapshot {
+            self.count(pieces.len())?;
+            pieces.iter().try_for_each(|piece| self.bytes(piece))?;
+            keep_from.into_iter().try_for_each(|index| self.number(index))?;
+        }
+        self.count(records.len())?;
+        records.iter().try_for_each(|Record { index, number, bytes }| {
+            self.number(*index)?;
+            self.raw(number.replica.as_bytes())?;
+            self.number(number.seq)?;
+            self.bytes(bytes)
+        })
+    }
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.0.split_off(..N)?.try_into().ok()
+    }
+
+    fn number(&mut self) -> Option<u64> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    fn count(&mut self) -> Option<usize> {
+        u32::from_le_bytes(self.array()?).try_into().ok()
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let count = self.count()?;
+        self.0.split_off(..count)
+    }
+
+    fn batch(&mut self) -> Option<NamedBatch> {
+        let (name, state, [flags]) = (str::from_utf8(self.bytes()?).ok()?, self.number()?, self.array()?);
+        let has = |flag: u8| flags & flag != 0;
+        let mut batch = Batch::default();
+        if has(HAS_MEMBERS) {
+            batch.members = Some(self.bytes()?.to_vec());
+        }
+        if has(HAS_PIECES) {
+            let pieces =
+                (0..self.count()?).map(|_| self.bytes().map(<[u8]>::to_vec)).collect::<Option<_>>()?;
+            let keep_from = if has(ENDS_STATE) { Some(self.number()?) } else { None };
+            batch.snapshot = Some(Snapshot { first: has(BEGINS_STATE), pieces, keep_from });
+        }
+        batch.records = (0..self.count()?).map(|_| self.record()).collect::<Option<_>>()?;
+        Some(NamedBatch::new(name, DocumentInfo::new(state, has(IS_STRUCT)), batch))
+    }
+
+    fn record(&mut self) -> Option<Record> {
+        let (index, replica) = (self.number()?, ReplicaId::from_bytes(self.array()?));
+        let seq = self.number().filter(|seq| (1..=Dot::MAX_SEQ).contains(seq))?;
+        Some(Record { index, number: Dot::new(replica, seq), bytes: self.bytes()?.into() })
+    }
+}

@@ -1,0 +1,196 @@
+//! The write-ahead log for frequent commits.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crdt_sync::proto::{Batch, Stored};
+use crdt_sync::sim::SimRng;
+use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
+use rand::{RngExt, SeedableRng};
+
+use crate::store::disk::{Disk, Fault};
+use crate::store::documents::{records, state};
+use crate::store::file::path;
+use crate::store::size;
+
+fn journal_of(path: &Path) -> PathBuf {
+    format!("{}.journal", path.display()).into()
+}
+
+fn commit(store: &mut RedbStore, name: &str, batch: Batch) {
+    store.commit_documents(&[NamedBatch::new(name, DocumentInfo::default(), batch)]).unwrap();
+}
+
+/// Returns a store with 100 records. The last 92 are only in its journal.
+fn busy(path: &Path) -> RedbStore {
+    let mut store = RedbStore::options().journal(true).open(path).unwrap();
+    store.confirm().unwrap();
+    (0..100).for_each(|index| commit(&mut store, "a", records(index..index + 1)));
+    store
+}
+
+/// Returns the two files as a crash leaves them.
+fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
+    let files = [path.to_owned(), journal_of(path)].map(|file| fs::read(file).unwrap());
+    drop(store);
+    files
+}
+
+fn put(path: &Path, database: &[u8], journal: &[u8]) {
+    fs::write(path, database).unwrap();
+    fs::write(journal_of(path), journal).unwrap();
+}
+
+fn stored(path: &Path) -> usize {
+    StoreFile::open(path).unwrap().load("a").unwrap().unwrap().records.len()
+}
+
+#[test]
+fn a_journal_exists_only_while_commits_are_frequent() {
+    let path = path("frequent.redb");
+    let mut store = busy(&path);
+    assert!(store.checkpoint().unwrap() && journal_of(&path).exists());
+    commit(&mut store, "a", records(100..101));
+    assert!(!store.checkpoint().unwrap() && !journal_of(&path).exists());
+    (101..150).for_each(|index| commit(&mut store, "a", records(index..index + 1)));
+    assert!(journal_of(&path).exists());
+    drop(store);
+    assert!(!journal_of(&path).exists());
+    assert_eq!(stored(&path), 150);
+}
+
+#[test]
+fn backups_and_the_feed_have_the_data_of_the_journal() {
+    let (path, copy) = (path("readers.redb"), path("readers.backup"));
+    let mut store = busy(&path);
+    store.copy_to(&copy).unwrap();
+    assert_eq!(stored(&copy), 100);
+    let last = store.changes(1, 0, 10).unwrap().unwrap().last;
+    commit(&mut store, "b", records(0..1));
+    assert!(store.last_change() > last);
+    assert_eq!(store.changes(1, last, 10).unwrap().unwrap().rows[0].1, "b");
+    commit(&mut store, "b", records(1..2));
+    store.forget_document("b").unwrap();
+    let [database, journal] = crash(store, &path);
+    put(&path, &database, &journal);
+    assert_eq!(RedbStore::open(&path).unwrap().load_document("b").unwrap(), Stored::default());
+}
+
+#[test]
+fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
+    let path = path("torn-journal.redb");
+    let [database, journal] = crash(busy(&path), &path);
+    let entry = journal.len() / 92;
+    for cut in [0, 1, 8, 19, 20, entry - 1] {
+        put(&path, &database, &journal[..91 * entry + cut]);
+        assert_eq!(stored(&path), 99, "{cut}");
+    }
+    for at in (0..91 * entry).step_by(size(397, 13)) {
+        let mut flipped = journal.clone();
+        flipped[at] ^= 4;
+        put(&path, &database, &flipped);
+        let error = RedbStore::open(&path).unwrap_err();
+        let place = format!(".journal has a wrong entry at byte {}", at / entry * entry);
+        assert!(
+            matches!(&error.fault, StoreFault::Damaged { reason } if reason.ends_with(&place)),
+            "{error}"
+        );
+    }
+    put(&path, &database, &journal);
+    assert!(RedbStore::open(&path).unwrap().is_confirmed());
+    assert_eq!((stored(&path), journal_of(&path).exists()), (100, false));
+}
+
+#[test]
+fn a_file_without_its_journal_is_an_older_copy() {
+    let path = path("lost-journal.redb");
+    let [database, _] = crash(busy(&path), &path);
+    fs::write(&path, database).unwrap();
+    assert!(!RedbStore::open(&path).unwrap().is_confirmed());
+    assert_eq!(stored(&path), 8);
+}
+
+#[test]
+fn a_journal_that_is_removed_during_its_use_loses_nothing() {
+    let path = path("removed-journal.redb");
+    let mut store = busy(&path);
+    fs::remove_file(journal_of(&path)).unwrap();
+    (100..110).for_each(|index| commit(&mut store, "a", records(index..index + 1)));
+    let [database, journal] = crash(store, &path);
+    put(&path, &database, &journal);
+    assert_eq!(stored(&path), 110);
+}
+
+/// The content of a document, its member list and its state hash.
+type Model = BTreeMap<String, (Stored, Vec<u8>, u64)>;
+
+/// Returns a random batch, and the model after it.
+fn next_batch(model: &Model, rng: &mut SimRng) -> (NamedBatch, Model) {
+    let (name, mut model) = (format!("d{}", rng.random_range(0..3)), model.clone());
+    let (stored, members, hash) = model.entry(name.clone()).or_default();
+    let (next, piece) = (*hash, rng.random::<[u8; 8]>());
+    let mut batch = match rng.random_range(0..12) {
+        0 => state(true, &[&piece], Some(next.saturating_sub(2))),
+        1 => state(true, &[&piece], None),
+        2 if !stored.unfinished.is_empty() => state(false, &[&piece], Some(next)),
+        _ => Batch::default(),
+    };
+    *hash += rng.random_range(0..3);
+    batch.records = records(next..*hash).records;
+    if rng.random_bool(0.1) {
+        (*members, batch.members) = (piece.into(), Some(piece.into()));
+    }
+    stored.apply(&batch);
+    (NamedBatch::new(name, DocumentInfo::new(*hash, false), batch), model)
+}
+
+fn holds(store: &mut RedbStore, model: &Model) -> bool {
+    let documents = store.documents().unwrap().unwrap();
+    documents.keys().eq(model.keys())
+        && model.iter().all(|(name, (stored, members, hash))| {
+            let found = store.load_document(name).unwrap();
+            (&found.state, &found.records) == (&stored.state, &stored.records)
+                && (store.document_members(name).unwrap(), documents[name].state) == (members.clone(), *hash)
+        })
+}
+
+/// The disk of the database refuses syncs for a while, and then loses its power at any moment.
+#[test]
+fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
+    let (path, mut replayed) = (path("checkpoints.redb"), 0);
+    fs::write(&path, "").unwrap();
+    let open = |disk: &Disk| {
+        let disk = disk.clone();
+        RedbStore::options().journal(true).open_with_backend(&path, move || disk.clone()).unwrap()
+    };
+    let seeds: u64 = size(12, 100);
+    for seed in 0..seeds {
+        let (mut rng, disk, mut model) = (SimRng::seed_from_u64(seed), Disk::default(), Model::new());
+        let mut store = open(&disk);
+        let mut attempted = model.clone();
+        for step in 0..1_000 {
+            if step == 60 {
+                disk.fail(Fault::Sync);
+                assert!(store.checkpoint().is_err() && store.checkpoint().is_err());
+                disk.fail(Fault::Nothing);
+            } else if step == 130 {
+                disk.fail_after(rng.random_range(0..30));
+            }
+            let batch;
+            (batch, attempted) = next_batch(&model, &mut rng);
+            if store.commit_documents(&[batch]).is_err() {
+                break;
+            }
+            model = attempted.clone();
+            if step > 100 && rng.random_bool(0.1) && store.documents().is_err() {
+                break;
+            }
+        }
+        drop(store);
+        replayed += u64::from(journal_of(&path).exists());
+        let mut store = open(&disk.after_power_failure(&mut rng));
+        assert!(holds(&mut store, &model) || holds(&mut store, &attempted), "seed {seed}");
+    }
+    assert_eq!(replayed, seeds);
+}
