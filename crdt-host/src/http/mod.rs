@@ -44,11 +44,14 @@ mod users;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
 use axum::routing::{any, get, post};
 use crdt_sync::Config;
 use tokio::sync::watch;
@@ -159,6 +162,7 @@ pub struct App {
     placement: Option<RwLock<PlacementFile>>,
     limits: Limits,
     metrics: Figures,
+    traffic: traffic::Handles,
     rates: Rates,
     /// Limits the warnings about refused pages, because any web site can cause them.
     refused_sites: Rates,
@@ -203,6 +207,7 @@ impl App {
             backups,
             limits,
             metrics,
+            traffic: traffic::Handles::default(),
             rates: Rates::new(limits.rate),
             refused_sites: Rates::new(1),
             options: Options::default(),
@@ -300,7 +305,9 @@ impl App {
 /// Returns all routes.
 pub fn router(app: Arc<App>) -> Router {
     let change = document::change;
-    let document = get(document::read).put(change).patch(change).post(change).delete(change);
+    // The answer to a change is too short for compression.
+    let read = get(document::read).route_layer(from_fn(compression::compress));
+    let document = read.put(change).patch(change).post(change).delete(change);
     Router::new()
         .route("/ready", get(monitoring::ready))
         .route("/live", get(monitoring::live))
@@ -321,15 +328,20 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/replicas/{*name}", get(replica::attach))
         .route("/documents", get(listing::list))
         .route("/documents/", any(description::no_name))
-        .route("/documents/{*name}", document)
         .route("/changes", get(changes::list))
         .route("/events/{*name}", get(events::follow))
         .route("/openapi.json", get(description::openapi))
         .route_layer(from_fn(compression::compress))
+        .route("/documents/{*name}", document)
         .route("/", get(files::send))
         .route("/{*file}", get(files::send))
         .method_not_allowed_fallback(description::no_method)
-        .layer(from_fn_with_state(app.clone(), site::check))
-        .layer(from_fn_with_state(app.clone(), traffic::observe))
+        .layer(from_fn_with_state(app.clone(), attend))
         .with_state(app)
+}
+
+/// Checks and counts each request. One layer does both, because a layer costs several allocations.
+async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    traffic::observe(&app, (&method, &uri), pin!(site::check(&app, request, next))).await
 }

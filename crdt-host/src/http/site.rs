@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::extract::{FromRequestParts, Request, State, WebSocketUpgrade};
+use axum::extract::{FromRequestParts, Request, WebSocketUpgrade};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header};
@@ -42,11 +42,11 @@ pub fn parse_origin(text: &str) -> Result<String, String> {
 
 /// Refuses requests from pages of other web sites, unless the host allows the site. Otherwise every page that a
 /// user visits could use a host on the same machine. Without tokens, it also refuses requests from other machines.
-pub(super) async fn check(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+pub(super) async fn check(app: &App, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
-    let allowed = match allowed_origin(&app, &parts) {
+    let allowed = match allowed_origin(app, &parts) {
         Ok(allowed) => allowed,
-        Err(text) => return forbidden(&app, &mut parts, text).await,
+        Err(text) => return forbidden(app, &mut parts, text).await,
     };
     // A page would take the HTTP error for an outage, and wait.
     if parts.uri.path().strip_prefix("/replicas/").is_none_or(str::is_empty)

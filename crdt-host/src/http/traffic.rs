@@ -1,13 +1,14 @@
 //! Metrics of the HTTP interface, and a log event for each answer.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::http::{Method, Uri};
 use axum::response::Response;
 use metrics::{
-    counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram, with_local_recorder,
+    Counter, Histogram, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+    with_local_recorder,
 };
 
 use super::App;
@@ -17,8 +18,23 @@ use crate::figures::Figures;
 const REQUESTS: &str = "crdt_host_http_requests_total";
 const DURATION: &str = "crdt_host_http_request_duration_seconds";
 /// The values of the label `route`. All other paths count as `files`.
-const ROUTES: [&str; 10] =
-    ["documents", "changes", "events", "replicas", "ready", "live", "status", "metrics", "backup", "admin"];
+const ROUTES: [&str; 11] = [
+    "documents",
+    "batch",
+    "changes",
+    "events",
+    "replicas",
+    "ready",
+    "live",
+    "status",
+    "metrics",
+    "backup",
+    "admin",
+];
+
+/// The metrics by route and status. A search in the recorder takes a tenth of the time of a read.
+#[derive(Debug, Default)]
+pub(super) struct Handles(Mutex<BTreeMap<(u16, &'static str), (Counter, Histogram)>>);
 
 /// Describes the metrics. The counters of failures start at zero, because Prometheus sees no increase in a first value.
 pub(super) fn register(recorder: &Figures, node: &str) {
@@ -41,22 +57,30 @@ pub(super) fn register(recorder: &Figures, node: &str) {
 }
 
 /// Counts and logs an answer. The log has no query, because a query can contain a token.
-pub(super) async fn observe(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+pub(super) async fn observe(
+    app: &App,
+    (method, uri): (&Method, &Uri),
+    answer: impl Future<Output = Response>,
+) -> Response {
     let begun = Instant::now();
-    let method = request.method().clone();
-    let uri = request.uri().clone();
-    let response = next.run(request).await;
+    let response = answer.await;
     let seconds = begun.elapsed().as_secs_f64();
     let status = response.status().as_u16();
     tracing::debug!(%method, path = uri.path(), status, seconds, "request answered");
     let first = uri.path().split('/').nth(1);
     let route = ROUTES.into_iter().find(|route| Some(*route) == first).unwrap_or("files");
-    let node = app.documents.host().name();
-    with_local_recorder(&app.metrics, || {
-        counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string())
-            .increment(1);
-        histogram!(DURATION, "node" => node.to_owned(), "route" => route).record(seconds);
-    });
+    let register = || {
+        let node = app.documents.host().name();
+        (
+            counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string()),
+            histogram!(DURATION, "node" => node.to_owned(), "route" => route),
+        )
+    };
+    let mut handles = app.traffic.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let (answers, durations) =
+        handles.entry((status, route)).or_insert_with(|| with_local_recorder(&app.metrics, register));
+    answers.increment(1);
+    durations.record(seconds);
     response
 }
 
