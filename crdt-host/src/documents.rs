@@ -87,8 +87,8 @@ impl Documents {
     /// value takes a place below the limit while it is open, so that a change cannot exceed the limit.
     pub(crate) async fn open_draft(&self, name: &str) -> Result<Node<Json>, Refused> {
         check_name(name)?;
-        if self.host.is_listed(name) {
-            return self.host.open_draft(name).await.map_err(Refused::Host);
+        if let Some(node) = self.open_listed(name).await? {
+            return Ok(node);
         }
         let mut estimate = self.creating.lock().await;
         let listed = self.host.document_count();
@@ -104,6 +104,14 @@ impl Documents {
         }
         *estimate += 1;
         self.host.open_draft(name).await.map_err(Refused::Host)
+    }
+
+    /// Returns the node of a document that has a value. It has its place below the limit already.
+    pub(crate) async fn open_listed(&self, name: &str) -> Result<Option<Node<Json>>, Refused> {
+        if !self.host.is_listed(name) {
+            return Ok(None);
+        }
+        self.host.open_draft(name).await.map(Some).map_err(Refused::Host)
     }
 
     /// Returns the node of a document that this host has. It can be without a value.

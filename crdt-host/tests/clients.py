@@ -35,6 +35,12 @@ def check(address):
     with output_of(*shlex.split(events), "--silent") as lines:
         assert json.loads(next(line for line in lines if line.startswith("data: "))[6:]) == board
 
+    batch = next(block for block in re.findall(r"```sh\n(.*?)```", guide, re.S) if "/batch" in block)
+    for _ in range(2):
+        answer = json.loads(subprocess.run(["sh", "-ec", batch], capture_output=True, check=True).stdout)
+        assert [result["status"] for result in answer["results"]] == [200] * 3, answer
+    assert requests.get(f"{address}/documents/cities/lima").json() == {"users": 1}
+
     with output_of(sys.executable, "-u", "-X", "utf8", "-c", follow) as values:
         assert ast.literal_eval(next(values)) == board
         board["title"] = "Garden"

@@ -25,7 +25,8 @@ impl Change {
         let form = Form::of(&method, media::json_type(request.headers())? == JSON_PATCH);
         let bytes = decoded(request, most).await?;
         if self.key.is_some() {
-            self.request = [digest(method.as_str().as_bytes()), digest(&bytes)].concat();
+            let body = self.call.batch.unwrap_or_else(|| digest(&bytes));
+            self.request = [digest(method.as_str().as_bytes()), body].concat();
         }
         self.is_heavy = bytes.len() > heavy::BYTES;
         let parse =

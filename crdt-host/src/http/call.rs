@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
+use super::conditions::Digest;
 use super::deletion::Expires;
 use super::quotas::Hold;
+use super::routing::Detour;
 use super::session::After;
 use super::{App, Caller, Commit, Problem};
 use crate::access::Right;
@@ -25,6 +27,8 @@ pub(super) struct Call {
     pub(super) after: Vec<After>,
     /// Keeps a change in the usage of its user until the answer.
     pub(super) hold: Option<Hold>,
+    /// The hash of the batch, for a change that has its `Idempotency-Key` from there.
+    pub(super) batch: Option<Digest>,
 }
 
 /// The parameters of a request.
@@ -47,7 +51,7 @@ pub(super) struct Parameters {
     pub(super) initial: bool,
     /// See [`Caller`].
     #[serde(rename = "token")]
-    _token: Option<String>,
+    pub(super) _token: Option<String>,
 }
 
 impl FromRequestParts<Arc<App>> for Call {
@@ -55,12 +59,10 @@ impl FromRequestParts<Arc<App>> for Call {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
         let call = Self::read(parts, app).await.map_err(Problem::into_response)?;
-        // A user without a right gets the same refusal from each host.
-        if call.caller.0.right(&call.name) >= Right::Read {
-            app.route(&call.name).await.map_err(|detour| detour.answer(&parts.uri, &parts.headers))?;
-            app.check_copies(&call.name, call.parameters.copies).map_err(Problem::into_response)?;
+        match call.detour().await.map_err(Problem::into_response)? {
+            Some(detour) => Err(detour.answer(&parts.uri, &parts.headers)),
+            None => Ok(call),
         }
-        Ok(call)
     }
 }
 
@@ -78,12 +80,32 @@ impl Call {
         if parameters.conflicts && !(parts.method.is_safe() && parts.uri.path().starts_with("/documents/")) {
             return Err(invalid("only a read of a document can have the parameter `conflicts`".to_owned()));
         }
-        if parameters.initial && (parts.method != Method::PUT || !parameters.at.is_empty()) {
-            return Err(invalid(
-                "only a PUT of a whole document can have the parameter `initial`".to_owned(),
-            ));
+        Self::new(app, caller, name, parameters, (&parts.method, &parts.headers))
+    }
+
+    pub(super) fn new(
+        app: &Arc<App>,
+        caller: Caller,
+        name: String,
+        parameters: Parameters,
+        (method, headers): (&Method, &HeaderMap),
+    ) -> Result<Self, Problem> {
+        if parameters.initial && (method != Method::PUT || !parameters.at.is_empty()) {
+            let text = "only a PUT of a whole document can have the parameter `initial`";
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
-        let after = After::from_headers(&parts.headers, &name)?;
-        Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None })
+        let after = After::from_headers(headers, &name)?;
+        Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None, batch: None })
+    }
+
+    /// Returns why this host does not serve the document. A user without a right gets the same refusal from each host.
+    pub(super) async fn detour(&self) -> Result<Option<Detour>, Problem> {
+        if self.caller.0.right(&self.name) < Right::Read {
+            return Ok(None);
+        }
+        match self.app.route(&self.name).await {
+            Ok(()) => self.app.check_copies(&self.name, self.parameters.copies).map(|()| None),
+            Err(detour) => Ok(Some(detour)),
+        }
     }
 }

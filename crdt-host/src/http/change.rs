@@ -158,7 +158,9 @@ impl Change {
     pub(super) async fn apply(&self, edit: Edit<'_>) -> Result<Option<Applied>, Problem> {
         let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
         let (node, Written { value: outcome, token, .. }) = loop {
-            let node = if self.is_heavy {
+            let node = if let Some(node) = app.documents.open_listed(name).await? {
+                node
+            } else if self.is_heavy {
                 // A trial would take as long as the change.
                 app.documents.open_draft(name).await?
             } else if app.documents.host().contains(name) || self.changes_empty_document(edit)? {

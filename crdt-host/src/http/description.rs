@@ -19,6 +19,7 @@ PUT     /documents/NAME          make it equal to a JSON value
 PATCH   /documents/NAME          apply a JSON Merge Patch or a JSON Patch
 POST    /documents/NAME          perform operations on counters, lists and texts
 DELETE  /documents/NAME          delete the document; ?at=/a/b for a part
+POST    /batch                   a list of such changes, for many documents
 GET     /events/NAME             the value and each new one, as server-sent events; ?changes=true for changes
 GET     /replicas/NAME           a WebSocket for the npm package crdt-web
 GET     /ready                   200 if requests may be sent here, 503 if not

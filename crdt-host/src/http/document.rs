@@ -4,6 +4,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::json::Value;
+use tokio::time::Instant;
 
 use super::call::Call;
 use super::change::Change;
@@ -40,7 +41,7 @@ pub(super) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
     let Some((digest, body, observed, items)) = found else {
         return Ok(session::attach(&call, Err(Problem::absent())).await);
     };
-    let token = After::now(app, name).await.encode(name);
+    let token = After::now(app, name, Some(node)).await.encode(name);
     let seen = match app.documents.host().check_deletion() {
         _ if parameters.conflicts => None,
         Ok(()) => Some(seen::encode(&token, at, (items, &digest), &observed)),
@@ -62,7 +63,7 @@ pub(super) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
 
 /// Changes a document, and answers when the change is as safe as the client wants.
 pub(super) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
-    Ok(begin_change(call, request).await?.answer().await)
+    Ok(begin_change(call, request).await?.reply(Instant::now()).await.into_response())
 }
 
 /// Changes a document in memory.

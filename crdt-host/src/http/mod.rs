@@ -4,6 +4,7 @@
 
 mod admin;
 mod backup;
+mod batch;
 mod body;
 mod call;
 mod change;
@@ -328,6 +329,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/replicas/{*name}", get(replica::attach))
         .route("/documents", get(listing::list))
         .route("/documents/", any(description::no_name))
+        .route("/batch", post(batch::perform))
         .route("/changes", get(changes::list))
         .route("/events/{*name}", get(events::follow))
         .route("/openapi.json", get(description::openapi))

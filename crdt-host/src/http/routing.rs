@@ -10,6 +10,7 @@ use crdt_web::server::Refusal;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use super::change::acknowledgement::Reply;
 use super::problem::json_response;
 use super::{App, Caller, Problem};
 use crate::access::Right;
@@ -93,15 +94,24 @@ impl App {
 }
 
 impl Detour {
+    /// Returns the answer to one change of a batch. Its `location` is the route for batches of a holder.
+    pub(super) fn reply(self) -> Reply {
+        let url = match self {
+            Self::To(url) => url,
+            Self::Later(reason) => return later(reason).into(),
+        };
+        let text = "nothing was written: another host holds this name; send the change to `location`";
+        Reply::new(
+            StatusCode::MISDIRECTED_REQUEST,
+            &json!({ "error": text, "location": format!("{url}/batch") }),
+        )
+    }
+
     /// Returns the answer to a request.
     pub(super) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
         let url = match self {
             Self::To(url) => url,
-            Self::Later(reason) => {
-                let text = format!("nothing was read or written: {reason}; try again");
-                let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
-                return ([(header::RETRY_AFTER, "1")], problem).into_response();
-            }
+            Self::Later(reason) => return ([(header::RETRY_AFTER, "1")], later(reason)).into_response(),
         };
         let location = format!("{url}{}", uri.path_and_query().map_or("/", |target| target.as_str()));
         let text = "another host holds this name; send the request to `location`, with the same headers";
@@ -116,6 +126,10 @@ impl Detour {
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
+}
+
+fn later(reason: &str) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("nothing was read or written: {reason}; try again"))
 }
 
 impl From<Detour> for Refusal {

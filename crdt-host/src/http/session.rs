@@ -20,9 +20,9 @@ use super::conditions::digest;
 use super::{App, Problem};
 
 /// The header of an answer.
-const SESSION: &str = "crdt-session";
+pub(super) const SESSION: &str = "crdt-session";
 /// The header of a request. The name of the answer's header works too, so that a client can send it back unchanged.
-const AFTER: &str = "crdt-after";
+pub(super) const AFTER: &str = "crdt-after";
 /// The token that stands for the updates of all members.
 const ALL: &str = "all";
 
@@ -91,10 +91,15 @@ impl After {
         BASE64.encode(bytes)
     }
 
-    /// Returns the present state of a document on this host.
-    pub(super) async fn now(app: &App, name: &str) -> Self {
+    /// Returns the present state of a document on this host. `known` is a node that the name had during the request.
+    pub(super) async fn now(app: &App, name: &str, known: Option<Node<Json>>) -> Self {
         let deletions = Some(app.documents.host().deletion_mark(name)).filter(|mark| mark.has_deletion());
-        let writers = match app.documents.find(name).await {
+        // After a deletion, the name can have another document.
+        let node = match known.filter(|node| deletions.is_none() && !node.is_deleted()) {
+            Some(node) => Ok(Some(node)),
+            None => app.documents.find(name).await,
+        };
+        let writers = match node {
             Ok(Some(node)) if !node.is_deleted() => writers_above_floor(&node).ok(),
             Ok(_) => Some(Vec::new()),
             Err(_) => None,
@@ -194,7 +199,7 @@ pub(super) async fn wait_for_request(call: &Call) -> Result<(), Problem> {
 
 /// Adds a token to an answer, also to a refusal that depends on the document. The request must have waited for its own tokens.
 pub(super) async fn attach(call: &Call, answer: Result<Response, Problem>) -> Response {
-    with_token(answer.into_response(), &After::now(&call.app, &call.name).await.encode(&call.name))
+    with_token(answer.into_response(), &After::now(&call.app, &call.name, None).await.encode(&call.name))
 }
 
 pub(super) fn with_token(mut answer: Response, token: &str) -> Response {

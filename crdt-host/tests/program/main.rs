@@ -3,6 +3,7 @@
 
 mod access;
 mod backups;
+mod batches;
 mod changes;
 mod commands;
 mod conditions;

@@ -93,6 +93,23 @@ fn the_feed_reports_a_move_as_no_deletion_and_names_the_holder() {
 }
 
 #[test]
+fn a_batch_waits_for_copies_and_names_the_holder_of_other_documents() {
+    let cluster = Cluster::new();
+    let paris = cluster.start("paris", "eu/ = oslo", &[], &["--commit-interval", "3600"]);
+    let oslo = cluster.start("oslo", "eu/ = oslo", &[&paris], &["--commit-interval", "3600"]);
+    linked(&paris, 1);
+    let batch = ["a", "eu/1", "b"].map(|name| json!({ "method": "PUT", "name": name, "body": name }));
+    let (status, answer) = paris.ask("POST /batch?copies=1", &json!(batch).to_string());
+    let results = &answer["results"];
+    assert_eq!((status, &results[1]["status"]), (422, &json!(421)), "{answer}");
+    assert_eq!(results[1]["body"]["location"], "https://oslo.example.org/batch");
+    assert_eq!(results[2]["body"], json!({ "stored": true, "copies": 1 }));
+    drop((paris, oslo));
+    let oslo = cluster.start("oslo", "", &[], &[]);
+    assert_eq!((oslo.get("/documents/a"), oslo.get("/documents/b")), (json!("a"), json!("b")));
+}
+
+#[test]
 fn six_hosts_in_three_regions_store_a_third_each() {
     const REGIONS: [&str; 3] = ["eu", "am", "as"];
     const RULES: &str = "eu/ = paris oslo\nam/ = lima quito\nas/ = tokyo seoul";

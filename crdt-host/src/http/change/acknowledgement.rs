@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use axum::http::{StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
 use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
 use serde::Serialize;
+use tokio::time::Instant;
 
 use crate::http::call::Call;
 use crate::http::conditions::{self, Digest};
-use crate::http::problem::json_response;
-use crate::http::{Commit, Problem, session};
+use crate::http::problem::json_bytes;
+use crate::http::session::{self, After};
+use crate::http::{Commit, Problem};
 
 /// The time to wait for the store and for other hosts.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -51,22 +53,54 @@ struct Receipt {
     waiting: Option<String>,
 }
 
+/// The answer to a change.
+pub(in crate::http) struct Reply {
+    pub(in crate::http) status: StatusCode,
+    pub(in crate::http) session: Option<String>,
+    pub(in crate::http) etag: Option<String>,
+    /// An object in JSON.
+    pub(in crate::http) body: Vec<u8>,
+}
+
+impl Reply {
+    pub(in crate::http) fn new(status: StatusCode, body: &impl Serialize) -> Self {
+        Self { status, session: None, etag: None, body: conditions::json_of(body) }
+    }
+}
+
+impl From<Problem> for Reply {
+    fn from(problem: Problem) -> Self {
+        Self::new(problem.status, &serde_json::json!({ "error": problem.text }))
+    }
+}
+
+impl IntoResponse for Reply {
+    fn into_response(self) -> Response {
+        let etag = self.etag.map(|etag| [(header::ETAG, etag)]);
+        let answer = (etag, json_bytes(self.status, self.body)).into_response();
+        self.session.iter().fold(answer, |answer, token| session::with_token(answer, token))
+    }
+}
+
 impl Pending {
-    pub(in crate::http) async fn answer(self) -> Response {
-        let answer = match self.applied {
-            Ok(Some(applied)) => Ok(acknowledge(&self.call, &applied).await),
-            Ok(None) => Ok(json_response(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() })),
-            Err(problem) => Err(problem),
+    /// Waits for the store and for other hosts. The time for that counts from `begun`.
+    pub(in crate::http) async fn reply(self, begun: Instant) -> Reply {
+        let Self { call, applied } = self;
+        let (reply, update) = match applied {
+            Ok(Some(applied)) => (acknowledge(&call, &applied, begun).await, applied.update),
+            Ok(None) => (Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }), None),
+            Err(problem) => (problem.into(), None),
         };
-        session::attach(&self.call, answer).await
+        let state = After::now(&call.app, &call.name, update.map(|(node, _)| node)).await;
+        Reply { session: Some(state.encode(&call.name)), ..reply }
     }
 }
 
 impl Applied {
-    async fn durable(&self, host: &Host) -> Result<(), WaitError> {
-        let Some((node, token)) = &self.update else { return host.deletions_durable(LIMIT).await };
-        if needs_tombstone(node.durable(token, LIMIT).await, self.has_tombstone)? {
-            host.deletions_durable(LIMIT).await?;
+    async fn durable(&self, host: &Host, limit: Duration) -> Result<(), WaitError> {
+        let Some((node, token)) = &self.update else { return host.deletions_durable(limit).await };
+        if needs_tombstone(node.durable(token, limit).await, self.has_tombstone)? {
+            host.deletions_durable(limit).await?;
         }
         Ok(())
     }
@@ -90,12 +124,12 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
 
 /// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
 /// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
-async fn acknowledge(call: &Call, change: &Applied) -> Response {
+async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
     let (host, copies) = (call.app.documents.host(), call.parameters.copies);
     let mut receipt =
         Receipt { copies, created: change.created, repeated: change.is_repeated, ..Receipt::default() };
     match call.parameters.commit.unwrap_or(call.app.options.commit) {
-        Commit::Now => match change.durable(host).await {
+        Commit::Now => match change.durable(host, LIMIT.saturating_sub(begun.elapsed())).await {
             Ok(()) => receipt.stored = true,
             Err(WaitError::Volatile) => {}
             Err(error) => receipt.waiting = Some(error.to_string()),
@@ -113,9 +147,5 @@ async fn acknowledge(call: &Call, change: &Applied) -> Response {
         receipt.waiting.get_or_insert(error.to_string());
     }
     let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    let mut answer = json_response(status, &receipt);
-    if let Some(Ok(etag)) = change.digest.map(|digest| conditions::etag(&digest).try_into()) {
-        answer.headers_mut().insert(header::ETAG, etag);
-    }
-    answer
+    Reply { etag: change.digest.as_ref().map(conditions::etag), ..Reply::new(status, &receipt) }
 }

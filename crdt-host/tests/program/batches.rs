@@ -1,0 +1,122 @@
+//! Many changes in one request.
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, token};
+
+fn add(name: &str, amount: i64) -> Value {
+    json!({ "method": "POST", "name": name, "body": [{ "op": "add", "at": "/n", "amount": amount }] })
+}
+
+fn statuses(answer: &Value) -> Vec<u64> {
+    answer["results"].as_array().unwrap().iter().map(|result| result["status"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn changes_of_each_kind_run_in_their_order_and_outlive_a_kill() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--commit-interval", "3600"]);
+    let json_patch = json!({ "Content-Type": "application/json-patch+json" });
+    let mut changes = vec![
+        json!({ "method": "PUT", "name": "a/ä b?", "body": { "x": 1, "y": 2, "list": [] } }),
+        json!({ "method": "PUT", "name": "a/ä b?", "at": "/z", "body": null }),
+        json!({ "method": "PATCH", "name": "a/ä b?", "body": { "x": null } }),
+        json!({ "method": "PATCH", "name": "a/ä b?", "headers": json_patch,
+            "body": [{ "op": "add", "path": "/list/-", "value": 7 }] }),
+        json!({ "method": "DELETE", "name": "a/ä b?", "at": "/y" }),
+        json!({ "method": "PUT", "name": "gone", "body": 1, "expires": 3600 }),
+        json!({ "method": "DELETE", "name": "gone" }),
+        json!({ "method": "PUT", "name": "first", "body": 1, "initial": true }),
+        json!({ "method": "PUT", "name": "first", "body": 2, "initial": true }),
+    ];
+    changes.extend((0..100).map(|number| add(&format!("c/{}", number % 40), number)));
+    let (status, answer) = host.ask("POST /batch", &json!(changes).to_string());
+    assert_eq!((status, statuses(&answer)), (200, vec![200; 109]), "{answer}");
+    assert_eq!(answer["results"][8]["body"], json!({ "stored": true, "copies": 0, "created": false }));
+    drop(host);
+    let host = Host::start(&dir.0, &[]);
+    let session =
+        format!("crdt-after: {}\r\n", answer["results"][0]["headers"]["crdt-session"].as_str().unwrap());
+    let read = host.ask_with("GET /documents/a/%C3%A4%20b%3F", &session, "");
+    assert_eq!(read, (200, json!({ "z": null, "list": [7] })));
+    assert_eq!((host.ask("GET /documents/gone", "").0, host.get("/documents/first")), (404, json!(1)));
+    for key in 0..40 {
+        assert_eq!(host.get(&format!("/documents/c/{key}?at=/n")), (key..100).step_by(40).sum::<i64>());
+    }
+}
+
+#[test]
+fn a_refused_change_fails_the_request_and_leaves_the_others_written() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let ann = format!("Authorization: Bearer {}\r\n", token(&tokens, "ann", &["own/=write", "open/=read"]));
+    let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-user-documents", "2"]);
+    let stale = json!({ "method": "PUT", "name": "own/1", "body": 0, "headers": { "if-match": "\"old\"" } });
+    let inexact = r#"{"method": "PUT", "name": "own/1", "body": 18446744073709551617}"#;
+    let [a, b, c, d, e] = ["own/1", "open/1", "secret", "own/2", "own/3"].map(|name| add(name, 5));
+    let (status, answer) =
+        host.ask_with("POST /batch", &ann, &format!("[{a},{b},{c},{stale},{inexact},{d},{e}]"));
+    assert_eq!((status, statuses(&answer)), (422, vec![200, 403, 404, 412, 400, 200, 403]), "{answer}");
+    let error = "5 of 7 changes failed, and the others are written; index 1: you may only read this document";
+    assert_eq!(answer["error"], error);
+    assert_eq!(host.ask_with("GET /documents", &ann, "").1, json!(["own/1", "own/2"]));
+    assert_eq!(host.ask_with("GET /documents/own/1", &ann, "").1, json!({ "n": 5 }));
+    assert_eq!(host.ask("POST /batch", "[]").0, 401);
+}
+
+#[test]
+fn a_mistake_in_the_form_of_a_change_writes_nothing() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    for (wrong, cause) in [
+        (json!({ "method": "GET", "name": "a" }), "GET"),
+        (json!({ "method": "PUT", "name": "a" }), "`body`"),
+        (json!({ "method": "DELETE", "name": "a", "body": null }), "`body`"),
+        (json!({ "method": "PUT", "name": "a", "body": 1, "copies": 1 }), "`copies`"),
+        (json!({ "method": "PUT", "name": "a", "body": 1, "expires": 0 }), "`expires`"),
+        (json!({ "method": "POST", "name": "a", "body": [], "initial": true }), "`initial`"),
+        (
+            json!({ "method": "PUT", "name": "a", "body": 1, "headers": { "authorization": "x" } }),
+            "authorization",
+        ),
+        (json!(7), "an object"),
+    ] {
+        let (status, answer) = host.ask("POST /batch", &json!([add("a", 1), wrong]).to_string());
+        let error = answer["error"].as_str().unwrap();
+        assert!(status == 400 && error.contains("index 1") && error.contains(cause), "{wrong}: {error}");
+    }
+    assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1001]).to_string()).0, 413);
+    assert_eq!(host.get("/documents"), json!([]));
+    assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1000]).to_string()).0, 200);
+    assert_eq!(host.get("/documents/a"), json!({ "n": 1000 }));
+}
+
+#[test]
+fn a_repeated_batch_with_a_key_makes_only_the_changes_that_are_missing() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/b", r#"{"n": "text"}"#);
+    let (key, batch) = ("Idempotency-Key: 1\r\n", json!([add("a", 1), add("a", 1), add("b", 1)]).to_string());
+    assert_eq!(statuses(&host.ask_with("POST /batch", key, &batch).1), [200, 200, 409]);
+    host.change("PUT /documents/b", "{}");
+    let (status, answer) = host.ask_with("POST /batch", key, &batch);
+    assert_eq!((status, &answer["results"][1]["body"]["repeated"]), (200, &json!(true)));
+    // Another batch must not pass for a repeat, even if its first change is equal.
+    assert_eq!(statuses(&host.ask_with("POST /batch", key, &json!([add("a", 1)]).to_string()).1), [422]);
+    assert_eq!((host.get("/documents/a"), host.get("/documents/b")), (json!({ "n": 2 }), json!({ "n": 1 })));
+}
+
+#[test]
+fn the_headers_and_parameters_of_a_batch_apply_to_each_change() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--max-rate", "1"]);
+    let own = json!({ "method": "PUT", "name": "a", "body": 3, "headers": { "if-none-match": "\"x\"" } });
+    let batch = json!([add("a", 1), add("a", 1), own]).to_string();
+    let (_, answer) = host.ask_with("POST /batch?commit=gathered", "If-None-Match: *\r\n", &batch);
+    assert_eq!(statuses(&answer), [200, 412, 200]);
+    assert_eq!(answer["results"][2]["body"]["commit"], "gathered");
+    assert!(answer["results"][2]["headers"]["etag"].is_string());
+    // These count as 100 requests.
+    assert_eq!(host.ask("POST /batch", &json!(vec![add("b", 1); 1000]).to_string()).0, 200);
+    assert_eq!(host.ask("GET /documents/b", "").0, 429);
+}
