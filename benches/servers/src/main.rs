@@ -1,0 +1,141 @@
+//! Runs the same requests against `crdt-host` and Redis. `README.md` has the method.
+
+mod client;
+mod load;
+mod server;
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde_json::json;
+
+use client::Protocol;
+use load::{Counters, Load, Measured};
+use server::Server;
+
+const USAGE: &str = "usage: servers --host PROGRAM [--redis PROGRAM] [--folder DIR] [--json FILE] [--quick]";
+
+const LOADS: [Load; 4] = [
+    Load { clients: 50, additions: 1 },
+    Load { clients: 50, additions: 100 },
+    Load { clients: 1, additions: 1 },
+    Load { clients: 50, additions: 0 },
+];
+const SINGLE: usize = 0;
+const HUNDRED: usize = 1;
+const ALONE: usize = 2;
+const READS: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    Rate,
+    Latency,
+    ProcessorTime,
+}
+
+/// The text, the unit, the loads of `crdt-host` and Redis, and the aim for our advantage.
+const ROWS: [(&str, Unit, [usize; 2], Option<f64>); 6] = [
+    ("durable additions, 50 clients", Unit::Rate, [SINGLE, SINGLE], Some(0.6)),
+    ("100 in a request, Redis without a pipeline", Unit::Rate, [HUNDRED, SINGLE], Some(2.0)),
+    ("100 in a request, Redis with a pipeline of 100", Unit::Rate, [HUNDRED, HUNDRED], None),
+    ("one durable addition, one client, median", Unit::Latency, [ALONE, ALONE], Some(0.5)),
+    ("reads, 50 clients", Unit::Rate, [READS, READS], None),
+    ("processor time of an addition, 50 clients", Unit::ProcessorTime, [SINGLE, SINGLE], None),
+];
+
+struct Options {
+    host: PathBuf,
+    redis: PathBuf,
+    folder: PathBuf,
+    json: Option<PathBuf>,
+    is_quick: bool,
+}
+
+fn main() -> ExitCode {
+    let done =
+        options().map_err(|error| format!("{error}\n{USAGE}").into()).and_then(|options| run(&options));
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("servers: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn options() -> Result<Options, lexopt::Error> {
+    use lexopt::Arg::Long;
+
+    let (mut host, mut redis, mut folder) = (None, "redis-server".into(), ".".into());
+    let (mut json, mut is_quick, mut parser) = (None, false, lexopt::Parser::from_env());
+    while let Some(argument) = parser.next()? {
+        match argument {
+            Long("host") => host = Some(parser.value()?.into()),
+            Long("redis") => redis = parser.value()?.into(),
+            Long("folder") => folder = parser.value()?.into(),
+            Long("json") => json = Some(parser.value()?.into()),
+            Long("quick") => is_quick = true,
+            _ => return Err(argument.unexpected()),
+        }
+    }
+    Ok(Options { host: host.ok_or("--host is missing")?, redis, folder, json, is_quick })
+}
+
+fn run(options: &Options) -> Result<(), Box<dyn Error>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let rounds = runtime.block_on(measure(options))?;
+    println!("| | unit | crdt-host | Redis | our advantage | aim |\n|:---|:---|---:|---:|---:|---:|");
+    let mut rows = Vec::new();
+    for (row, unit, loads, aim) in ROWS {
+        let [ours, redis] = [0, 1].map(|server| median(&rounds[loads[server]][server], unit));
+        let (name, better, advantage) = match unit {
+            Unit::Rate => ("1/s", "more", ours / redis),
+            _ => ("µs", "less", redis / ours),
+        };
+        let limit = aim.map_or(String::new(), |aim| format!("{aim} ×"));
+        println!("| {row} | {name} | {ours:.0} | {redis:.0} | {advantage:.2} × | {limit} |");
+        let rivals = json!({ "Redis": redis });
+        rows.push(
+            json!({ "row": row, "unit": name, "better": better, "ours": ours, "rivals": rivals, "aim": aim }),
+        );
+    }
+    let Some(file) = &options.json else { return Ok(()) };
+    std::fs::write(file, serde_json::to_vec_pretty(&rows)?)
+        .map_err(|error| format!("cannot write {}: {error}", file.display()).into())
+}
+
+/// Returns the rounds by load and server. The servers take turns.
+async fn measure(options: &Options) -> std::io::Result<[[Vec<Measured>; 2]; 4]> {
+    let (count, time) =
+        if options.is_quick { (1, Duration::from_millis(500)) } else { (5, Duration::from_secs(3)) };
+    let mut servers = Vec::new();
+    for (protocol, program) in [(Protocol::Http, &options.host), (Protocol::Redis, &options.redis)] {
+        servers.push(Counters::new(Server::start(protocol, program, &options.folder).await?).await?);
+    }
+    let mut rounds: [[Vec<Measured>; 2]; 4] = Default::default();
+    for round in 1..=count {
+        eprintln!("servers: round {round} of {count}");
+        for (load, results) in LOADS.into_iter().zip(&mut rounds) {
+            for (server, results) in servers.iter_mut().zip(results) {
+                results.push(server.measure(load, time).await?);
+            }
+        }
+    }
+    for server in &mut servers {
+        server.check_after_crash().await?;
+    }
+    Ok(rounds)
+}
+
+fn median(rounds: &[Measured], unit: Unit) -> f64 {
+    let value = |round: &Measured| match unit {
+        Unit::Rate => round.rate,
+        Unit::Latency => round.latency * 1e6,
+        Unit::ProcessorTime => round.processor_time * 1e6,
+    };
+    let mut values: Vec<f64> = rounds.iter().map(value).collect();
+    values.sort_unstable_by(f64::total_cmp);
+    values[values.len() / 2]
+}
