@@ -55,7 +55,7 @@ fn frequent_commits_outlive_a_kill_and_their_journal_ends_with_them() {
                 host.change("POST /documents/a", r#"[{"op": "add", "at": "/n", "amount": 1}]"#);
                 count += 1;
             }
-            journal.metadata().is_ok_and(|file| file.len() > 0)
+            journal.metadata().is_ok_and(|file| file.len() > 8)
         });
         count
     };

@@ -8,11 +8,11 @@ use std::path::Path;
 use super::entry::Entry;
 use super::faults::{guarded, opening};
 use super::file::Found;
-use super::journal::{Journal, Recovered};
+use super::journal::Journal;
 use super::overlay::Overlay;
 use super::source::Source;
-use super::{Backup, DocumentInfo, RedbOptions, StoreError, StoreFault, named, root};
-use crate::proto::{Batch, Stored};
+use super::{Backup, DocumentInfo, RedbOptions, StoreError, StoreFault, root};
+use crate::proto::Stored;
 
 /// The file of a stopped [`RedbStore`](super::RedbStore), or a backup, opened for reading only.
 ///
@@ -135,13 +135,10 @@ fn open(path: &Path) -> Result<Source, StoreFault> {
         Found::Other => guarded(|| {
             let overlay = Overlay::new(file).map_err(opening)?;
             let database = RedbOptions::default().database().create_with_backend(overlay).map_err(opening)?;
-            let commits = root::check(&database)?;
+            root::check(&database)?;
             let mut journal = Journal::beside(path);
-            if journal.recover(&database)? == Recovered::Batches {
-                let replay = |write: &_| named::write(write, journal.batches(), root::encode);
-                root::write(&database, &Batch::default(), commits, replay)?;
-            }
-            Source::owning(database)
+            journal.recover(&database)?;
+            Source::owning(database, journal.logged().clone())
         }),
     }
 }

@@ -2,25 +2,25 @@
 //!
 //! A transaction of the database writes several pages and syncs twice. An entry of the journal is one write and one sync.
 //! Each transaction is a *checkpoint*: it stores the batches of the journal, and a new random *epoch*. Only entries of that
-//! epoch count, so the journal begins again at its first byte. `docs/store-format.md` has the layout.
+//! epoch count, so the journal begins again behind its id. `docs/store-format.md` has the layout.
 
 mod encoding;
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use redb::{Database, Error, ReadableDatabase, WriteTransaction};
+use redb::Database;
 
-use super::faults::reading;
 use super::file::{self, FileId, file_at};
-use super::root::{FORM, JOURNAL, META, WITH_JOURNAL};
-use super::{NamedBatch, StoreFault};
+use super::named::Logged;
+use super::{NamedBatch, StoreFault, root};
 
 /// The largest size of the file. Commits wait while a checkpoint stores this much.
 const MOST_BYTES: usize = 2 << 20;
+/// The file begins with its id.
+const FIRST_ENTRY: usize = size_of::<u64>();
 
 /// The journal of one store.
 pub(super) struct Journal {
@@ -29,12 +29,14 @@ pub(super) struct Journal {
     is_open: bool,
     /// `None` after an error, because such a handle can report a false success.
     file: Option<(File, Option<FileId>)>,
+    /// Tells this file from the journals of other stores and other times.
+    id: u64,
     /// `None` while the database may name another epoch, or none.
     epoch: Option<u64>,
     /// The end of the last entry.
     end: usize,
     /// The acknowledged batches that the database lacks, by name.
-    batches: BTreeMap<String, Vec<NamedBatch>>,
+    batches: Logged,
 }
 
 /// The result of [`Journal::recover`].
@@ -43,34 +45,42 @@ pub(super) enum Recovered {
     /// The database has all its data.
     Nothing,
     Batches,
-    /// The database names a journal that does not exist. It is then like an older copy.
-    Missing,
+    /// An operator has put an empty file in place of the journal. The database is then like an older copy.
+    GivenUp,
 }
 
 impl Journal {
     pub(super) fn beside(store: &Path) -> Self {
         let path = file::beside(&store.canonicalize().unwrap_or_else(|_| store.to_owned()), ".journal");
-        Self { path, is_open: false, file: None, epoch: None, end: 0, batches: BTreeMap::new() }
+        Self { path, is_open: false, file: None, id: random(), epoch: None, end: 0, batches: Logged::new() }
     }
 
     /// Reads the entries that a crash has left.
     pub(super) fn recover(&mut self, database: &Database) -> Result<Recovered, StoreFault> {
-        let read = database.begin_read().map_err(reading)?;
-        let Some(meta) = super::entry::table(&read, META)? else { return Ok(Recovered::Nothing) };
-        let Some(epoch) = meta.get(JOURNAL).map_err(reading)? else { return Ok(Recovered::Nothing) };
-        let mut bytes = Vec::new();
-        match File::open(&self.path).and_then(|file| file.take(MOST_BYTES as u64).read_to_end(&mut bytes)) {
-            Ok(_) => {}
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Recovered::Missing),
-            Err(error) => {
-                let reason = format!("reading {}: {error}", self.path.display());
-                return Err(StoreFault::Disk { kind: error.kind(), reason });
-            }
+        let Some((id, epoch)) = root::journal(database)? else { return Ok(Recovered::Nothing) };
+        let (mut bytes, path) = (Vec::new(), self.path.display());
+        let refusal = |kind, cause: String| StoreFault::Disk {
+            kind,
+            reason: format!(
+                "the last writes before a crash are in {path}, which {cause}; put the right file there, or an empty one to \
+                 give up these writes"
+            ),
+        };
+        let read =
+            File::open(&self.path).and_then(|file| file.take(MOST_BYTES as u64).read_to_end(&mut bytes));
+        if read.map_err(|error| refusal(error.kind(), format!("cannot be read: {error}")))? == 0 {
+            return Ok(Recovered::GivenUp);
         }
-        let batches = encoding::read(&bytes, epoch.value()).map_err(|at| StoreFault::Damaged {
-            reason: format!("{} has a wrong entry at byte {at}", self.path.display()),
-        })?;
+        if !bytes.starts_with(&id.to_le_bytes()) {
+            return Err(refusal(
+                ErrorKind::InvalidData,
+                "is the journal of another store or time".to_owned(),
+            ));
+        }
+        let batches = encoding::read(&bytes, FIRST_ENTRY, epoch)
+            .map_err(|at| refusal(ErrorKind::InvalidData, format!("is damaged at byte {at}")))?;
         batches.iter().for_each(|batch| self.keep(batch));
+        (self.is_open, self.id) = (true, id);
         Ok(Recovered::Batches)
     }
 
@@ -78,9 +88,8 @@ impl Journal {
         self.is_open
     }
 
-    /// Returns whether the database lacks a batch of this document, or of any.
-    pub(super) fn has(&self, name: Option<&str>) -> bool {
-        name.map_or(!self.batches.is_empty(), |name| self.batches.contains_key(name))
+    pub(super) fn logged(&self) -> &Logged {
+        &self.batches
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = &NamedBatch> {
@@ -122,20 +131,26 @@ impl Journal {
         }
     }
 
-    /// Ends the epoch before a transaction. Returns the next one if a journal is wanted and possible.
-    pub(super) fn begin_checkpoint(&mut self, wanted_for: Option<&Path>) -> Option<u64> {
+    /// Ends the epoch before a transaction. Returns the id and the next epoch if a journal is wanted and possible.
+    pub(super) fn begin_checkpoint(&mut self, wanted_for: Option<&Path>) -> Option<(u64, u64)> {
         self.epoch = None;
         let store = wanted_for?;
         if self.file.is_none() {
             (self.is_open, self.file) = (true, self.open(store).ok());
         }
-        // Users choose the bytes of documents. They must not be able to guess the head of an entry.
-        self.file.as_ref().map(|_| RandomState::new().hash_one(self.end))
+        self.file.as_ref().map(|_| (self.id, random()))
     }
 
-    /// The file keeps its content, because that counts until the transaction has succeeded.
-    fn open(&self, store: &Path) -> io::Result<(File, Option<FileId>)> {
-        let file = file::private().create(true).truncate(false).open(&self.path)?;
+    /// A file with the present id keeps its entries, because they count until the transaction has succeeded.
+    fn open(&mut self, store: &Path) -> io::Result<(File, Option<FileId>)> {
+        let (mut file, mut found) =
+            (file::private().create(true).truncate(false).open(&self.path)?, Vec::new());
+        (&file).take(FIRST_ENTRY as u64).read_to_end(&mut found)?;
+        if found != self.id.to_le_bytes() {
+            self.id = random();
+        }
+        file.rewind()?;
+        file.write_all(&self.id.to_le_bytes())?;
         file.set_permissions(store.metadata()?.permissions())?;
         file.sync_all()?;
         file::sync_directory(&self.path)?;
@@ -151,21 +166,18 @@ impl Journal {
     /// Continues after a transaction with this epoch.
     pub(super) fn end_checkpoint(&mut self, epoch: Option<u64>) {
         self.clear();
-        (self.epoch, self.end) = (epoch, 0);
+        (self.epoch, self.end) = (epoch, FIRST_ENTRY);
     }
 
     /// Removes the file. Call it only while the database names no journal.
     pub(super) fn remove(&mut self) {
-        (self.is_open, self.file) = (false, None);
+        (self.is_open, self.file, self.id) = (false, None, random());
         // A file that stays has no effect.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// Names the journal in a transaction. Programs that know no journal then refuse the file.
-pub(super) fn mark(write: &WriteTransaction, epoch: u64) -> Result<(), Error> {
-    let mut meta = write.open_table(META)?;
-    meta.insert(FORM, WITH_JOURNAL)?;
-    meta.insert(JOURNAL, epoch)?;
-    Ok(())
+/// Users choose the bytes of documents. They must not be able to guess an epoch, and so the head of an entry.
+fn random() -> u64 {
+    RandomState::new().hash_one(())
 }

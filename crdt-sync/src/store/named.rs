@@ -4,18 +4,15 @@
 //! counts when the row has this generation, and the same transaction removes the previous state.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Bound, RangeInclusive};
 
-use redb::{
-    Error, ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, TableError,
-    WriteTransaction,
-};
+use redb::{Error, ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, WriteTransaction};
 
 use super::entry::{Entries, Entry, or_fault, table};
-use super::faults::reading;
+use super::faults::{fault, reading};
 use super::root::decode;
 use super::{DocumentInfo, NamedBatch, StoreFault};
-use crate::proto::{Batch, Record, Snapshot};
+use crate::proto::{Batch, Record, Snapshot, Stored};
 
 /// By name: the number of the document, the generation of its state, its state hash, and whether its
 /// type is a struct.
@@ -29,6 +26,9 @@ pub(super) type Row = (u64, u64, u64, bool);
 /// The number of the document, then [`PIECE`] and the generation or another kind and 0, then the place or the index.
 type Key = (u64, u8, u64, u64);
 
+/// Durable batches that are newer than the tables, by name. Reads include them, so that they need no room on the disk.
+pub(super) type Logged = BTreeMap<String, Vec<NamedBatch>>;
+
 const PIECE: u8 = 0;
 const RECORD: u8 = 1;
 /// The last list of members.
@@ -40,66 +40,100 @@ fn all(number: u64, kind: u8, generation: u64) -> RangeInclusive<Key> {
 }
 
 /// Returns the names of all documents, with their descriptions.
-pub(super) fn list(read: &ReadTransaction) -> Result<BTreeMap<String, DocumentInfo>, Error> {
-    let documents = match read.open_table(DOCUMENTS) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(BTreeMap::new()),
-        opened => opened?,
-    };
-    let row = |row: Result<_, redb::StorageError>| -> Result<_, Error> {
-        let (name, row): (redb::AccessGuard<'_, &str>, redb::AccessGuard<'_, Row>) = row?;
+pub(super) fn list(
+    read: &ReadTransaction,
+    logged: &Logged,
+) -> Result<BTreeMap<String, DocumentInfo>, StoreFault> {
+    let rows =
+        table(read, DOCUMENTS)?.map(|documents| documents.range::<&str>(..)).transpose().map_err(reading)?;
+    let stored = rows.into_iter().flatten().map(|row| {
+        let (name, row) = row.map_err(reading)?;
         let (_, _, state, is_struct) = row.value();
         Ok((name.value().to_owned(), DocumentInfo { state, is_struct }))
-    };
-    documents.iter()?.map(row).collect()
+    });
+    let mut all = stored.collect::<Result<BTreeMap<_, _>, StoreFault>>()?;
+    all.extend(logged.values().flatten().map(|batch| (batch.name.clone(), batch.info)));
+    Ok(all)
 }
 
-/// The pieces of a state, and the encoded records by index.
-pub(super) type Parts = (Vec<Vec<u8>>, Vec<(u64, Vec<u8>)>);
+type Parts = ReadOnlyTable<Key, &'static [u8]>;
+
+/// Returns the row of a document, and the table with its parts.
+fn find(read: &ReadTransaction, name: &str) -> Result<Option<(Row, Parts)>, StoreFault> {
+    let Some(documents) = table(read, DOCUMENTS)? else { return Ok(None) };
+    let Some(row) = documents.get(name).map_err(reading)? else { return Ok(None) };
+    Ok(Some((row.value(), read.open_table(PARTS).map_err(reading)?)))
+}
 
 /// Returns the content of a document, or empty content if it does not exist.
-pub(super) fn load(read: &ReadTransaction, name: &str) -> Result<Parts, Error> {
-    let documents = match read.open_table(DOCUMENTS) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Parts::default()),
-        opened => opened?,
-    };
-    let Some(row) = documents.get(name)? else { return Ok(Parts::default()) };
-    let (number, generation, ..) = row.value();
-    let parts = read.open_table(PARTS)?;
-    let (mut state, mut records) = Parts::default();
-    for piece in parts.range(all(number, PIECE, generation))? {
-        state.push(piece?.1.value().to_vec());
+pub(super) fn load(read: &ReadTransaction, name: &str, logged: &Logged) -> Result<Stored, StoreFault> {
+    let mut stored = Stored::default();
+    if let Some(((number, generation, ..), parts)) = find(read, name)? {
+        let pieces = |generation| -> Result<_, Error> {
+            parts.range(all(number, PIECE, generation))?.map(|piece| Ok(piece?.1.value().to_vec())).collect()
+        };
+        stored.state = pieces(generation).map_err(fault)?;
+        if logged.contains_key(name) {
+            stored.unfinished = pieces(generation + 1).map_err(fault)?;
+        }
+        for record in parts.range(all(number, RECORD, 0)).map_err(reading)? {
+            let (key, bytes) = record.map_err(reading)?;
+            stored.records.push(decode(key.value().3, bytes.value())?);
+        }
     }
-    for record in parts.range(all(number, RECORD, 0))? {
-        let (key, bytes) = record?;
-        records.push((key.value().3, bytes.value().to_vec()));
-    }
-    Ok((state, records))
+    logged.get(name).into_iter().flatten().for_each(|named| stored.apply(&named.batch));
+    Ok(Stored { unfinished: Vec::new(), ..stored })
 }
 
 /// Returns the list of members of a document. It is empty if there is none.
-pub(super) fn members(read: &ReadTransaction, name: &str) -> Result<Vec<u8>, Error> {
-    let documents = match read.open_table(DOCUMENTS) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-        opened => opened?,
-    };
-    let Some(row) = documents.get(name)? else { return Ok(Vec::new()) };
-    let members = read.open_table(PARTS)?.get((row.value().0, MEMBERS, 0, 0))?;
+pub(super) fn members(read: &ReadTransaction, name: &str, logged: &Logged) -> Result<Vec<u8>, StoreFault> {
+    if let Some(members) =
+        logged.get(name).into_iter().flatten().rev().find_map(|named| named.batch.members.clone())
+    {
+        return Ok(members);
+    }
+    let Some(((number, ..), parts)) = find(read, name)? else { return Ok(Vec::new()) };
+    let members = parts.get((number, MEMBERS, 0, 0)).map_err(reading)?;
     Ok(members.map_or_else(Vec::new, |members| members.value().to_vec()))
 }
 
 /// Returns the live data of all documents, sorted by name.
-pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
+pub(super) fn entries<'a>(read: &'a ReadTransaction, logged: &'a Logged) -> Entries<'a> {
+    let mut after = Bound::Unbounded;
+    Box::new(logged.keys().map(Some).chain([None]).flat_map(move |name| {
+        let before = name.map_or(Bound::Unbounded, |name| Bound::Excluded(name.as_str()));
+        let stored = or_fault(entries_between(read, (std::mem::replace(&mut after, before), before)));
+        stored.chain(name.into_iter().flat_map(|name| or_fault(logged_entries(read, name, logged))))
+    }))
+}
+
+fn entries_between(
+    read: &ReadTransaction,
+    names: (Bound<&str>, Bound<&str>),
+) -> Result<Entries<'static>, StoreFault> {
     let (Some(documents), Some(parts)) = (table(read, DOCUMENTS)?, table(read, PARTS)?) else {
         return Ok(Box::new(std::iter::empty()));
     };
-    let rows = documents.range::<&str>(..).map_err(reading)?;
+    let rows = documents.range::<&str>(names).map_err(reading)?;
     Ok(Box::new(rows.flat_map(move |row| {
         or_fault(row.map_err(reading).and_then(|(name, row)| entries_of(&parts, name.value(), row.value())))
     })))
 }
 
+fn logged_entries(
+    read: &ReadTransaction,
+    name: &str,
+    logged: &Logged,
+) -> Result<Entries<'static>, StoreFault> {
+    let (Stored { state, records, .. }, members) = (load(read, name, logged)?, members(read, name, logged)?);
+    let info = logged[name].last().map(|batch| batch.info).unwrap_or_default();
+    let parts = state.into_iter().map(Entry::Piece).chain(records.into_iter().map(Entry::Record));
+    let parts = parts.chain((!members.is_empty()).then_some(Entry::Members(members)));
+    Ok(Box::new(std::iter::once(Entry::Document { name: name.to_owned(), info }).chain(parts).map(Ok)))
+}
+
 fn entries_of(
-    parts: &ReadOnlyTable<Key, &'static [u8]>,
+    parts: &Parts,
     name: &str,
     (number, generation, state, is_struct): Row,
 ) -> Result<Entries<'static>, StoreFault> {

@@ -98,8 +98,7 @@ impl RedbOptions {
     /// data moves into the store each second, and the file disappears when commits become rare or the store closes.
     ///
     /// After a crash, keep the two files together. Each store reads a journal that it finds, whatever this setting is.
-    /// Without it, the file is like a copy that is about a second older. Version 0.1.1 refuses the file until a later
-    /// version has opened it.
+    /// Without it, the store refuses to open. So does version 0.1.1, until a later version has opened the file.
     pub fn journal(mut self, journal: bool) -> Self {
         self.has_journal = journal;
         self

@@ -13,9 +13,10 @@ use redb::{
 use super::changes::{ChangeKind, Note, StoredChanges};
 use super::faults::{fault, guarded, opening, reading};
 use super::file::{FileId, Found, file_at};
-use super::journal::{self, Journal, Recovered};
+use super::journal::{Journal, Recovered};
+use super::named::Logged;
 use super::options::RedbOptions;
-use super::root::{check, decode, encode, load, members, write};
+use super::root::{check, encode, load, members, name_journal, write};
 use super::source::Source;
 use super::starts::{self, Place, Unlisted};
 use super::{
@@ -167,7 +168,7 @@ impl RedbStore {
     ///
     /// If the disk fails. All acknowledged data is still there, and you can call the store again.
     pub fn compact(&mut self) -> Result<bool, StoreError> {
-        self.catch_up(None)?;
+        self.catch_up()?;
         let compacted = self.database().and_then(|database| guarded(|| database.compact().map_err(reading)));
         compacted.map_err(|fault| {
             self.close();
@@ -198,9 +199,8 @@ impl RedbStore {
 
     /// Begins a read transaction over all committed data.
     fn backup(&mut self) -> Result<Backup, StoreError> {
-        self.catch_up(None)?;
-        let source = self.database().and_then(|database| guarded(|| Source::of(database)));
-        Ok(Backup::new(self.place(), source.map_err(|fault| self.error(fault))?))
+        let source = self.look(|database, logged| Source::of(database, logged.clone()))?;
+        Ok(Backup::new(self.place(), source))
     }
 
     pub(super) fn open_by(
@@ -230,17 +230,10 @@ impl RedbStore {
         (store.database, store.commits) = (Some(database), commits);
         store.file = file_at(&store.path);
         match recovered {
-            Recovered::Nothing if store.options.has_journal() => store.journal.remove(),
             Recovered::Nothing => {}
-            Recovered::Batches => store.end_journal(|_| Ok(()))?,
-            Recovered::Missing => {
-                #[cfg(feature = "quic")]
-                tracing::warn!(
-                    file = store.place(),
-                    "journal missing, the last writes before a crash can be absent"
-                );
-                store.end_journal(starts::note_loss)?;
-            }
+            // A full disk must not prevent a start. The next transaction tries again.
+            Recovered::Batches => _ = store.end_journal(|_| Ok(())),
+            Recovered::GivenUp => store.end_journal(starts::note_loss)?,
         }
         Ok(store)
     }
@@ -272,9 +265,9 @@ impl RedbStore {
         self.write_noted(batch, &[], also)
     }
 
-    /// Gives the database the batches of the journal, if it lacks one of this document, or of any.
-    fn catch_up(&mut self, name: Option<&str>) -> Result<(), StoreError> {
-        if self.journal.has(name) { self.commit(&Batch::default()) } else { Ok(()) }
+    /// Gives the database the batches of the journal.
+    fn catch_up(&mut self) -> Result<(), StoreError> {
+        if self.journal.logged().is_empty() { Ok(()) } else { self.commit(&Batch::default()) }
     }
 
     fn end_journal(
@@ -293,8 +286,8 @@ impl RedbStore {
         notes: &[(&str, Note)],
         also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
-        let is_frequent = self.options.has_journal() && self.recent >= FREQUENT;
-        self.transact((batch, notes), is_frequent || self.journal.is_open(), also)
+        let is_frequent = self.recent >= FREQUENT || self.journal.is_open();
+        self.transact((batch, notes), is_frequent && self.options.has_journal(), also)
     }
 
     /// Runs a transaction. It begins with the batches of the journal.
@@ -310,17 +303,17 @@ impl RedbStore {
         };
         let unlisted = std::mem::take(&mut self.unlisted);
         let is_first = self.last_change.is_none();
-        let epoch = self.journal.begin_checkpoint(wants_journal.then_some(&self.path));
+        let next = self.journal.begin_checkpoint(wants_journal.then_some(&self.path));
         let journal = &self.journal;
         let also = |write: &WriteTransaction| {
             starts::list(write, &unlisted)?;
             let has_list = feed::maintain(write, commits, is_first)?;
             let notes = Note::of_batches(journal.batches()).chain(notes.iter().copied());
             let last_change = if has_list { feed::record(write, notes)? } else { 0 };
-            if journal.has(None) {
+            if !journal.logged().is_empty() {
                 named::write(write, journal.batches(), encode)?;
             }
-            epoch.map_or(Ok(()), |epoch| journal::mark(write, epoch))?;
+            next.map_or(Ok(()), |journal| name_journal(write, journal))?;
             Ok((also(write)?, last_change))
         };
         let database = self.database.as_ref().ok_or(StoreFault::Replaced);
@@ -329,7 +322,7 @@ impl RedbStore {
         match written.and_then(|result| if in_place { Ok(result) } else { Err(StoreFault::Replaced) }) {
             Ok((result, last_change)) => {
                 (self.commits, self.last_change) = (commits, Some(last_change));
-                self.journal.end_checkpoint(epoch);
+                self.journal.end_checkpoint(next.map(|(_, epoch)| epoch));
                 Ok(result)
             }
             Err(fault) => {
@@ -341,10 +334,23 @@ impl RedbStore {
     }
 
     fn read<R>(&mut self, work: impl FnOnce(&ReadTransaction) -> Result<R, Error>) -> Result<R, StoreError> {
-        let read = |database: &mut Database| {
-            guarded(|| work(&database.begin_read().map_err(reading)?).map_err(fault))
-        };
-        let done = self.database().and_then(read);
+        self.read_named(|read, _| work(read).map_err(fault))
+    }
+
+    fn read_named<R>(
+        &mut self,
+        work: impl FnOnce(&ReadTransaction, &Logged) -> Result<R, StoreFault>,
+    ) -> Result<R, StoreError> {
+        self.look(|database, logged| work(&database.begin_read().map_err(reading)?, logged))
+    }
+
+    fn look<R>(
+        &mut self,
+        work: impl FnOnce(&Database, &Logged) -> Result<R, StoreFault>,
+    ) -> Result<R, StoreError> {
+        let done = self.database().map(drop).and_then(|()| {
+            guarded(|| work(self.database.as_ref().ok_or(StoreFault::Replaced)?, self.journal.logged()))
+        });
         done.map_err(|fault| self.error(fault))
     }
 
@@ -386,13 +392,11 @@ impl Store for RedbStore {
     }
 
     fn load(&mut self) -> Result<Stored, StoreError> {
-        let loaded = self.database().and_then(|database| guarded(|| load(database)));
-        loaded.map_err(|fault| self.error(fault))
+        self.look(|database, _| load(database))
     }
 
     fn members(&mut self) -> Result<Vec<u8>, StoreError> {
-        let members = self.database().and_then(|database| guarded(|| members(database)));
-        members.map_err(|fault| self.error(fault))
+        self.look(|database, _| members(database))
     }
 
     fn is_moved(&self) -> bool {
@@ -450,21 +454,15 @@ impl Store for RedbStore {
     }
 
     fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
-        self.catch_up(None)?;
-        self.read(named::list).map(Some)
+        self.read_named(named::list).map(Some)
     }
 
     fn load_document(&mut self, name: &str) -> Result<Stored, StoreError> {
-        self.catch_up(Some(name))?;
-        let (state, records) = self.read(|read| named::load(read, name))?;
-        let records = records.iter().map(|(index, bytes)| decode(*index, bytes)).collect::<Result<_, _>>();
-        let records = records.map_err(|fault| self.error(fault))?;
-        Ok(Stored { state, records, ..Stored::default() })
+        self.read_named(|read, logged| named::load(read, name, logged))
     }
 
     fn document_members(&mut self, name: &str) -> Result<Vec<u8>, StoreError> {
-        self.catch_up(Some(name))?;
-        self.read(|read| named::members(read, name))
+        self.read_named(|read, logged| named::members(read, name, logged))
     }
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
@@ -505,19 +503,19 @@ impl Store for RedbStore {
             self.write(&Batch::default(), |write| feed::begin(write, start))?;
             self.reader = Some(start);
         }
-        self.catch_up(None)?;
+        self.catch_up()?;
         let list = self.read(|read| feed::read(read, after, limit))?;
         self.last_change = Some(list.last);
         Ok(Some(list))
     }
 
     fn last_change(&self) -> u64 {
-        self.last_change.unwrap_or(0) + u64::from(self.journal.has(None))
+        self.last_change.unwrap_or(0) + u64::from(!self.journal.logged().is_empty())
     }
 
     fn checkpoint(&mut self) -> Result<bool, StoreError> {
         if std::mem::take(&mut self.recent) >= FREQUENT {
-            self.catch_up(None)?;
+            self.catch_up()?;
         } else if self.journal.is_open() {
             self.end_journal(|_| Ok(()))?;
         }

@@ -23,13 +23,13 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 /// The list of members, under one key.
 const MEMBERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("members");
 
-pub(super) const FORM: &str = "form";
-/// The epoch of the journal, while there is one.
-pub(super) const JOURNAL: &str = "journal";
+const FORM: &str = "form";
+/// The id and the epoch of the journal, while there is one.
+const JOURNAL: [&str; 2] = ["journal", "epoch"];
 pub(super) const COMMITS: &str = "commits";
 const VERSION: u64 = 2;
 /// The version while a journal can have further data.
-pub(super) const WITH_JOURNAL: u64 = 3;
+const WITH_JOURNAL: u64 = 3;
 /// Bytes before the update in a record.
 const HEAD: usize = 24;
 
@@ -49,6 +49,23 @@ pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
         ))),
         None => Err(foreign("a database without a form".to_owned())),
     }
+}
+
+/// Returns the id and the epoch of the journal that has further data.
+pub(super) fn journal(database: &Database) -> Result<Option<(u64, u64)>, StoreFault> {
+    let read = database.begin_read().map_err(reading)?;
+    let Some(meta) = table(&read, META)? else { return Ok(None) };
+    let [id, epoch] = JOURNAL.map(|key| meta.get(key).map(|found| found.map(|value| value.value())));
+    Ok(id.map_err(reading)?.zip(epoch.map_err(reading)?))
+}
+
+/// Names a journal in a transaction. Programs that know no journal then refuse the file.
+pub(super) fn name_journal(write: &WriteTransaction, (id, epoch): (u64, u64)) -> Result<(), Error> {
+    let mut meta = write.open_table(META)?;
+    for (key, value) in [(FORM, WITH_JOURNAL), (JOURNAL[0], id), (JOURNAL[1], epoch)] {
+        meta.insert(key, value)?;
+    }
+    Ok(())
 }
 
 pub(super) fn load(database: &Database) -> Result<Stored, StoreFault> {
@@ -123,7 +140,9 @@ pub(super) fn write<R>(
 pub(super) fn fill(write: &WriteTransaction, batch: &Batch, commits: u64) -> Result<(), Error> {
     let mut meta = write.open_table(META)?;
     meta.insert(FORM, VERSION)?;
-    meta.remove(JOURNAL)?;
+    for key in JOURNAL {
+        meta.remove(key)?;
+    }
     meta.insert(COMMITS, commits)?;
     let mut log = write.open_table(LOG)?;
     if let Some(snapshot) = &batch.snapshot {

@@ -8,12 +8,14 @@ use redb::{Database, ReadTransaction, ReadableDatabase};
 
 use super::entry::{Entries, or_fault};
 use super::faults::{guarded, reading};
+use super::named::Logged;
 use super::{StoreFault, backup, named, root, starts, tombstones};
 
 /// The content of a store at one moment.
 pub(super) enum Source {
     Database {
         read: Box<ReadTransaction>,
+        logged: Logged,
         /// Keeps a closed file open. A running store owns its database.
         _owned: Option<Database>,
     },
@@ -21,21 +23,21 @@ pub(super) enum Source {
 }
 
 impl Source {
-    pub(super) fn of(database: &Database) -> Result<Self, StoreFault> {
-        Ok(Self::Database { read: Box::new(database.begin_read().map_err(reading)?), _owned: None })
+    pub(super) fn of(database: &Database, logged: Logged) -> Result<Self, StoreFault> {
+        Ok(Self::Database { read: Box::new(database.begin_read().map_err(reading)?), logged, _owned: None })
     }
 
-    pub(super) fn owning(database: Database) -> Result<Self, StoreFault> {
+    pub(super) fn owning(database: Database, logged: Logged) -> Result<Self, StoreFault> {
         let read = Box::new(database.begin_read().map_err(reading)?);
-        Ok(Self::Database { read, _owned: Some(database) })
+        Ok(Self::Database { read, logged, _owned: Some(database) })
     }
 
     /// Reads all live data from the beginning. The entries of a backup share the position of its file, so the caller
     /// reads one sequence at a time.
     pub(super) fn entries(&self) -> Entries<'_> {
         or_fault(match self {
-            Self::Database { read, .. } => guarded(|| {
-                let documents = root::entries(read)?.chain(named::entries(read)?);
+            Self::Database { read, logged, .. } => guarded(|| {
+                let documents = root::entries(read)?.chain(named::entries(read, logged));
                 let mut all = documents.chain(starts::entries(read)?).chain(tombstones::entries(read)?);
                 let next = move || guarded(|| all.next().transpose()).transpose();
                 Ok(Box::new(iter::from_fn(next)) as Entries<'_>)

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::sim::SimRng;
-use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
+use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFile};
 use rand::{RngExt, SeedableRng};
 
 use crate::store::disk::{Disk, Fault};
@@ -40,6 +40,12 @@ fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
 fn put(path: &Path, database: &[u8], journal: &[u8]) {
     fs::write(path, database).unwrap();
     fs::write(journal_of(path), journal).unwrap();
+}
+
+/// Opens a database on a simulated disk. Its journal is a real file.
+fn open(path: &Path, disk: &Disk) -> RedbStore {
+    let disk = disk.clone();
+    RedbStore::options().journal(true).open_with_backend(path, move || disk.clone()).unwrap()
 }
 
 fn stored(path: &Path) -> usize {
@@ -81,21 +87,18 @@ fn backups_and_the_feed_have_the_data_of_the_journal() {
 fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
     let path = path("torn-journal.redb");
     let [database, journal] = crash(busy(&path), &path);
-    let entry = journal.len() / 92;
+    let entry = (journal.len() - 8) / 92;
     for cut in [0, 1, 8, 19, 20, entry - 1] {
-        put(&path, &database, &journal[..91 * entry + cut]);
+        put(&path, &database, &journal[..8 + 91 * entry + cut]);
         assert_eq!(stored(&path), 99, "{cut}");
     }
     for at in (0..91 * entry).step_by(size(397, 13)) {
         let mut flipped = journal.clone();
-        flipped[at] ^= 4;
+        flipped[8 + at] ^= 4;
         put(&path, &database, &flipped);
         let error = RedbStore::open(&path).unwrap_err();
-        let place = format!(".journal has a wrong entry at byte {}", at / entry * entry);
-        assert!(
-            matches!(&error.fault, StoreFault::Damaged { reason } if reason.ends_with(&place)),
-            "{error}"
-        );
+        let place = format!(".journal, which is damaged at byte {};", 8 + at / entry * entry);
+        assert!(error.to_string().contains(&place), "{error}");
     }
     put(&path, &database, &journal);
     assert!(RedbStore::open(&path).unwrap().is_confirmed());
@@ -103,12 +106,44 @@ fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
 }
 
 #[test]
-fn a_file_without_its_journal_is_an_older_copy() {
-    let path = path("lost-journal.redb");
+fn a_file_without_its_journal_is_refused_until_the_operator_gives_it_up() {
+    let (path, restored) = (path("lost-journal.redb"), path("restored.redb"));
+    let [_, earlier] = crash(busy(&path), &path);
+    fs::remove_file(&path).unwrap();
     let [database, _] = crash(busy(&path), &path);
-    fs::write(&path, database).unwrap();
+    fs::write(&path, &database).unwrap();
+    for cause in ["cannot be read", "another store or time"] {
+        for error in [RedbStore::open(&path).unwrap_err(), StoreFile::open(&path).unwrap_err()] {
+            assert!(error.to_string().contains(cause), "{error}");
+        }
+        fs::write(journal_of(&path), &earlier).unwrap();
+    }
+    let error = RedbStore::restore(&database[..], &restored, |_| {}).unwrap_err();
+    assert!(error.to_string().contains("in its journal"), "{error}");
+    fs::write(journal_of(&path), "").unwrap();
     assert!(!RedbStore::open(&path).unwrap().is_confirmed());
     assert_eq!(stored(&path), 8);
+}
+
+#[test]
+fn a_store_with_a_full_disk_starts_and_shows_the_data_of_its_journal() {
+    let (path, backup, disk) = (path("full-disk.redb"), path("full-disk.backup"), Disk::default());
+    fs::write(&path, "").unwrap();
+    let mut store = open(&path, &disk);
+    (0..10).for_each(|index| commit(&mut store, ["a", "c"][index as usize % 2], records(index..index + 1)));
+    let large = vec![7; 1_900_000];
+    commit(&mut store, "b", state(true, &[&large], Some(0)));
+    disk.fail(Fault::Full);
+    drop(store);
+    let mut store = open(&path, &disk);
+    assert!(store.checkpoint().is_err());
+    assert!(store.load_document("b").unwrap().state == [&large[..]]);
+    store.copy_to(&backup).unwrap();
+    assert!(StoreFile::open(&backup).unwrap().load("b").unwrap().unwrap().state == [large]);
+    assert_eq!(stored(&backup), 5);
+    disk.fail(Fault::Nothing);
+    assert!(!store.checkpoint().unwrap() && !journal_of(&path).exists());
+    assert_eq!(store.documents().unwrap().unwrap().len(), 3);
 }
 
 #[test]
@@ -160,14 +195,10 @@ fn holds(store: &mut RedbStore, model: &Model) -> bool {
 fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
     let (path, mut replayed) = (path("checkpoints.redb"), 0);
     fs::write(&path, "").unwrap();
-    let open = |disk: &Disk| {
-        let disk = disk.clone();
-        RedbStore::options().journal(true).open_with_backend(&path, move || disk.clone()).unwrap()
-    };
     let seeds: u64 = size(12, 100);
     for seed in 0..seeds {
         let (mut rng, disk, mut model) = (SimRng::seed_from_u64(seed), Disk::default(), Model::new());
-        let mut store = open(&disk);
+        let mut store = open(&path, &disk);
         let mut attempted = model.clone();
         for step in 0..1_000 {
             if step == 60 {
@@ -183,13 +214,14 @@ fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
                 break;
             }
             model = attempted.clone();
-            if step > 100 && rng.random_bool(0.1) && store.documents().is_err() {
+            assert!(!(70..130).contains(&step) || holds(&mut store, &model), "seed {seed}, step {step}");
+            if step > 100 && rng.random_bool(0.1) && store.commit(&Batch::default()).is_err() {
                 break;
             }
         }
         drop(store);
         replayed += u64::from(journal_of(&path).exists());
-        let mut store = open(&disk.after_power_failure(&mut rng));
+        let mut store = open(&path, &disk.after_power_failure(&mut rng));
         assert!(holds(&mut store, &model) || holds(&mut store, &attempted), "seed {seed}");
     }
     assert_eq!(replayed, seeds);

@@ -98,6 +98,10 @@ fn copy_database(from: &mut dyn Read, mut new: File) -> Result<(), StoreFault> {
     let marked = guarded(|| {
         let database = database_in(new)?;
         let commits = root::check(&database)?;
+        if root::journal(&database)?.is_some() {
+            let reason = "its last writes are in its journal; make a backup of the two files".to_owned();
+            return Err(StoreFault::BadBackup { reason });
+        }
         root::write(&database, &Batch::default(), commits, starts::disown)?;
         database.close().map_err(opening)
     });

@@ -30,16 +30,16 @@ pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) 
     (to.bytes.len() <= room).then_some(to.bytes)
 }
 
-/// Returns the batches of an epoch, or the position of a damaged entry.
+/// Returns the batches of an epoch from a position on, or the position of a damaged entry.
 ///
 /// A crash can tear only the last entry, which was not acknowledged. So a wrong entry before a right one is damage.
-pub(super) fn read(file: &[u8], epoch: u64) -> Result<Vec<NamedBatch>, usize> {
+pub(super) fn read(file: &[u8], mut at: usize, epoch: u64) -> Result<Vec<NamedBatch>, usize> {
     let body_at = |at: usize| {
         let mut from = Reader(&file[at..]);
         let sum = from.number().filter(|found| *found == epoch).and_then(|_| from.number())?;
         from.bytes().filter(|body| checksum(epoch, at, body) == sum)
     };
-    let (mut batches, mut at) = (Vec::new(), 0);
+    let mut batches = Vec::new();
     while let Some(body) = body_at(at) {
         let mut from = Reader(body);
         while !from.0.is_empty() {
