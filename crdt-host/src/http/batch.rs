@@ -2,7 +2,7 @@
 //!
 //! Each change takes the path of a request of its own. They run in their order, and then wait together for one commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use axum::response::Response;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::call::{Call, Parameters};
 use super::change::acknowledgement::{Pending, Reply};
@@ -29,7 +29,7 @@ use crate::access::Right;
 const MAX_CHANGES: usize = 1_000;
 /// The share of a request that each change after the first counts for the rate of the user.
 const SHARE: f64 = 0.1;
-/// No change begins later than this after the first one.
+/// The longest wait for other hosts before the changes, and the time after which no further change begins.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
 const HEADERS: [&str; 8] =
@@ -124,18 +124,7 @@ pub(super) async fn perform(
     batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
 
     let refusals = prepare_all(&mut changes).await;
-    let (mut pending, begun) = (Vec::with_capacity(changes.len()), Instant::now());
-    for ((call, request), refusal) in changes.into_iter().zip(refusals) {
-        pending.push(match refusal {
-            Err(refusal) => Err(refusal),
-            Ok(()) if begun.elapsed() > LIMIT => {
-                let text = "nothing was written: the changes before this one took too long; send it again";
-                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).into())
-            }
-            Ok(()) => document::begin_change(call, request).await.map_err(Reply::from),
-        });
-        tokio::task::coop::consume_budget().await;
-    }
+    let pending = begin_all(changes.into_iter().zip(refusals).collect()).await;
     Ok(summarize(&reply_to_all(pending, batch.shared.copies).await))
 }
 
@@ -154,7 +143,12 @@ impl Batch {
                 Problem::new(problem.status, format!("nothing was written; index {index}: {}", problem.text))
             })
         };
-        items.into_iter().enumerate().map(read).collect()
+        let mut changes: Vec<_> = items.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
+        let mut later = HashSet::with_capacity(changes.len());
+        for (call, _) in changes.iter_mut().rev() {
+            call.is_followed = !later.insert(call.name.as_str());
+        }
+        Ok(changes)
     }
 
     fn request(&self, index: usize, item: Item<'_>, bytes: &Bytes) -> Result<(Call, Request), Problem> {
@@ -230,9 +224,43 @@ async fn prepare(call: &mut Call) -> Result<(), Reply> {
         return Err(detour.reply());
     }
     call.caller.check(&call.name, Right::Write)?;
-    session::wait_for_request(call).await?;
+    let waited = timeout(LIMIT, session::wait_for_request(call)).await;
+    waited.map_err(|_| late("this host lacks changes that your session has seen"))??;
     call.after.clear();
     Ok(())
+}
+
+/// Makes the changes in memory. A failure ends those of its document, so that a second attempt keeps their order.
+async fn begin_all(changes: Vec<((Call, Request), Result<(), Reply>)>) -> Vec<Result<Pending, Reply>> {
+    let (mut all, mut failed, begun) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
+    for (index, ((call, request), prepared)) in changes.into_iter().enumerate() {
+        let name = call.is_followed.then(|| call.name.clone());
+        let pending = match (prepared, failed.get(&call.name)) {
+            (Err(refusal), _) => Err(refusal),
+            (Ok(()), Some(first)) => {
+                let text =
+                    format!("nothing was written: the change of this document at index {first} has failed");
+                Err(Problem::new(StatusCode::FAILED_DEPENDENCY, text).into())
+            }
+            (Ok(()), None) if begun.elapsed() > LIMIT => {
+                Err(late("the changes before this one took too long").into())
+            }
+            (Ok(()), None) => document::begin_change(call, request).await.map_err(Reply::from),
+        };
+        if let Some(name) = name.filter(|_| !matches!(pending, Ok(Pending { applied: Ok(_), .. }))) {
+            failed.entry(name).or_insert(index);
+        }
+        all.push(pending);
+        tokio::task::coop::consume_budget().await;
+    }
+    all
+}
+
+fn late(cause: &str) -> Problem {
+    Problem::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!("nothing was written: {cause}; send the change again"),
+    )
 }
 
 /// The first wait for the store starts a commit of all changes. Other hosts need a request for each document.

@@ -29,6 +29,8 @@ pub(super) struct Call {
     pub(super) hold: Option<Hold>,
     /// The hash of the batch, for a change that has its `Idempotency-Key` from there.
     pub(super) batch: Option<Digest>,
+    /// Whether a later change of its batch has the same document.
+    pub(super) is_followed: bool,
 }
 
 /// The parameters of a request.
@@ -95,7 +97,16 @@ impl Call {
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         let after = After::from_headers(headers, &name)?;
-        Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None, batch: None })
+        Ok(Self {
+            app: app.clone(),
+            caller,
+            name,
+            parameters,
+            after,
+            hold: None,
+            batch: None,
+            is_followed: false,
+        })
     }
 
     /// Returns why this host does not serve the document. A user without a right gets the same refusal from each host.

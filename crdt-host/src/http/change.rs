@@ -157,13 +157,15 @@ impl Change {
     /// Makes the change, when the host has the state that the client knows.
     pub(super) async fn apply(&self, edit: Edit<'_>) -> Result<Option<Applied>, Problem> {
         let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
+        // Without its key in the document, a repeat would run after the later changes of its batch.
+        let needs_key = self.key.is_some() && self.call.is_followed;
         let (node, Written { value: outcome, token, .. }) = loop {
             let node = if let Some(node) = app.documents.open_listed(name).await? {
                 node
             } else if self.is_heavy {
                 // A trial would take as long as the change.
                 app.documents.open_draft(name).await?
-            } else if app.documents.host().contains(name) || self.changes_empty_document(edit)? {
+            } else if app.documents.host().contains(name) || self.changes_empty_document(edit)? || needs_key {
                 app.documents.open(name).await?
             } else if self.call.parameters.expires.is_some() {
                 return Err(Problem::absent());

@@ -28,6 +28,7 @@ const ALL: &str = "all";
 
 /// A token lists at most this many writers, and so has less than 200 characters.
 const MAX_WRITERS: usize = 5;
+const MAX_TOKENS: usize = 32;
 /// The time that a request waits for the state of its token.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The interval in which a request checks whether a peer has brought its document.
@@ -51,7 +52,15 @@ impl After {
         // A client without a token can send an empty header.
         let tokens =
             values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
-        tokens.filter(|token| !token.is_empty()).map(|token| Self::parse(token, name)).collect()
+        let tokens = tokens.filter(|token| !token.is_empty()).take(MAX_TOKENS + 1);
+        let states = tokens.map(|token| Self::parse(token, name)).collect::<Result<Vec<_>, _>>()?;
+        if states.len() > MAX_TOKENS {
+            return Err(Problem::new(
+                StatusCode::BAD_REQUEST,
+                format!("{AFTER} has up to {MAX_TOKENS} tokens"),
+            ));
+        }
+        Ok(states)
     }
 
     /// Reads a token: four bytes for the name, the mark of deletions with its length, and the writers.

@@ -52,12 +52,12 @@ fn a_refused_change_fails_the_request_and_leaves_the_others_written() {
     let ann = format!("Authorization: Bearer {}\r\n", token(&tokens, "ann", &["own/=write", "open/=read"]));
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-user-documents", "2"]);
     let stale = json!({ "method": "PUT", "name": "own/1", "body": 0, "headers": { "if-match": "\"old\"" } });
-    let inexact = r#"{"method": "PUT", "name": "own/1", "body": 18446744073709551617}"#;
+    let inexact = r#"{"method": "PUT", "name": "own/4", "body": 18446744073709551617}"#;
     let [a, b, c, d, e] = ["own/1", "open/1", "secret", "own/2", "own/3"].map(|name| add(name, 5));
     let (status, answer) =
-        host.ask_with("POST /batch", &ann, &format!("[{a},{b},{c},{stale},{inexact},{d},{e}]"));
-    assert_eq!((status, statuses(&answer)), (422, vec![200, 403, 404, 412, 400, 200, 403]), "{answer}");
-    let error = "5 of 7 changes failed, and the others are written; index 1: you may only read this document";
+        host.ask_with("POST /batch", &ann, &format!("[{a},{b},{c},{stale},{inexact},{d},{e},{a}]"));
+    assert_eq!((status, statuses(&answer)), (422, vec![200, 403, 404, 412, 400, 200, 403, 424]), "{answer}");
+    let error = "6 of 8 changes failed, and the others are written; index 1: you may only read this document";
     assert_eq!(answer["error"], error);
     assert_eq!(host.ask_with("GET /documents", &ann, "").1, json!(["own/1", "own/2"]));
     assert_eq!(host.ask_with("GET /documents/own/1", &ann, "").1, json!({ "n": 5 }));
@@ -86,6 +86,8 @@ fn a_mistake_in_the_form_of_a_change_writes_nothing() {
         assert!(status == 400 && error.contains("index 1") && error.contains(cause), "{wrong}: {error}");
     }
     assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1001]).to_string()).0, 413);
+    let tokens = format!("crdt-after: {}\r\n", "all,".repeat(33));
+    assert_eq!(host.ask_with("POST /batch", &tokens, &json!([add("a", 1)]).to_string()).0, 400);
     assert_eq!(host.get("/documents"), json!([]));
     assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1000]).to_string()).0, 200);
     assert_eq!(host.get("/documents/a"), json!({ "n": 1000 }));
@@ -107,15 +109,37 @@ fn a_repeated_batch_with_a_key_makes_only_the_changes_that_are_missing() {
 }
 
 #[test]
+fn a_repeat_runs_no_change_after_a_later_one_of_its_document() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    for (name, first) in [
+        ("a", json!({ "method": "DELETE", "name": "a", "at": "/x" })),
+        ("b", json!({ "method": "PATCH", "name": "b", "body": { "x": null } })),
+        (
+            "c",
+            json!({ "method": "POST", "name": "c", "body": [{ "op": "move", "at": "/x", "from": 0, "to": 1 }] }),
+        ),
+    ] {
+        let batch = json!([first, { "method": "PUT", "name": name, "body": { "x": [1, 2] } }]).to_string();
+        let send = || {
+            let (status, _) = host.ask_with("POST /batch", "Idempotency-Key: 1\r\n", &batch);
+            (status, host.get(&format!("/documents/{name}")))
+        };
+        let result = if name == "b" { (200, json!({ "x": [1, 2] })) } else { (422, Value::Null) };
+        assert_eq!([send(), send()], [result.clone(), result], "{name}");
+    }
+}
+
+#[test]
 fn the_headers_and_parameters_of_a_batch_apply_to_each_change() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-rate", "1"]);
     let own = json!({ "method": "PUT", "name": "a", "body": 3, "headers": { "if-none-match": "\"x\"" } });
-    let batch = json!([add("a", 1), add("a", 1), own]).to_string();
+    let batch = json!([add("a", 1), own, add("a", 1)]).to_string();
     let (_, answer) = host.ask_with("POST /batch?commit=gathered", "If-None-Match: *\r\n", &batch);
-    assert_eq!(statuses(&answer), [200, 412, 200]);
-    assert_eq!(answer["results"][2]["body"]["commit"], "gathered");
-    assert!(answer["results"][2]["headers"]["etag"].is_string());
+    assert_eq!(statuses(&answer), [200, 200, 412]);
+    assert_eq!(answer["results"][1]["body"]["commit"], "gathered");
+    assert!(answer["results"][1]["headers"]["etag"].is_string());
     // These count as 100 requests.
     assert_eq!(host.ask("POST /batch", &json!(vec![add("b", 1); 1000]).to_string()).0, 200);
     assert_eq!(host.ask("GET /documents/b", "").0, 429);
