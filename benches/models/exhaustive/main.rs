@@ -1,0 +1,55 @@
+//! Runs the exhaustive check: all cases, or those that the arguments name.
+
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use crdt_models::{CASES, Case, Explored};
+
+/// More threads would need more memory.
+const THREADS: usize = 2;
+
+fn main() -> ExitCode {
+    let mut cases = Vec::new();
+    for name in std::env::args().skip(1) {
+        let Some(case) = CASES.iter().find(|case| case.name == name) else {
+            let names: Vec<&str> = CASES.iter().map(|case| case.name).collect();
+            eprintln!("unknown case {name:?}; usage: exhaustive [CASE]...\ncases: {}", names.join(" "));
+            return ExitCode::from(2);
+        };
+        cases.push(*case);
+    }
+    let cases = if cases.is_empty() { CASES } else { &cases };
+    let begun = Instant::now();
+    let next = AtomicUsize::new(0);
+    let work = || {
+        std::iter::from_fn(|| cases.get(next.fetch_add(1, Ordering::Relaxed))).map(run).sum::<Option<u64>>()
+    };
+    let states: Option<u64> = std::thread::scope(|scope| {
+        let threads = [(); THREADS].map(|()| scope.spawn(work));
+        threads.map(|thread| thread.join().ok().flatten()).into_iter().sum()
+    });
+    let Some(states) = states else { return ExitCode::FAILURE };
+    println!(
+        "no counterexample in {states} states; cases: {}; {:.0} s",
+        cases.len(),
+        begun.elapsed().as_secs_f64()
+    );
+    ExitCode::SUCCESS
+}
+
+/// Prints the result of a case. Returns its number of states, or `None` after a counterexample.
+fn run(case: &Case) -> Option<u64> {
+    match case.check() {
+        Ok(Explored { states, depth, frames }) => {
+            let frames =
+                if frames.is_empty() { String::new() } else { format!("; frames: {}", frames.join(" ")) };
+            println!("{}: {case}\n    {states} states, runs of up to {depth} steps{frames}", case.name);
+            Some(states)
+        }
+        Err(counterexample) => {
+            println!("{}: {case}\n{counterexample}", case.name);
+            None
+        }
+    }
+}

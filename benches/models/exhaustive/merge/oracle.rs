@@ -1,0 +1,115 @@
+//! The value that a set of writes must give. This file uses nothing of the libraries.
+
+use std::fmt;
+
+use crate::NAMES;
+
+/// A write changes all fields of the document at once.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Edit {
+    /// Inserts the one element of the set, sets the register, types two characters, and adds to the counter.
+    Add,
+    /// Empties the set, the register and the text, and subtracts from the counter.
+    Remove,
+}
+
+/// The name of a write.
+#[derive(Clone, Copy)]
+pub(super) struct Name {
+    pub(super) replica: u8,
+    /// The number of earlier restarts of the replica.
+    pub(super) start: u8,
+    /// The number of earlier writes of the replica.
+    pub(super) index: u8,
+}
+
+impl Name {
+    /// Returns a number below 24 that no other write of the run has.
+    pub(super) fn number(self) -> u8 {
+        self.replica * 8 + self.index
+    }
+
+    /// Returns the bit of this write in a set of writes. It is also its amount for the counter.
+    pub(super) fn bit(self) -> u32 {
+        1 << self.number()
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", NAMES[usize::from(self.replica)], self.index + 1)
+    }
+}
+
+/// A write, and the writes that its replica had observed.
+#[derive(Clone, Copy)]
+pub(super) struct Write {
+    pub(super) name: Name,
+    edit: Edit,
+    /// The additions that it takes out of the set and the register.
+    replaces: u32,
+    /// The additions that it takes out of the text.
+    deletes: u32,
+    /// The sum of its own amount and the earlier ones of this start. The delta of a counter has this sum.
+    tally: i128,
+}
+
+impl Write {
+    pub(super) fn new(name: Name, edit: Edit, observed: &[Write]) -> Self {
+        let earlier = tally(observed, name);
+        let replaces = left(observed, |write| write.replaces);
+        let amount = i128::from(name.bit());
+        match edit {
+            Edit::Add => Self { name, edit, replaces, deletes: 0, tally: earlier + amount },
+            Edit::Remove => {
+                let deletes = left(observed, |write| write.deletes);
+                Self { name, edit, replaces, deletes, tally: earlier - amount }
+            }
+        }
+    }
+}
+
+/// The content of a document.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Value {
+    pub(super) is_in_set: bool,
+    /// The numbers of additions, in ascending order.
+    pub(super) register: Vec<u8>,
+    /// The number of the write for each character, in ascending order.
+    pub(super) text: Vec<u8>,
+    pub(super) counter: i128,
+}
+
+/// Compares the value of a replica with the writes that have reached it.
+pub(super) fn check(found: &Value, writes: &[Write]) -> Result<(), String> {
+    let numbers = |set: u32| (0..24).filter(move |number| set >> number & 1 == 1);
+    let live = left(writes, |write| write.replaces);
+    let is_last = |write: &&Write| of_start(writes, write.name).all(|it| it.name.index <= write.name.index);
+    let expected = Value {
+        is_in_set: live != 0,
+        register: numbers(live).collect(),
+        text: numbers(left(writes, |write| write.deletes)).flat_map(|number| [number; 2]).collect(),
+        counter: writes.iter().filter(is_last).map(|write| write.tally).sum(),
+    };
+    if *found == expected {
+        return Ok(());
+    }
+    let has_more = found.register.iter().any(|number| !expected.register.contains(number));
+    let property = if has_more { "removed data returns" } else { "wrong value" };
+    Err(format!("{property}: found {found:?}, expected {expected:?}"))
+}
+
+/// Returns the additions that none of the writes takes out.
+fn left(writes: &[Write], takes: fn(&Write) -> u32) -> u32 {
+    let added = writes.iter().filter(|write| write.edit == Edit::Add).map(|write| write.name.bit());
+    added.sum::<u32>() & !writes.iter().fold(0, |taken, write| taken | takes(write))
+}
+
+/// Returns the tally of the last write in the same start as `name`.
+fn tally(writes: &[Write], name: Name) -> i128 {
+    of_start(writes, name).max_by_key(|write| write.name.index).map_or(0, |write| write.tally)
+}
+
+fn of_start(writes: &[Write], name: Name) -> impl Iterator<Item = &Write> {
+    writes.iter().filter(move |write| (write.name.replica, write.name.start) == (name.replica, name.start))
+}

@@ -1,0 +1,28 @@
+//! The small cases of the exhaustive check.
+
+use crdt_models::{CASES, Explored};
+
+fn explore(name: &str) -> Explored {
+    let case = CASES.iter().find(|case| case.name == name).expect("the case exists");
+    case.check().unwrap_or_else(|counterexample| panic!("{case}\n{counterexample}"))
+}
+
+#[test]
+fn every_order_of_two_writes_merges_to_the_value_of_the_oracle() {
+    assert!(explore("small-merge").states > 10_000);
+}
+
+#[test]
+fn engines_converge_in_every_order_with_a_loss_or_a_duplicate_and_a_restart() {
+    assert!(explore("small-network").frames.contains(&"updates"));
+}
+
+#[test]
+fn no_order_with_a_failed_batch_and_a_restart_loses_an_acknowledged_write() {
+    assert!(explore("small-store").frames.contains(&"durable"));
+}
+
+#[test]
+fn a_state_transfer_converges_in_every_order_with_a_restart() {
+    assert!(explore("small-transfer").frames.contains(&"chunk"));
+}
