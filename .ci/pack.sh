@@ -3,7 +3,7 @@
 # Without a name, it builds all three parts. docs/installing.md describes the files.
 #
 #   --out FOLDER      the folder for the files; default target/dist
-#   --profile NAME    the profile of Cargo for crdt-host; default release
+#   --profile NAME    the profile of Cargo for crdt-host; default release-lto
 #   --program FILE    pack this crdt-host, and build none
 #
 # The script also runs in the Bash 3 of macOS, and in Git Bash on Windows.
@@ -76,7 +76,7 @@ pack_host() {
         ending=.exe
     fi
     if [[ -z "$program" ]]; then
-        profile="${profile:-release}"
+        profile="${profile:-release-lto}"
         cargo build --locked --package crdt-host --profile "$profile"
         case "$profile" in
         dev | test) profile=debug ;;
