@@ -97,13 +97,14 @@ fn reproduce() -> Result<Vec<[f64; 6]>, Failure> {
     Ok(rows)
 }
 
-/// Prints the row of the engines, and returns their entries.
+/// Prints the row of the engines, and returns their entries in the stricter count, which is that of the paper.
 fn measure(row: &Row, rivals: [f64; 6]) -> Result<f64, Failure> {
     let runs = (0..RUNS).map(|seed| engines::simulate(row.workload, &Run::new(row, seed.into()), seed));
     let runs = runs.collect::<Result<Vec<Traffic>, _>>()?;
     let mean = |part: fn(&Traffic) -> u64| runs.iter().map(part).sum::<u64>() as f64 / f64::from(RUNS);
     let [payload, ids, control] = [mean(|it| it.payload), mean(|it| it.ids), mean(|it| it.control)];
     let ours = payload + ids + control;
+    let with_single_dots = payload + mean(|it| it.single_ids) + control;
     let best = rivals.into_iter().zip(BASELINES).rev().min_by(|one, other| one.0.total_cmp(&other.0));
     let (best, (name, _)) = best.expect("there are baselines");
     println!(
@@ -112,7 +113,7 @@ fn measure(row: &Row, rivals: [f64; 6]) -> Result<f64, Failure> {
         mean(|it| it.bytes),
         ours / best,
         if ours < best { "won" } else { "lost" },
-        (payload + mean(|it| it.single_ids) + control) / best,
+        with_single_dots / best,
     );
-    Ok(ours)
+    Ok(with_single_dots)
 }
