@@ -4,12 +4,14 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { libraries } from "./libraries.mjs";
+import { report } from "./report.mjs";
 
 /** @typedef {import("./libraries.mjs").Library} Library */
 
-const { values: options } = parseArgs({ options: { trace: { type: "string" }, only: { type: "string" }, ours: { type: "boolean" } } });
+const string = /** @type {const} */ ({ type: "string" });
+const { values: options } = parseArgs({ options: { trace: string, only: string, json: string, ours: { type: "boolean" } } });
 if (!options.trace) {
-  console.error("usage: node bench.mjs --trace FILE [--only WORKLOAD] [--ours]");
+  console.error("usage: node bench.mjs --trace FILE [--only WORKLOAD] [--ours] [--json FILE]");
   process.exit(2);
 }
 /** @type {{ endContent: string, txns: { patches: [number, number, string][] }[] }} */
@@ -102,20 +104,29 @@ const workloads = {
   },
 };
 
+/** @type {Record<string, number | undefined>} the least wanted factor by which ours is better than the best rival */
+const AIMS = {
+  "the same, ours through `bindText` with undo": 1,
+  "one field in 10,000 items, then the value": 10,
+  "trace: one edit": 1,
+  "trace: saved": 1,
+  "merge of 300 users": 1,
+};
+
 const names = Object.keys(libraries).slice(0, options.ours ? 1 : undefined);
 const chosen = options.only ? [options.only] : Object.keys(workloads);
 assert.ok(chosen.every((name) => name in workloads), `the workloads are ${Object.keys(workloads).join(", ")}`);
-/** @param {number | undefined} number */
-const cell = (number) => (Number.isFinite(number) ? Number(number?.toPrecision(3)) : "–");
-console.log(`| | ${names.join(" | ")} | ours/best |\n|:---|${"---:|".repeat(names.length + 1)}`);
+/** @type {import("./report.mjs").Row[]} */
+const rows = [];
 for (const workload of chosen) {
+  console.error(`measuring ${workload}`);
   const results = [];
   for (const name of names) {
     results.push(await workloads[workload](await libraries[name](), name));
   }
-  for (const row of Object.keys(results[0])) {
-    const [ours, ...others] = results.map((result) => result[row]);
-    const least = Math.min(...others.filter((number) => number !== undefined));
-    console.log(`| ${row} | ${[ours, ...others, ours / least].map(cell).join(" | ")} |`);
+  for (const label of Object.keys(results[0])) {
+    const [row, unit] = label.split(/, (?=\S+$)/);
+    rows.push({ row, unit, aim: AIMS[row] ?? null, figures: results.map((result) => result[label]) });
   }
 }
+report(names, rows, options.json);
