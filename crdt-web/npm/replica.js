@@ -105,6 +105,7 @@ export class Replica {
     storage: this.#isLocal ? undefined : this.#storage,
     isConfirmed: this.#isConfirmed,
     refusal: isRefusal(this.#errors.link?.code) ? this.#errors.link : this.#errors.edits,
+    send: () => this.#channel?.wake(),
   }));
   /** Whether other tabs may lack edits of this one. */
   #isUnshared = false;

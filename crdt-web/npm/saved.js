@@ -12,6 +12,7 @@
  * @property {{ given: number, saved: number, isIntact: boolean, error: unknown } | undefined} storage
  * @property {boolean} isConfirmed whether the server had everything at the end of the last link, and there is no edit since
  * @property {unknown} refusal the reason why the server does not take the edits
+ * @property {() => void} send sends the waiting messages of the Rust object
  *
  * @typedef {object} Waiter
  * @property {(situation: Situation, waiter: Waiter) => unknown} check returns true, an error, or a false value to wait
@@ -79,6 +80,7 @@ export class Waiters {
     if (core?.checkpoint && open.length > 0 && open.every((waiter) => waiter.core !== core)) {
       core.checkpoint();
       open.forEach((waiter) => (waiter.core = core));
+      situation.send();
     }
   }
 

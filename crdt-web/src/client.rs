@@ -47,6 +47,8 @@ pub struct Client<T: Wire> {
     checkpoint: Token,
     /// The end of the outbox at that time.
     checkpoint_name: Name,
+    /// Whether to ask the node to store the changes so far at once. It gathers all others for its next commit.
+    is_urgent: bool,
     outbox: Outbox,
     offers: Offers,
     /// The item with the key of this start's updates, and the change of the last write.
@@ -81,6 +83,8 @@ fn config(cluster: &str) -> Config {
     (config.log_bytes, config.pinned_bytes, config.held_bytes) = (8 * MIB, 8 * MIB, 8 * MIB);
     // A page replays its records at each load.
     (config.store_log_bytes, config.store_batch_bytes) = (MIB / 16, MIB);
+    // No caller waits for the reports of a page, and its socket loses no message. Each message costs the node a system call.
+    (config.ack_delay, config.exchange_every) = (Duration::from_secs(1), Duration::from_secs(10));
     // A frame can wait behind those of other documents on a slow socket. The page notices a dead socket by itself.
     (config.hello_timeout, config.walk_timeout) = (Duration::from_secs(300), Duration::from_secs(300));
     config
@@ -107,6 +111,7 @@ impl<T: Wire> Client<T> {
             written: engine.token(),
             checkpoint: engine.token(),
             checkpoint_name: outbox.end(),
+            is_urgent: false,
             engine,
             layout,
             link: None,
@@ -209,6 +214,8 @@ impl<T: Wire> Client<T> {
         self.link = Some(link);
         self.check_rebuild(now);
         self.engine.set_ahead(self.offers.len() > 0);
+        self.is_urgent = true;
+        self.linked_mut().will_ask_to_save();
         self.linked_mut().connected(link, node, now);
     }
 
@@ -239,6 +246,10 @@ impl<T: Wire> Client<T> {
     pub fn next_message(&mut self, now: Now) -> Option<Vec<u8>> {
         let (now, link) = (self.time(now), self.link?);
         self.offer(link, now);
+        if self.is_urgent && self.engine.may_write_at(link) == Some(true) {
+            self.is_urgent = false;
+            self.engine.ask_to_save(&self.written, now);
+        }
         self.linked_mut().poll_message(link, MESSAGE, now)
     }
 
@@ -341,8 +352,10 @@ impl<T: Wire> Client<T> {
         self.rebuilding.as_mut().map_or(&mut self.engine, |rebuilding| &mut rebuilding.engine)
     }
 
-    /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved).
+    /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved). The next message asks the node to
+    /// store them at once. Without this call, they wait for its next commit.
     pub fn checkpoint(&mut self) {
+        self.is_urgent = true;
         (self.checkpoint, self.checkpoint_name) = (self.written.clone(), self.outbox.end());
     }
 

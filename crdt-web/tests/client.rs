@@ -72,25 +72,30 @@ impl World {
         tab.client.disconnected(self.now);
     }
 
-    /// Lets ten seconds pass. Messages and timers run as a page runs them.
+    /// Lets ten seconds pass.
     fn run(&mut self, tabs: &mut [&mut Tab]) {
         for _ in 0..100 {
-            for tab in &mut *tabs {
-                tab.save(self.now);
-                let Some(link) = tab.link else { continue };
-                while let Some(message) = tab.client.next_message(self.now) {
-                    self.server.handle_message(link, &message, self.now).unwrap();
-                }
-                while let Some(message) = self.server.poll_message(link, 1_200, self.now) {
-                    tab.client.receive(&message, self.now).unwrap();
-                }
-                if tab.client.due_in(self.now) == Some(Duration::ZERO) {
-                    tab.client.timeout(self.now).unwrap();
-                }
-            }
-            self.server.handle_timeout(self.now);
-            self.now = self.now.after(Duration::from_millis(100));
+            self.step(tabs);
         }
+    }
+
+    /// Lets a tenth of a second pass. Messages and timers run as a page runs them.
+    fn step(&mut self, tabs: &mut [&mut Tab]) {
+        for tab in &mut *tabs {
+            tab.save(self.now);
+            let Some(link) = tab.link else { continue };
+            while let Some(message) = tab.client.next_message(self.now) {
+                self.server.handle_message(link, &message, self.now).unwrap();
+            }
+            while let Some(message) = self.server.poll_message(link, 1_200, self.now) {
+                tab.client.receive(&message, self.now).unwrap();
+            }
+            if tab.client.due_in(self.now) == Some(Duration::ZERO) {
+                tab.client.timeout(self.now).unwrap();
+            }
+        }
+        self.server.handle_timeout(self.now);
+        self.now = self.now.after(Duration::from_millis(100));
     }
 }
 
@@ -280,4 +285,36 @@ fn an_imported_copy_reaches_the_server_and_counts_once() {
     assert_eq!(world.server.doc().iter().collect::<Vec<_>>(), ["added"]);
     tab.client.import(world.now, apart.client.doc().to_delta()).unwrap();
     assert_eq!((tab.client.unsent(), tab.client.is_stored()), (Some(0), true));
+}
+
+#[test]
+fn a_key_costs_one_message_for_each_tab_and_few_reports() {
+    let mut world = World::new();
+    world.server = Engine::recover(Config::new("shop"), [255; 32], world.now, &Stored::default()).unwrap();
+    let mut tabs = [world.open(Store::default()), world.open(Store::default())];
+    for tab in &mut tabs {
+        world.connect(tab, true);
+        world.run(&mut [tab]);
+    }
+    let counted = |server: &Engine<Set>| {
+        let counters = server.status().counters;
+        (counters.frames_in + counters.datagrams_in, counters.frames_out + counters.datagrams_out)
+    };
+    let before = counted(&world.server);
+    for key in 0..100 {
+        tabs[0].add(world.now, &key.to_string());
+        world.step(&mut tabs.each_mut());
+    }
+    let after = counted(&world.server);
+    let (received, sent) = (after.0 - before.0, after.1 - before.1);
+    // Each tab reports once a second, and compares its document about once in these ten seconds.
+    assert!(received <= 130 && sent <= 110, "{received} messages received, {sent} sent");
+    assert_eq!(tabs[1].elements().len(), 100);
+
+    assert_ne!(tabs[0].client.unsent(), Some(0));
+    while world.server.poll_persist().is_some() {
+        world.server.persisted(world.now);
+    }
+    world.step(&mut tabs.each_mut());
+    assert_eq!(tabs[0].client.unsent(), Some(0));
 }

@@ -314,3 +314,24 @@ test("after a deletion, discard begins the next document with the initial conten
   await document.saved();
   assert.deepEqual([document.value, await host.read("again", ann)], [{ list: [] }, { list: [] }]);
 });
+
+test("a host gathers the edits of a page, until the page waits for them or connects again", async (t) => {
+  const patient = await startHost(t, { args: ["--commit-interval", "600"] });
+  const Socket = sockets();
+  const page = await opened(t, patient.url("gathered"), { WebSocket: Socket, token: undefined, initial: { keys: 0 } });
+  const saved = () => page.saved({ on: "server", signal: AbortSignal.timeout(30_000) });
+  await saved();
+  page.set("/keys", 1);
+  await until(async () => (await patient.read("gathered")).keys === 1);
+  await sleep(500);
+  assert.equal(page.status.unsent, 1);
+  await saved();
+
+  Socket.all[0].terminate();
+  page.set("/keys", 2);
+  await until(() => Socket.all.length > 1 && page.status.unsent === 0);
+  await page.close();
+  await patient.stop("SIGKILL");
+  await patient.start();
+  assert.deepEqual(await patient.read("gathered"), { keys: 2 });
+});

@@ -6,6 +6,7 @@ use super::Engine;
 use crate::proto::error::PeerError;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::token::Token;
 
 impl<T: Wire> Engine<T> {
     /// Reports that a link to a guest is up. A guest is a replica outside the cluster, such as a browser.
@@ -55,6 +56,17 @@ impl<T: Wire> Engine<T> {
     #[must_use]
     pub fn may_write_at(&self, peer: PeerId) -> Option<bool> {
         self.machine.any().may_write_at(peer)
+    }
+
+    /// Tells the nodes of later links that this guest calls [`ask_to_save`](Self::ask_to_save) before it waits for their store.
+    /// They then gather its updates for one commit, and report them after that commit. Otherwise they store each update at once.
+    pub fn will_ask_to_save(&mut self) {
+        self.machine.any_mut().will_ask_to_save();
+    }
+
+    /// Asks the connected nodes to store these updates at once. A node gets no request before its hello has arrived.
+    pub fn ask_to_save(&mut self, token: &Token, now: Now) {
+        self.machine.any_mut().ask_to_save(token, now);
     }
 
     /// Processes a message from [`poll_message`](Self::poll_message). Use this for a transport with one ordered

@@ -112,7 +112,8 @@ impl Machine {
         peer.partial = hello.partial;
         peer.takes_groups = hello.features & TAKES_GROUPS != 0;
         peer.takes_trees = self.state.doc().is_compact() && hello.takes_trees(&self.state.doc().shape());
-        peer.asks_to_save = hello.features & ASKS_TO_SAVE != 0;
+        // A checked guest waits for each answer, and an answer waits for the store.
+        peer.asks_to_save = hello.features & ASKS_TO_SAVE != 0 && peer.checked.is_none();
         peer.is_untyped = hello.features & IS_UNTYPED != 0;
         peer.has_no_document = hello.features & HAS_NO_DOCUMENT != 0;
         peer.holdings.set_volatile(hello.volatile);

@@ -109,7 +109,8 @@ impl Machine {
     /// Asks the peers to store these updates at once, because a caller waits for it.
     pub(crate) fn ask_to_save(&mut self, token: &Token, now: Now) {
         self.now = now.mono;
-        for peer in self.peers.values_mut().filter(|peer| peer.is_live() && peer.asks_to_save) {
+        let members = self.peers.values_mut().filter(|peer| peer.is_live() && peer.is_member());
+        for peer in members.filter(|peer| peer.asks_to_save) {
             let lacking = token.updates().difference(peer.holdings.kept());
             peer.waiting.save.union_with(&vector::shortened(lacking, SAVED_RUNS, SAVED_RUNS));
         }
@@ -253,8 +254,12 @@ impl Machine {
         self.now = now.mono;
         self.awaits_listing = false;
         self.roster.saved(true);
-        if self.disk.as_mut().is_some_and(Disk::written) {
-            self.peers.values_mut().for_each(|peer| peer.waiting.durable = true);
+        // The store of a page counts for no node.
+        if self.disk.as_mut().is_some_and(Disk::written) && self.offering.is_none() {
+            for peer in self.peers.values_mut() {
+                peer.waiting.durable = true;
+                peer.waiting.applied |= peer.is_patient_guest();
+            }
         }
         for peer in self.peers.values_mut().filter(|_| CAN_BE_MEMBER) {
             peer.waiting.answers |= peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty());

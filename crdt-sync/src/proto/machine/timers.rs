@@ -18,7 +18,9 @@ impl Machine {
         let peers = self.peers.iter().filter_map(|(id, peer)| self.peer_due(*id, peer));
         let live = self.peers.values().any(Peer::is_live);
         let rights = self.rights.due().filter(|_| live);
-        let report = self.report_at.filter(|_| live);
+        let has_store = self.durable().is_some();
+        let awaits_report = |peer: &Peer| peer.is_live() && !(has_store && peer.is_patient_guest());
+        let report = self.report_at.filter(|_| self.peers.values().any(awaits_report));
         let members = self.members.due().into_iter().chain(self.roster.addresses_due()).min();
         let stability = self.stability.due;
         let own =
@@ -61,7 +63,10 @@ impl Machine {
         }
         if self.report_at.is_some_and(|at| at <= now.mono) {
             self.report_at = None;
-            self.peers.values_mut().for_each(|peer| peer.waiting.applied = true);
+            let has_store = self.durable().is_some();
+            for peer in self.peers.values_mut() {
+                peer.waiting.applied |= !(has_store && peer.is_patient_guest());
+            }
         }
         let log = self.state.log();
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {

@@ -292,6 +292,11 @@ impl Peer {
         self.role == Role::Member
     }
 
+    /// Returns whether this is a guest that lets the store gather its updates. It needs no report before their commit.
+    pub(super) fn is_patient_guest(&self) -> bool {
+        self.asks_to_save && !self.is_member()
+    }
+
     /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
     pub(super) fn set_limits(&mut self, accepts: PeerLimits, own: usize) {
         self.accepts = accepts;
