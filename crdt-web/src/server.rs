@@ -12,6 +12,7 @@
 
 mod channels;
 mod document;
+mod race;
 mod window;
 
 use std::convert::Infallible;
@@ -43,7 +44,7 @@ const SILENCE: Duration = Duration::from_secs(60);
 /// The largest message of a page in bytes. The engine of a page splits larger ones.
 const MAX_MESSAGE: usize = 4 << 20;
 /// The bytes that a socket reads at once. Each socket has a buffer of this size, also before its token.
-const READ_BUFFER: usize = 4 << 10;
+const READ_BUFFER: usize = 1 << 10;
 /// The space for the text of a close frame, in bytes.
 const MAX_REASON: usize = 123;
 
@@ -282,7 +283,8 @@ where
     let ended = async {
         let greeting = greeting(&mut socket).await?;
         let has_channels = greeting.channels;
-        let link = admitted(greeting, admit).await?;
+        // The task would otherwise keep the room for the admission as long as the socket lasts.
+        let link = Box::pin(admitted(greeting, admit)).await?;
         let ended = match has_channels {
             true => channels::exchange(link, further, &mut socket).await,
             false => exchange(link, &mut socket).await,

@@ -29,6 +29,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 
+use super::race::race;
 use super::window::Window;
 use super::{FAREWELL, Further, Link, Opening, PING, Refusal, SILENCE, document, read_greeting};
 
@@ -95,7 +96,7 @@ impl Outbox {
     }
 }
 
-/// The bytes of a socket in both directions.
+/// The bytes of a socket in both directions. A change wakes the writer only if it can give the writer work.
 #[derive(Default)]
 struct Flow {
     window: Window,
@@ -148,10 +149,7 @@ pub(super) async fn exchange(
         // The last messages of the page can still arrive.
         pending().await
     };
-    let ended = tokio::select! {
-        ended = channels.read(receiver, &flow) => ended,
-        never = write => never,
-    };
+    let ended = race([Box::pin(channels.read(receiver, &flow)), Box::pin(write)]).await;
     channels.inboxes.clear();
     while channels.tasks.join_next().await.is_some() {}
     ended
@@ -182,7 +180,10 @@ async fn write(
         tokio::select! {
             message = outgoing.recv(), if is_open => {
                 let message = message?;
-                flow.send_modify(|flow| flow.window.sent(message.len()));
+                flow.send_if_modified(|flow| {
+                    flow.window.sent(message.len());
+                    false
+                });
                 sender.send(Message::Binary(message.into())).await.ok()?;
             }
             _ = changed.changed() => {}
@@ -234,7 +235,10 @@ impl Channels {
                 flow.send_modify(|flow| flow.window.confirmed(bytes, age));
                 continue;
             }
-            flow.send_modify(|flow| flow.received += message.len());
+            flow.send_if_modified(|flow| {
+                flow.received += message.len();
+                flow.received >= CONFIRM
+            });
             if let Err(refusal) = self.pass(number, kind, body).await {
                 return Some(refusal);
             }

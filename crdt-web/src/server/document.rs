@@ -9,6 +9,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::sleep;
 
 use super::channels::{Kind, Outbox, PIECE, Received};
+use super::race::race;
 use super::{Link, MAX_MESSAGE, Opening, Refusal, ended};
 
 /// The pause after the presence of others. Of several values in this time, the page gets the last one.
@@ -39,13 +40,14 @@ async fn exchange(opening: Opening, mut inbox: mpsc::Receiver<Received>, outbox:
     }
     let problem = watch::Sender::new(String::new());
     let large = Notify::new();
-    tokio::select! {
-        end = send(&pipe, outbox, &large) => end,
-        end = note_progress(&pipe, outbox, &large) => end,
-        end = send_presence(&presence, problem.subscribe(), outbox) => end,
-        end = receive(&pipe, &presence, inbox, &problem, &large) => end,
-        refusal = until => Err(Some(refusal)),
-    }
+    race([
+        Box::pin(send(&pipe, outbox, &large)),
+        Box::pin(note_progress(&pipe, outbox, &large)),
+        Box::pin(send_presence(&presence, problem.subscribe(), outbox)),
+        Box::pin(receive(&pipe, &presence, inbox, &problem, &large)),
+        Box::pin(async { Err(Some(until.await)) }),
+    ])
+    .await
 }
 
 async fn send(pipe: &Pipe, outbox: &Outbox, large: &Notify) -> End {
