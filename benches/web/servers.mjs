@@ -24,8 +24,8 @@ import { report } from "./report.mjs";
  */
 
 const options = readOptions();
-const [DOCUMENTS, TYPING_MS] = options.quick ? [10, 4500] : [100, 30_000];
-const [PEOPLE, PARAGRAPH, KEYS, KEY_MS, JOIN_MS] = [10, 1000, 15, 200, 5];
+const [DOCUMENTS, TYPING_MS] = options.quick ? [10, 4000] : [100, 30_000];
+const [PEOPLE, PARAGRAPH, KEYS, KEY_MS, JOIN_MS] = [10, 1000, 10, 200, 5];
 /** Each server commits within two seconds. */
 const COMMIT_MS = 3000;
 const TICKS = Number(execFileSync("getconf", ["CLK_TCK"]));
@@ -193,7 +193,9 @@ async function measure(/** @type {string} */ name, /** @type {string} */ folder)
   console.error(`${name}: typing for ${TYPING_MS / 1000} seconds`);
   /** @type {number[]} */
   const delays = [];
+  const before = performance.eventLoopUtilization();
   await Promise.all(documents.map((people, document) => type(people, rooms[document], delays)));
+  console.error(`${name}: the pages were busy for ${Math.round(100 * performance.eventLoopUtilization(before).utilization)} % of that time`);
   await until("each page has the typed text", () => rooms.every((pages, document) => show(pages, document, "result")));
   await sleep(COMMIT_MS);
   const end = server.usage();
