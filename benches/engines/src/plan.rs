@@ -1,0 +1,71 @@
+//! The jobs of a run, and the rows that each one gives.
+
+use std::time::Duration;
+
+use crate::scenes::{Job, Scene};
+
+/// One job with its rows.
+pub(crate) struct Step {
+    /// The name for `--only`.
+    pub(crate) name: &'static str,
+    pub(crate) job: Job,
+    pub(crate) rows: Vec<Row>,
+}
+
+pub(crate) struct Row {
+    pub(crate) title: String,
+    /// The name of the figure in the result of the job.
+    pub(crate) figure: &'static str,
+    pub(crate) unit: &'static str,
+    /// The least wanted factor by which ours is better than the best rival.
+    pub(crate) aim: Option<u32>,
+}
+
+impl Row {
+    pub(crate) fn more_is_better(&self) -> bool {
+        self.unit == "1/s"
+    }
+}
+
+pub(crate) fn steps(quick: bool) -> Vec<Step> {
+    let (keys, size) = if quick { (5_000, "5,000") } else { (100_000, "100,000") };
+    let writing = Duration::from_secs(if quick { 1 } else { 10 });
+    let meeting = Duration::from_secs(if quick { 10 } else { 40 });
+    let step =
+        |name, scene, keys, limit, rows| Step { name, job: Job { scene, keys, limit, held: false }, rows };
+    let row = |title: &str, figure, unit, aim| Row { title: title.to_owned(), figure, unit, aim };
+    let difference = |name, case, together, short_log| {
+        let title = format!("1 % of {size} keys differ, {case}");
+        let bytes = row(&format!("{title}: bytes"), "kB", "kB", Some(1));
+        let time = row(&format!("{title}: time"), "ms", "ms", None);
+        step(name, Scene::Difference { together, short_log }, keys, meeting, vec![bytes, time])
+    };
+    let join = |name, keys, size| {
+        let time = row(&format!("join of {size} keys: time"), "ms", "ms", Some(10));
+        let bytes = row(&format!("join of {size} keys: bytes"), "kB", "kB", None);
+        step(name, Scene::Join, keys, meeting, vec![time, bytes])
+    };
+    let single = vec![
+        row("replicated writes", "rate", "1/s", Some(10)),
+        row("bytes of a write to two peers", "bytes", "B", None),
+        row("peak memory of a node for a key", "memory", "B", None),
+    ];
+    let batched = vec![
+        row("replicated writes, 100 in a transaction", "rate", "1/s", None),
+        row("bytes of a write to two peers, 100 in a transaction", "bytes", "B", None),
+    ];
+    let latency = vec![
+        row("a write is on both peers, median", "median", "ms", None),
+        row("a write is on both peers, 99th percentile", "p99", "ms", None),
+    ];
+    vec![
+        step("writes", Scene::Writes { together: 1 }, keys, writing, single),
+        step("transactions", Scene::Writes { together: 100 }, keys, writing, batched),
+        step("latency", Scene::Latency, if quick { 200 } else { 1_000 }, writing, latency),
+        difference("difference", "single writes", 1, false),
+        difference("difference-no-log", "single writes, our log has dropped them", 1, true),
+        difference("difference-bulk", "two transactions", usize::MAX, false),
+        difference("difference-bulk-no-log", "two transactions, our log has dropped them", usize::MAX, true),
+        join("join", keys, size),
+    ]
+}
