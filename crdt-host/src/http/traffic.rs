@@ -32,9 +32,11 @@ const ROUTES: [&str; 11] = [
     "admin",
 ];
 
-/// The metrics by route and status. A search in the recorder takes a tenth of the time of a read.
+/// The metrics by route and status. A search in the recorder takes a good part of a short request.
 #[derive(Debug, Default)]
-pub(super) struct Handles(Mutex<BTreeMap<(u16, &'static str), (Counter, Histogram)>>);
+pub(super) struct Handles(Mutex<BTreeMap<Labels, (Counter, Histogram)>>);
+
+type Labels = (u16, &'static str);
 
 /// Describes the metrics. The counters of failures start at zero, because Prometheus sees no increase in a first value.
 pub(super) fn register(recorder: &Figures, node: &str) {
