@@ -2,7 +2,7 @@
 //!
 //! Each change takes the path of a request of its own. They run in their order, and then wait together for one commit.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,6 +93,8 @@ struct Headers<'a> {
     session: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     etag: Option<&'a str>,
+    #[serde(rename = "retry-after", skip_serializing_if = "Option::is_none")]
+    retry_after: Option<&'a str>,
 }
 
 struct Batch {
@@ -139,19 +141,40 @@ impl Batch {
         }
         let read = |(index, item): (usize, &RawValue)| {
             let item = serde_json::from_str(item.get()).map_err(|error| refusal(error.to_string()));
-            item.and_then(|item| self.request(index, item, bytes)).map_err(|problem| {
+            item.and_then(|item| self.request(item, bytes)).map_err(|problem| {
                 Problem::new(problem.status, format!("nothing was written; index {index}: {}", problem.text))
             })
         };
         let mut changes: Vec<_> = items.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
-        let mut later = HashSet::with_capacity(changes.len());
-        for (call, _) in changes.iter_mut().rev() {
-            call.is_followed = !later.insert(call.name.as_str());
-        }
+        self.relate(&mut changes)?;
         Ok(changes)
     }
 
-    fn request(&self, index: usize, item: Item<'_>, bytes: &Bytes) -> Result<(Call, Request), Problem> {
+    /// Relates the changes of each document to each other.
+    fn relate(&self, changes: &mut [(Call, Request)]) -> Result<(), Problem> {
+        let mut last = HashMap::with_capacity(changes.len());
+        let earlier: Vec<_> =
+            changes.iter().enumerate().map(|(index, (call, _))| last.insert(&*call.name, index)).collect();
+        for (index, earlier) in earlier.into_iter().enumerate() {
+            let Some(earlier) = earlier else { continue };
+            let (call, request) = &mut changes[earlier];
+            // A deletion has a commit of its own, and removes the keys that make a repeat safe.
+            if request.method() == Method::DELETE && call.parameters.at.is_empty() {
+                let text = "no change of a document can follow its deletion; PUT alone replaces it";
+                return Err(refusal(format!("nothing was written; index {index}: {text}")));
+            }
+            call.is_followed = true;
+            // The first change keeps the key of the batch, so that any other request with this key is refused.
+            let (call, request) = &mut changes[index];
+            let own = |(key, _)| format!("{} {index}", conditions::etag(&key)).try_into().ok();
+            if let Some(key) = self.key.filter(|_| call.batch.is_some()).and_then(own) {
+                request.headers_mut().insert(KEY, key);
+            }
+        }
+        Ok(())
+    }
+
+    fn request(&self, item: Item<'_>, bytes: &Bytes) -> Result<(Call, Request), Problem> {
         let (method, body) = match (item.method, item.body) {
             (Verb::Delete, None) => (Method::DELETE, ""),
             (Verb::Delete, Some(_)) => return Err(refusal("DELETE has no `body`".to_owned())),
@@ -177,9 +200,6 @@ impl Batch {
             headers.append(name, value);
         }
         let key = self.key.filter(|_| !headers.contains_key(KEY));
-        if let Some(Ok(key)) = key.map(|(key, _)| format!("{} {index}", conditions::etag(&key)).try_into()) {
-            headers.insert(KEY, key);
-        }
         let inherited: Vec<_> =
             self.headers.iter().filter(|(name, _)| !headers.contains_key(*name)).collect();
         for (name, value) in inherited {
@@ -205,7 +225,7 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
     let Some(known) = HeaderName::try_from(name).ok().filter(is_known) else {
         return Err(refusal(format!("a change cannot have the header `{name:.40}`")));
     };
-    let value = HeaderValue::try_from(value.trim_matches([' ', '\t']));
+    let value = HeaderValue::from_bytes(value.trim_matches([' ', '\t']).as_bytes());
     Ok((known, value.map_err(|_| refusal(format!("the header {name} has a control character")))?))
 }
 
@@ -290,7 +310,7 @@ fn summarize(replies: &[Reply]) -> Response {
         let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let (count, all, reason) =
             (1 + refused.count(), replies.len(), body["error"].as_str().unwrap_or_default());
-        format!("{count} of {all} changes failed, and the others are written; index {index}: {reason}")
+        format!("{count} of {all} changes failed, and {} are written; index {index}: {reason}", all - count)
     });
     let status = match error {
         Some(_) => StatusCode::UNPROCESSABLE_ENTITY,
@@ -299,7 +319,11 @@ fn summarize(replies: &[Reply]) -> Response {
     };
     let results = replies.iter().map(|Reply { status, session, etag, body }| Outcome {
         status: status.as_u16(),
-        headers: Headers { session: session.as_deref(), etag: etag.as_deref() },
+        headers: Headers {
+            session: session.as_deref(),
+            etag: etag.as_deref(),
+            retry_after: (*status == StatusCode::TOO_MANY_REQUESTS).then_some("1"),
+        },
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
     });
     json_response(status, &Answer { error, results: results.collect() })

@@ -57,7 +57,7 @@ fn a_refused_change_fails_the_request_and_leaves_the_others_written() {
     let (status, answer) =
         host.ask_with("POST /batch", &ann, &format!("[{a},{b},{c},{stale},{inexact},{d},{e},{a}]"));
     assert_eq!((status, statuses(&answer)), (422, vec![200, 403, 404, 412, 400, 200, 403, 424]), "{answer}");
-    let error = "6 of 8 changes failed, and the others are written; index 1: you may only read this document";
+    let error = "6 of 8 changes failed, and 2 are written; index 1: you may only read this document";
     assert_eq!(answer["error"], error);
     assert_eq!(host.ask_with("GET /documents", &ann, "").1, json!(["own/1", "own/2"]));
     assert_eq!(host.ask_with("GET /documents/own/1", &ann, "").1, json!({ "n": 5 }));
@@ -86,6 +86,9 @@ fn a_mistake_in_the_form_of_a_change_writes_nothing() {
         assert!(status == 400 && error.contains("index 1") && error.contains(cause), "{wrong}: {error}");
     }
     assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1001]).to_string()).0, 413);
+    let replacement = json!([{ "method": "DELETE", "name": "a" }, add("b", 1), add("a", 1)]);
+    let (status, answer) = host.ask("POST /batch", &replacement.to_string());
+    assert!(status == 400 && answer["error"].as_str().unwrap().contains("index 2: no change"), "{answer}");
     let tokens = format!("crdt-after: {}\r\n", "all,".repeat(33));
     assert_eq!(host.ask_with("POST /batch", &tokens, &json!([add("a", 1)]).to_string()).0, 400);
     assert_eq!(host.get("/documents"), json!([]));
@@ -103,8 +106,9 @@ fn a_repeated_batch_with_a_key_makes_only_the_changes_that_are_missing() {
     host.change("PUT /documents/b", "{}");
     let (status, answer) = host.ask_with("POST /batch", key, &batch);
     assert_eq!((status, &answer["results"][1]["body"]["repeated"]), (200, &json!(true)));
-    // Another batch must not pass for a repeat, even if its first change is equal.
-    assert_eq!(statuses(&host.ask_with("POST /batch", key, &json!([add("a", 1)]).to_string()).1), [422]);
+    // Another batch must not pass for a repeat, nor run again, even if its changes are equal.
+    let other = json!([add("b", 1), add("a", 1), add("a", 1)]).to_string();
+    assert_eq!(statuses(&host.ask_with("POST /batch", key, &other).1), [422, 422, 424]);
     assert_eq!((host.get("/documents/a"), host.get("/documents/b")), (json!({ "n": 2 }), json!({ "n": 1 })));
 }
 
@@ -134,7 +138,7 @@ fn a_repeat_runs_no_change_after_a_later_one_of_its_document() {
 fn the_headers_and_parameters_of_a_batch_apply_to_each_change() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-rate", "1"]);
-    let own = json!({ "method": "PUT", "name": "a", "body": 3, "headers": { "if-none-match": "\"x\"" } });
+    let own = json!({ "method": "PUT", "name": "a", "body": 3, "headers": { "if-none-match": "\"größe\"" } });
     let batch = json!([add("a", 1), own, add("a", 1)]).to_string();
     let (_, answer) = host.ask_with("POST /batch?commit=gathered", "If-None-Match: *\r\n", &batch);
     assert_eq!(statuses(&answer), [200, 200, 412]);
