@@ -233,7 +233,14 @@ impl RedbStore {
             Recovered::Nothing => {}
             // A full disk must not prevent a start. The next transaction tries again.
             Recovered::Batches => _ = store.end_journal(|_| Ok(())),
-            Recovered::GivenUp => store.end_journal(starts::note_loss)?,
+            Recovered::GivenUp => {
+                store.end_journal(starts::note_loss)?;
+                #[cfg(feature = "quic")]
+                tracing::warn!(
+                    file = store.place(),
+                    "empty journal, the last writes before a crash are given up"
+                );
+            }
         }
         Ok(store)
     }
