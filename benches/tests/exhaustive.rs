@@ -1,4 +1,5 @@
 //! The small cases of the exhaustive check.
+#![expect(clippy::panic, reason = "helpers of tests fail their test")]
 
 use crdt_models::{CASES, Explored};
 

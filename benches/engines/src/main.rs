@@ -32,6 +32,10 @@ struct Options {
 }
 
 fn main() -> Result<()> {
+    if std::env::args().any(|argument| argument == "--help") {
+        println!("{USAGE}");
+        return Ok(());
+    }
     let options = parse(std::env::args().skip(1))?;
     let mut steps = plan::steps(options.quick);
     if let Some(only) = &options.only {

@@ -33,15 +33,16 @@ pub(crate) fn table(outcomes: &[Outcome]) -> String {
 pub(crate) fn json(outcomes: &[Outcome]) -> Value {
     let entry = |step: &Step, row: &Row, figures: &[Figures]| {
         let bounded = Contender::ALL.iter().zip(figures).filter(|(_, figures)| is_bound(step, figures));
-        let notes: String = bounded.map(|(rival, _)| format!(" ({}: lower bound)", rival.name())).collect();
+        let bounded: Vec<&str> = bounded.map(|(rival, _)| rival.name()).collect();
         let rivals = Contender::ALL.iter().zip(figures).skip(1);
         json!({
-            "row": format!("{}{notes}", row.title),
+            "row": row.title,
             "unit": row.unit,
             "better": if row.more_is_better() { "more" } else { "less" },
             "ours": figures[0][row.figure],
             "rivals": rivals.map(|(rival, figures)| (rival.name(), figures[row.figure])).collect::<Value>(),
             "aim": row.aim,
+            "lower_bounds": bounded,
         })
     };
     outcomes

@@ -14,7 +14,12 @@ fn main() -> ExitCode {
     for name in std::env::args().skip(1) {
         let Some(case) = CASES.iter().find(|case| case.name == name) else {
             let names: Vec<&str> = CASES.iter().map(|case| case.name).collect();
-            eprintln!("unknown case {name:?}; usage: exhaustive [CASE]...\ncases: {}", names.join(" "));
+            let usage = format!("usage: exhaustive [CASE]...\ncases: {}", names.join(" "));
+            if name == "--help" {
+                println!("{usage}");
+                return ExitCode::SUCCESS;
+            }
+            eprintln!("unknown case {name:?}; {usage}");
             return ExitCode::from(2);
         };
         cases.push(*case);

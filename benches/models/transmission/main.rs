@@ -16,6 +16,7 @@ use self::setup::{ROWS, Row, Run};
 
 type Failure = Box<dyn std::error::Error>;
 
+const USAGE: &str = "usage: transmission [--json FILE]";
 /// The largest allowed difference between a baseline and its published figure, in percent.
 const TOLERANCE: f64 = 5.0;
 /// Each figure is the mean of this many runs. They differ in the phases of the nodes and in the written keys.
@@ -26,8 +27,12 @@ fn main() -> ExitCode {
     let json = match &arguments[..] {
         [] => None,
         [option, file] if option == "--json" => Some(file.as_str()),
+        [option] if option == "--help" => {
+            println!("{USAGE}");
+            return ExitCode::SUCCESS;
+        }
         _ => {
-            eprintln!("unknown options {arguments:?}; usage: transmission [--json FILE]");
+            eprintln!("unknown options {arguments:?}; {USAGE}");
             return ExitCode::from(2);
         }
     };

@@ -54,6 +54,10 @@ struct Options {
 }
 
 fn main() -> ExitCode {
+    if std::env::args().any(|argument| argument == "--help") {
+        println!("{USAGE}");
+        return ExitCode::SUCCESS;
+    }
     let done =
         options().map_err(|error| format!("{error}\n{USAGE}").into()).and_then(|options| run(&options));
     match done {
