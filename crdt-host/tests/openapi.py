@@ -22,6 +22,10 @@ max-examples = 10
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "304", "400", "404", "409", "412", "415", "422"]
 
+# A list above its `maxItems` is too large.
+[checks.negative_data_rejection]
+expected-statuses = ["400", "401", "403", "404", "405", "406", "409", "413", "415", "422", "428", "429", "5xx"]
+
 # Each write creates its document, also after a deletion. A write without effect creates none.
 [checks.use_after_free]
 enabled = false
