@@ -65,8 +65,9 @@ fn bytes(together: u64) -> Result<u64, Failure> {
         gone.chunks(together as usize).try_for_each(|elements| lab.write(writer, &[], elements))?;
     }
     lab.now = lab.now.after(AWAY);
+    let walks = lab.back.status().counters.walks_in;
     let bytes = connect((&mut lab.hub, PeerId(WRITERS + 1)), (&mut lab.back, PeerId(1)), lab.now)?;
-    lab.check()?;
+    lab.check(walks)?;
     Ok(bytes)
 }
 
@@ -109,12 +110,13 @@ impl Lab {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), Failure> {
+    /// The first copy can be a state transfer. The return must need none.
+    fn check(&self, earlier_walks: u64) -> Result<(), Failure> {
         let (set, gone) = (self.back.doc(), 0..REMOVALS);
         let kept = (REMOVALS..ELEMENTS + ADDS).all(|number| set.contains(element(number).as_str()));
         let absent = !gone.clone().any(|number| set.contains(element(number).as_str()));
         let equal = self.hub.fingerprint() == self.back.fingerprint();
-        let walks = self.back.status().counters.walks_in;
+        let walks = self.back.status().counters.walks_in - earlier_walks;
         if kept && absent && equal && walks == 0 { Ok(()) } else { Err("not what was written".into()) }
     }
 }
