@@ -11,7 +11,7 @@
 //!   --nodes            only edit nested JSON through a node with a file, once; takes --trace and --quick
 //! ```
 //! The program fails if the final contents of a contender differ from the written ones. `benches/README.md`
-//! describes the method and the results. The tables go to stdout, and the progress to stderr.
+//! describes the method. The tables go to stdout, and the progress to stderr.
 
 mod columns;
 mod contender;

@@ -84,6 +84,8 @@ fn every_link_between_pages_leads_somewhere() {
     let guides = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let guides = guides.filter(|file| file.extension().is_some_and(|ending| ending == "md"));
     let pages = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "benches/README.md"];
+    let methods = ["engines", "servers", "web", "models/exhaustive", "models/transmission"];
+    let guides = guides.chain(methods.map(|folder| root().join(format!("benches/{folder}/README.md"))));
     let pages = pages.iter().map(|page| root().join(page)).chain(guides);
     let mut errors = Vec::new();
     for page in pages {
