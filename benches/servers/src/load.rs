@@ -1,4 +1,4 @@
-//! Clients that send requests, and count what each counter must show.
+//! Sends the requests of many clients, and tracks the expected value of each counter.
 
 use std::io::{Error, Result};
 use std::time::{Duration, Instant};
