@@ -55,7 +55,7 @@ run_example() {
 
 unpack_crates() {
     cp "$dist"/*.crate .
-    block docs/installing.md 'sh crates' | bash -e
+    block docs/running/installing.md 'sh crates' | bash -e
     # Packed files have a fixed date. Cargo would take an earlier build for current.
     find vendor -type f -exec touch {} +
 }
@@ -70,13 +70,13 @@ install_crates() {
     done
     # The program includes this file.
     test -s "$crate/openapi.json"
-    block docs/installing.md 'toml crates' | run_example
+    block docs/running/installing.md 'toml crates' | run_example
 }
 
 install_sources() {
     unpack_crates
     cd vendor/crdt-host-*
-    block docs/installing.md 'toml crates' | sed -n 's/^# //; s|"vendor/|"../|; /^\[patch/,$p' >>Cargo.toml
+    block docs/running/installing.md 'toml crates' | sed -n 's/^# //; s|"vendor/|"../|; /^\[patch/,$p' >>Cargo.toml
     cargo check --quiet
 }
 
@@ -95,7 +95,7 @@ install_git() {
 install_npm() {
     cp "$dist"/*.tgz .
     echo '{"type": "module"}' >package.json
-    block docs/installing.md 'sh npm' | npm_config_audit=false npm_config_fund=false bash -e
+    block docs/running/installing.md 'sh npm' | npm_config_audit=false npm_config_fund=false bash -e
     has_notices node_modules/crdt-web
     start_host
     # Node.js 20 has WebSocket only with this option. Later versions accept it.
@@ -125,7 +125,7 @@ install_host() {
 # Unpacks the archive, starts its program, and sets `address`.
 start_host() {
     cp "$dist/"crdt-host-*-"$(rustc -vV | sed -n 's/^host: //p')".tar.gz .
-    block docs/installing.md 'sh host' | bash -e
+    block docs/running/installing.md 'sh host' | bash -e
     ./crdt-host --http 127.0.0.1:0 --stop-notice 0 >host.log &
     host=$!
     until address="$(grep -so 'http://[^ ]*' host.log)"; do

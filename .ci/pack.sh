@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the files of a release, with their checksums: `bash .ci/pack.sh [OPTION]... [crates] [npm] [host]`.
-# Without a name, it builds all three parts. docs/installing.md describes the files.
+# Without a name, it builds all three parts. docs/running/installing.md describes the files.
 #
 #   --out FOLDER      the folder for the files; default target/dist
 #   --profile NAME    the profile of Cargo for crdt-host; default release-lto

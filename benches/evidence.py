@@ -1,4 +1,4 @@
-"""Runs the comparisons of docs/evidence.md, and prints each ratio beside the one on that page. It needs Linux."""
+"""Runs the comparisons of docs/reference/evidence.md on Linux, and prints each ratio beside the one on that page."""
 
 import argparse
 import datetime
@@ -15,7 +15,7 @@ from pathlib import Path
 from xml.sax.saxutils import escape
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "docs/evidence.md"
+PAGE = ROOT / "docs/reference/evidence.md"
 HOST = "target/release-lto/crdt-host"
 BUILD_HOST = "cargo build --profile release-lto --locked -p crdt-host"
 BUILD_PAGES = ["bash crdt-web/build.sh", "npm install --prefix benches/web --no-audit --no-fund"]
@@ -143,10 +143,10 @@ def publish(name: str, rows: list[Row]) -> None:
     models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
     machine = f"{os.cpu_count()} cores" + (f" of an {models[0]}" if models else "")
     today = datetime.datetime.now(datetime.UTC).date()
-    text = f"\n![The column advantage as bars](evidence/{name}.svg)\n\n{table(rows, None)}\n"
+    text = f"\n![The column advantage as bars](../images/{name}.svg)\n\n{table(rows, None)}\n"
     text += f"Version {version}, {machine}, {today}.\n\n"
     PAGE.write_text(section(name).sub(lambda _: text, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
-    (ROOT / f"docs/evidence/{name}.svg").write_text(plot(rows), encoding="utf-8")
+    (ROOT / f"docs/images/{name}.svg").write_text(plot(rows), encoding="utf-8")
 
 
 def run(words: list[str]) -> None:

@@ -128,7 +128,7 @@ def partition(regions: Regions) -> None:
 
 def guide() -> None:
     folder = Path(__file__).resolve().parent
-    blocks = re.findall(r"```python\n(.*?)```", (folder.parents[1] / "docs/shop.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```python\n(.*?)```", (folder.parents[1] / "docs/http/shop.md").read_text(), re.DOTALL)
     source = (folder / "shop.py").read_text()
     foreign = [block for block in blocks if textwrap.indent(block, " " * 8) not in source]
     check("code of the guide that is not in shop.py", foreign, [])

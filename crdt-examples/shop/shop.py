@@ -1,4 +1,4 @@
-"""A shop on crdt-host. Any request can reach any region. docs/shop.md explains each method."""
+"""A shop on crdt-host. Any request can reach any region. docs/http/shop.md explains each method."""
 
 import json
 import time

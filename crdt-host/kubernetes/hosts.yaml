@@ -1,4 +1,4 @@
-# Three hosts. docs/kubernetes.md makes the image and the Secrets.
+# Three hosts. docs/running/kubernetes.md makes the image and the Secrets.
 
 # The hosts find each other through this name. It has the address of each pod.
 apiVersion: v1

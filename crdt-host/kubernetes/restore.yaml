@@ -1,4 +1,4 @@
-# Fills a new volume for the first host from the newest backup. Use it only as docs/kubernetes.md says.
+# Fills a new volume for the first host from the newest backup. Use it only as docs/running/kubernetes.md says.
 # The StatefulSet finds the claim by its name.
 apiVersion: v1
 kind: PersistentVolumeClaim

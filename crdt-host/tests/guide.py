@@ -1,4 +1,4 @@
-"""Runs docs/running-crdt-host.md with nginx on loopback: `python3 crdt-host/tests/guide.py PATH/crdt-host`.
+"""Runs docs/running/cluster.md with nginx on loopback: `python3 crdt-host/tests/guide.py PATH/crdt-host`.
 
 The first line of each shell block names its machines. A machine is a folder and a loopback address. Shell functions
 stand in for ssh, scp, useradd and chown, and one for systemctl runs the commands of the unit.
@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-GUIDE = (REPOSITORY / "docs/running-crdt-host.md").read_text()
+GUIDE = (REPOSITORY / "docs/running/cluster.md").read_text()
 UNIT = (REPOSITORY / "crdt-host/crdt-host.service").read_text()
 HOSTS = {"tokyo": 1, "oslo": 2, "lima": 3}
 FOLDERS = ["etc/systemd/system", "etc/ssl/private", "etc/prometheus", "usr/local/bin", "var/lib", "var/backups"]

@@ -1,4 +1,4 @@
-"""Runs docs/kubernetes.md and its manifests in network namespaces: `python3 crdt-host/tests/kubernetes.py PROGRAM`.
+"""Runs docs/running/kubernetes.md in network namespaces: `python3 crdt-host/tests/kubernetes.py PROGRAM`.
 
 It needs root, ip and dnsmasq. Exit status 77 means that this machine gives no namespaces.
 """
@@ -16,7 +16,7 @@ from pathlib import Path
 from pods import Cluster, until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-GUIDE = (REPOSITORY / "docs/kubernetes.md").read_text()
+GUIDE = (REPOSITORY / "docs/running/kubernetes.md").read_text()
 # All processes, links and mounts end with the first process of these namespaces.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"]
 

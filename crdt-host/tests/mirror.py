@@ -21,7 +21,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 PASSWORD = "s3cret 'of' the mirror"
-GUIDE = Path(__file__).parents[2] / "docs/postgresql.md"
+GUIDE = Path(__file__).parents[2] / "docs/running/postgresql.md"
 processes: list[subprocess.Popen] = []
 
 

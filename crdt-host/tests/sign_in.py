@@ -1,4 +1,4 @@
-"""Runs docs/sign-in.md and each algorithm with PyJWT: `python3 crdt-host/tests/sign_in.py PATH/crdt-host`."""
+"""Runs docs/access/sign-in.md and each algorithm with PyJWT: `python3 crdt-host/tests/sign_in.py PATH/crdt-host`."""
 
 import datetime
 import json
@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 PROGRAM = Path(sys.argv[1]).resolve()
-GUIDE = (Path(__file__).resolve().parents[2] / "docs/sign-in.md").read_text()
+GUIDE = (Path(__file__).resolve().parents[2] / "docs/access/sign-in.md").read_text()
 CLAIMS = ["--jwt-issuer", "login", "--jwt-audience", "notes", "--jwt-rights", "users/{user}/=write"]
 
 

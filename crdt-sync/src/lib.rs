@@ -42,7 +42,8 @@
 //! seconds, the history of its connections, and the health of its store. [`Node::subscribe`] returns a stream
 //! of events.
 //!
-//! The node logs through `tracing`; `docs/troubleshooting.md` lists all events. Each contains the name of the node, as the field
+//! The node logs through `tracing`; `docs/reference/troubleshooting.md` lists all events.
+//! Each contains the name of the node, as the field
 //! `node` or in a span `node` or `link`. Events about a link contain the name of the `peer`, or the number
 //! `link` from the event `peer up`. Warnings and errors alone give a short log. The levels below `info` are
 //! for debugging.

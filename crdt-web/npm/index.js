@@ -1,4 +1,4 @@
-// Shared JSON documents. The guide is docs/browsers.md in the repository of this package.
+// Shared JSON documents. The guide is docs/browser/guide.md in the repository of this package.
 
 import { Document } from "./document.js";
 import { opened, storageName } from "./replica.js";

@@ -3,7 +3,8 @@
 //! A page holds the whole document, and not a remote view of it. Reads and edits need no network. A WebSocket to any
 //! node carries the [protocol of the cluster](crdt_sync::proto), and IndexedDB keeps the document between visits.
 //!
-//! Most pages use the npm package that is built from this crate, and no Rust. Its guide is `docs/browsers.md`. Use this
+//! Most pages use the npm package that is built from this crate, and no Rust.
+//! Its guide is `docs/browser/guide.md`. Use this
 //! crate directly for documents that are Rust structs. [`Client`] has no I/O and works on all targets. On
 //! `wasm32-unknown-unknown`, the macro `replica!` exports it to JavaScript.
 

@@ -1,4 +1,4 @@
-//! Checks `docs/use-cases.md`: every test, example and guide that it names exists.
+//! Checks `docs/reference/use-cases.md`: every test, example and guide that it names exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ fn links(text: &str) -> Vec<(&str, &str)> {
 
 #[test]
 fn every_use_case_names_something_that_exists() {
-    let page = root().join("docs/use-cases.md");
+    let page = root().join("docs/reference/use-cases.md");
     let text = read(&page).unwrap();
     let mut rows = 0;
     let mut errors = Vec::new();
@@ -81,7 +81,8 @@ fn every_use_case_names_something_that_exists() {
 
 #[test]
 fn every_link_between_pages_leads_somewhere() {
-    let guides = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let entries = |folder: PathBuf| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let guides = entries(root().join("docs")).filter(|path| path.is_dir()).flat_map(entries);
     let guides = guides.filter(|file| file.extension().is_some_and(|ending| ending == "md"));
     let pages = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "benches/README.md"];
     let methods = ["engines", "servers", "web", "models/exhaustive", "models/transmission"];

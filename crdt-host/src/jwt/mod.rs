@@ -1,4 +1,4 @@
-//! Signed tokens (JWT, RFC 7519) from the login of an application. `docs/sign-in.md` is the guide.
+//! Signed tokens (JWT, RFC 7519) from the login of an application. `docs/access/sign-in.md` is the guide.
 
 mod key;
 mod keyring;

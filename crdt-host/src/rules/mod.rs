@@ -1,4 +1,4 @@
-//! The rules of the application, from the file of `--rules`. `docs/rules.md` describes it.
+//! The rules of the application, from the file of `--rules`. `docs/access/rules.md` describes it.
 
 mod document;
 mod file;

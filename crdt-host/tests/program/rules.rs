@@ -1,4 +1,4 @@
-//! The option `--rules`, with the example of `docs/rules.md`.
+//! The option `--rules`, with the example of `docs/access/rules.md`.
 
 mod changes;
 mod files;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Dir, Host, expect, token, until};
 
-const GUIDE: &str = include_str!("../../../docs/rules.md");
+const GUIDE: &str = include_str!("../../../docs/access/rules.md");
 
 fn example() -> &'static str {
     GUIDE.split_once("```json\n").unwrap().1.split_once("```").unwrap().0

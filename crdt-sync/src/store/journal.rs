@@ -2,7 +2,7 @@
 //!
 //! A transaction of the database writes several pages and syncs twice. An entry of the journal is one write and one sync.
 //! Each transaction is a *checkpoint*: it stores the batches of the journal, and a new random *epoch*. Only entries of that
-//! epoch count, so the journal begins again behind its id. `docs/store-format.md` has the layout.
+//! epoch count, so the journal begins again behind its id. `docs/internals/store-format.md` has the layout.
 
 mod encoding;
 

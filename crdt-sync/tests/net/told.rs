@@ -158,7 +158,7 @@ fn messages(code: &str, name: &str) -> Vec<String> {
 #[test]
 fn every_line_that_a_node_writes_is_in_the_documentation() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src");
-    let documentation = std::fs::read_to_string(src.join("../../docs/troubleshooting.md")).unwrap();
+    let documentation = std::fs::read_to_string(src.join("../../docs/reference/troubleshooting.md")).unwrap();
     let mut found = 0;
     let mut paths = vec![src.join("net")];
     while let Some(path) = paths.pop() {

@@ -1,4 +1,4 @@
-//! The Rust type of `docs/browsers.md`. It exists only in browsers, so this program does nothing.
+//! The Rust type of `docs/browser/guide.md`. It exists only in browsers, so this program does nothing.
 //!
 //! Check it with `cargo clippy -p crdt-web --examples --target wasm32-unknown-unknown`.
 

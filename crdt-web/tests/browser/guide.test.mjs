@@ -28,7 +28,7 @@ function blocksOf(path) {
 
 const [hostPort, vitePort] = [await freePort(), await freePort()];
 const [HOST, VITE] = [hostPort, vitePort].map((port) => `http://localhost:${port}`);
-const guide = blocksOf("docs/browsers.md");
+const guide = blocksOf("docs/browser/guide.md");
 const unused = new Set(guide);
 
 /** Returns a block of the guide, with the ports of this run and only the loopback address. */
@@ -227,7 +227,7 @@ test("the examples of the reference and of the README give their stated results"
   const host = await startHost(t);
   const examples = mkdtempSync(join(TESTS, "examples-"));
   t.after(() => rmSync(examples, { recursive: true }));
-  for (const { language, code, heading } of ["docs/browser-api.md", "crdt-web/npm/README.md"].flatMap(blocksOf)) {
+  for (const { language, code, heading } of ["docs/browser/api.md", "crdt-web/npm/README.md"].flatMap(blocksOf)) {
     await t.test(heading, async () => {
       if (language === "ts") {
         writeFileSync(join(examples, "example.ts"), code);

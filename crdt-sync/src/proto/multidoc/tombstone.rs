@@ -136,7 +136,7 @@ impl Tombstone {
         SipHasher24::new().hash(&to.finish()).max(1)
     }
 
-    /// Returns the canonical bytes. `docs/store-format.md` has the layout.
+    /// Returns the canonical bytes. `docs/internals/store-format.md` has the layout.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut to = Writer::default();
         self.write_deletions(&mut to);

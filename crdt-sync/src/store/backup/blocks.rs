@@ -1,4 +1,5 @@
-//! The outer layer of a backup: a signature, then blocks with checksums. `docs/store-format.md` has the layout.
+//! The outer layer of a backup: a signature, then blocks with checksums.
+//! `docs/internals/store-format.md` has the layout.
 //!
 //! A reader gets no byte before its checksum was verified. So a damaged length of an entry costs no memory.
 

@@ -1,4 +1,4 @@
-//! The inner layer of a backup: the bytes of its entries. `docs/store-format.md` has the layout.
+//! The inner layer of a backup: the bytes of its entries. `docs/internals/store-format.md` has the layout.
 
 use std::io::{self, ErrorKind, Read, Write};
 
