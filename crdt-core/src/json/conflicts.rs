@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use serde::Serialize;
 
-use super::atom::Atom;
-use super::notes::{self, RECEIPT, START};
-use super::{Json, Kind, Number, Value, path};
+use super::node::atom::Atom;
+use super::node::notes::{self, RECEIPT, START};
+use super::path;
+use super::{Json, Kind, Number, Value};
 use crate::list::List;
 use crate::map::OrMap;
 use crate::sort;

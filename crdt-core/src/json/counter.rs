@@ -6,8 +6,8 @@
 
 use alloc::vec::Vec;
 
-use super::atom::Atom;
-use super::notes::{self, Note, Notes, RECEIPT, START};
+use super::node::atom::Atom;
+use super::node::notes::{self, Note, Notes, RECEIPT, START};
 use super::{Error, Json, JsonEditor, Kind};
 use crate::clock::Stamp;
 use crate::counter::PnCounter;

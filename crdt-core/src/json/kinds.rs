@@ -9,7 +9,8 @@ use core::cmp::Reverse;
 
 use serde::de::{Deserialize, Deserializer};
 
-use super::{Error, Kind, Value, path};
+use super::path;
+use super::{Error, Kind, Value};
 
 /// The kinds of new values, by their places. Pass them to [`JsonEditor::with_kinds`](super::JsonEditor::with_kinds).
 ///

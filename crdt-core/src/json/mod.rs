@@ -2,72 +2,49 @@
 //!
 //! [`Json`] is the type, [`Value`] is a plain JSON value, and [`JsonEditor`] makes the changes.
 
-mod access;
-mod atom;
-mod child;
+// `node/` stores the entries, `edit/` writes them, and `value/` has plain JSON. `changes/` describes merges, and `offers/`
+// checks changes before their merge. `counter`, `stock`, `idempotency` and `conflicts` have the rules of their names.
+
+mod changes;
 mod conflicts;
-mod convert;
 mod counter;
-mod de;
-mod diff;
-mod editor;
+mod edit;
 mod error;
-mod growth;
-mod held;
-mod items;
+mod idempotency;
 mod kinds;
-mod lazy;
-mod likeness;
 mod node;
-mod notes;
-mod parts;
-mod patch;
+mod offers;
 mod path;
-mod pattern;
-mod pointer;
-mod records;
-mod repeats;
-mod routes;
-mod ser;
-mod set;
-mod size;
 mod stock;
-mod touched;
-mod typed;
-mod undo;
 mod value;
-mod vet;
-#[cfg(feature = "codec")]
-mod wire;
-mod writes;
 
 use alloc::string::String;
 use core::fmt;
 
 use serde::{Serialize, Serializer};
 
+pub use changes::patch::Patch;
+pub use changes::touched::Touched;
 pub use conflicts::{Conflict, Reason};
-pub use editor::{JsonEditor, JsonScratch};
+pub use edit::typed::SetFrom;
+pub use edit::{JsonEditor, JsonScratch};
 pub use error::Error;
-pub use growth::{Growth, Length};
 pub use kinds::Kinds;
-pub use parts::{JsonEntry, JsonSlot};
-pub use patch::Patch;
-pub use pattern::PathPattern;
-pub use size::SizeMeter;
-pub use touched::Touched;
-pub use typed::SetFrom;
+pub use node::parts::{JsonEntry, JsonSlot};
+pub use offers::growth::{Growth, Length};
+pub use offers::pattern::PathPattern;
+pub use offers::size::SizeMeter;
+pub use offers::writes::{Content, Path, Step, Write};
 pub use value::{Number, Value};
-pub use writes::{Content, Path, Step, Write};
 
 use crate::list::List;
 use crate::map::OrMap;
 use crate::sort;
 use crate::text::Text;
 use crate::view::Crdt;
-use atom::Atom;
-use child::Child;
 use node::Node;
+use node::atom::Atom;
+use node::child::Child;
 
 /// The maximum number of levels below the root. It equals the default of
 /// [`Limits::max_depth`](crate::codec::Limits::max_depth).

@@ -2,8 +2,9 @@
 
 use alloc::vec::Vec;
 
-use super::atom::Atom;
-use super::{Error, Json, JsonEditor, Kind, notes};
+use super::node::atom::Atom;
+use super::node::notes;
+use super::{Error, Json, JsonEditor, Kind};
 use crate::counter::{BoundedCounter, BoundedCounterEditor};
 
 /// Returns the id of a stock.

@@ -1,0 +1,244 @@
+//! The effect of a merge on the value that shows.
+
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::Serialize;
+
+use super::touched::{Before, Step, Touched};
+use crate::doc::{Delta, Doc};
+use crate::json::path;
+use crate::json::{Json, Kind, Value};
+use crate::sort;
+use crate::text::Text;
+
+/// The size of a [`Patch::Text`] without its text. A shorter string is replaced as a whole.
+const TEXT_PATCH: usize = 64;
+
+/// One step from an earlier JSON value to a later one. `at` is a JSON Pointer into the result of the steps before.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(tag = "op", rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Patch {
+    /// Replaces a value, or adds a key.
+    Set {
+        /// The place.
+        at: String,
+        /// The new value.
+        value: Value,
+    },
+    /// Removes a key or a list item.
+    Remove {
+        /// The place.
+        at: String,
+    },
+    /// Inserts a list item. A moved item is removed and inserted.
+    Insert {
+        /// The place that the item gets.
+        at: String,
+        /// The item.
+        value: Value,
+    },
+    /// Replaces characters of a text or of a plain string.
+    Text {
+        /// The place of the string.
+        at: String,
+        /// The number of characters before the change.
+        index: usize,
+        /// The number of removed characters.
+        remove: usize,
+        /// The new characters.
+        insert: String,
+    },
+}
+
+impl Doc<Json> {
+    /// Merges a delta. Returns for each JSON Pointer the patches that turn its earlier value into the present one.
+    ///
+    /// The cost follows the size of the delta and of the patches, not that of the document. A place without a value is `null`.
+    ///
+    /// ```
+    /// use crdt_core::json::Patch;
+    /// use crdt_core::{Doc, Json, Replica};
+    ///
+    /// let (mut me, mut here, mut there) = (Replica::random(), Doc::<Json>::new(), Doc::<Json>::new());
+    /// there.merge(here.update(&mut me, |doc| doc.at("/user")?.set([("name", "Ann"), ("city", "Oslo")])));
+    /// let delta = here.update(&mut me, |doc| doc.remove_at("/user/city"));
+    /// let patches = there.merge_with_patches(delta, &["/user", "/other"]);
+    /// assert_eq!(patches, [vec![Patch::Remove { at: "/city".to_owned() }], vec![]]);
+    /// ```
+    pub fn merge_with_patches(&mut self, delta: Delta<Json>, pointers: &[&str]) -> Vec<Vec<Patch>> {
+        let mut root = Touched::new(&self.entries_of(delta.dead()).entries, &delta.entries);
+        root.record(self);
+        // A pointer without a node can lead into a value that is replaced as a whole.
+        let steps =
+            |pointer| locate(self, pointer).map(|(steps, _)| steps).ok_or_else(|| self.value_at(pointer));
+        let before: Vec<_> = pointers.iter().copied().map(steps).collect();
+        // An entry that this build cannot read shows nothing, but can keep its key or item.
+        let has_unreadable = delta.unreadable_len() + self.unreadable_len() > 0;
+        let hid_fragments = self.hides_fragments() || self.kind().is_none();
+        let changed = self.merge(delta);
+        let is_all_new = has_unreadable || self.hides_fragments() && !hid_fragments;
+        let patches_of = |(pointer, before): (&&str, Result<Vec<Step>, Option<Value>>)| {
+            let (after, mut patches) = (locate(self, pointer), Vec::new());
+            match after {
+                _ if !changed => {}
+                Some((steps, json)) if before.as_ref() == Ok(&steps) && !is_all_new => {
+                    root.find(&steps).into_iter().for_each(|node| node.compare(json, "", &mut patches));
+                }
+                None if before == Err(self.value_at(pointer)) => {}
+                _ => patches.push(set("", self.value_at(pointer).unwrap_or_default())),
+            }
+            patches
+        };
+        pointers.iter().zip(before).map(patches_of).collect()
+    }
+}
+
+/// Returns the steps to the node at a pointer, and the node.
+fn locate<'a>(mut json: &'a Json, pointer: &str) -> Option<(Vec<Step>, &'a Json)> {
+    let mut steps = Vec::new();
+    for key in path::steps(pointer).ok()? {
+        let step = match json.as_list() {
+            Some(list) => Step::Item(list.id(json.index(&key)?)?),
+            None => Step::Key(key),
+        };
+        json = child(json, &step)?.1;
+        steps.push(step);
+    }
+    Some((steps, json))
+}
+
+/// Returns a child that shows, and for a list item its index.
+fn child<'a>(json: &'a Json, step: &Step) -> Option<(usize, &'a Json)> {
+    match step {
+        Step::Key(key) => Some((0, json.get(key)?)),
+        Step::Item(item) => {
+            let index = json.as_list()?.index_of(*item)?;
+            Some((index, json.item(index)?))
+        }
+    }
+}
+
+impl Touched {
+    /// Notes the values of this node and its children before the merge.
+    fn record(&mut self, json: &Json) {
+        let before = match json.kind() {
+            Some(Kind::Map) => Before::Map,
+            Some(Kind::List) => Before::List,
+            Some(Kind::Text) => Before::Text(json.size(), self.margins(json.as_text())),
+            _ => Before::Plain(json.value()),
+        };
+        self.before = Some((0, before));
+        for (step, node) in &mut self.children {
+            if let Some((index, json)) = child(json, step) {
+                node.record(json);
+                node.before.iter_mut().for_each(|before| before.0 = index);
+            }
+        }
+    }
+
+    /// Returns how many characters of a text stand before and after all touched ones.
+    fn margins(&self, text: Option<&Text>) -> (usize, usize) {
+        let Some(text) = text else { return (0, 0) };
+        self.characters.iter().fold((text.len(), text.len()), |(head, tail), (dot, entry, _)| {
+            let range = text.range_of(*dot, entry);
+            (head.min(range.start), tail.min(text.len() - range.end))
+        })
+    }
+
+    fn find(&self, steps: &[Step]) -> Option<&Self> {
+        steps.iter().try_fold(self, |node, step| node.children.get(step))
+    }
+
+    /// Adds the patches of a node that showed before the merge.
+    fn compare(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
+        match (self.before.as_ref().map(|(_, before)| before), json.kind()) {
+            (Some(Before::Map), Some(Kind::Map)) => self.compare_keys(json, at, patches),
+            (Some(Before::List), Some(Kind::List)) => self.compare_items(json, at, patches),
+            (Some(Before::Text(..)), Some(Kind::Text)) if self.characters.is_empty() => {}
+            (Some(Before::Text(len, (head, tail))), Some(Kind::Text)) => {
+                let (new, margins) = (json.size(), self.margins(json.as_text()));
+                let index = margins.0.min(*head);
+                let tail = margins.1.min(*tail).min(new.min(*len) - index);
+                let insert = json.as_text().map(|text| text.slice(index..new - tail)).unwrap_or_default();
+                patches.extend(splice(at, (index, len - tail - index, insert), new, || json.value()));
+            }
+            (before, _) => match (before, json.value()) {
+                (Some(Before::Plain(old)), new) if *old == new => {}
+                (Some(Before::Plain(Value::String(old))), Value::String(new)) => {
+                    patches
+                        .extend(splice(at, difference(old, &new), new.len(), || Value::String(new.clone())));
+                }
+                (_, new) => patches.push(set(at, new)),
+            },
+        }
+    }
+
+    fn compare_keys(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
+        // Removals come first.
+        let mut writes = Vec::new();
+        for (step, node) in &self.children {
+            let Step::Key(key) = step else { continue };
+            let at = format!("{at}/{}", path::escaped(key));
+            match (&node.before, json.get(key)) {
+                (Some(_), Some(json)) => node.compare(json, &at, &mut writes),
+                (Some(_), None) => patches.push(Patch::Remove { at }),
+                (None, Some(json)) => writes.push(set(&at, json.value())),
+                (None, None) => {}
+            }
+        }
+        patches.append(&mut writes);
+    }
+
+    fn compare_items(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
+        let (mut gone, mut present) = (Vec::new(), Vec::new());
+        for (step, node) in &self.children {
+            let after = child(json, step);
+            let stays = !node.is_placed && node.before.is_some() && after.is_some();
+            gone.extend(node.before.as_ref().filter(|_| !stays).map(|(index, _)| *index));
+            present.extend(after.map(|(index, json)| (index, json, stays.then_some(node))));
+        }
+        sort::ascending(&mut gone);
+        patches.extend(gone.into_iter().rev().map(|index| Patch::Remove { at: format!("{at}/{index}") }));
+        // All items before the next one are then at their new indices.
+        sort::by_key(&mut present, |(index, ..)| *index);
+        for (index, json, node) in present {
+            let at = format!("{at}/{index}");
+            match node {
+                Some(node) => node.compare(json, &at, patches),
+                None => patches.push(Patch::Insert { at, value: json.value() }),
+            }
+        }
+    }
+}
+
+fn set(at: &str, value: Value) -> Patch {
+    Patch::Set { at: at.to_owned(), value }
+}
+
+/// Returns the patch that replaces characters, or the whole string of length `len` if that is shorter.
+fn splice(
+    at: &str,
+    change: (usize, usize, String),
+    len: usize,
+    whole: impl FnOnce() -> Value,
+) -> Option<Patch> {
+    match change {
+        (_, 0, insert) if insert.is_empty() => None,
+        (_, _, insert) if insert.len() + TEXT_PATCH >= len => Some(set(at, whole())),
+        (index, remove, insert) => Some(Patch::Text { at: at.to_owned(), index, remove, insert }),
+    }
+}
+
+/// Returns the index, the number of removed characters and the new ones, between the equal beginnings and ends.
+fn difference(old: &str, new: &str) -> (usize, usize, String) {
+    let equal = old.chars().zip(new.chars()).take_while(|(old, new)| old == new);
+    let (index, start) = equal.fold((0, 0), |(count, bytes), (same, _)| (count + 1, bytes + same.len_utf8()));
+    let (old, new) = (&old[start..], &new[start..]);
+    let equal = old.chars().rev().zip(new.chars().rev()).take_while(|(old, new)| old == new);
+    let end: usize = equal.map(|(same, _)| same.len_utf8()).sum();
+    (index, old[..old.len() - end].chars().count(), new[..new.len() - end].to_owned())
+}

@@ -1,0 +1,126 @@
+//! The places that a change concerns.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use crate::doc::{Doc, Journal};
+use crate::dot::Dot;
+use crate::json::{Json, JsonEntry, Value};
+use crate::text::{Text, TextChange, TextEntry};
+
+/// A step to a node that names the same one after a merge.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::json) enum Step {
+    Key(String),
+    Item(Dot),
+}
+
+/// A place of a [`Json`] at or below which entries were added or removed: see [`Doc::touched`].
+#[derive(Default)]
+pub struct Touched {
+    pub(in crate::json) children: BTreeMap<Step, Self>,
+    /// The characters of its text, and whether they were added.
+    pub(in crate::json) characters: Vec<(Dot, TextEntry, bool)>,
+    pub(in crate::json) is_placed: bool,
+    /// Its index in a list and its value before a merge, if it showed. Only patches need them.
+    pub(in crate::json) before: Option<(usize, Before)>,
+}
+
+#[derive(PartialEq)]
+pub(in crate::json) enum Before {
+    Map,
+    List,
+    /// The length, and the numbers of characters before and after the removed ones.
+    Text(usize, (usize, usize)),
+    Plain(Value),
+}
+
+impl Doc<Json> {
+    /// Returns the places that the merges of a journal have changed.
+    ///
+    /// A change can also show content that was hidden below another kind. So compare the [size](Json::size) of each touched
+    /// container with that of your copy, and read it anew if they differ.
+    ///
+    /// ```
+    /// use crdt_core::{Doc, Journal, Json, Replica};
+    ///
+    /// let (mut me, mut here, mut there) = (Replica::random(), Doc::<Json>::new(), Doc::<Json>::new());
+    /// there.merge(here.update(&mut me, |doc| doc.at("/note")?.text().map(|note| note.push_str("the cat"))));
+    /// let delta = here.update(&mut me, |doc| doc.at("/note")?.text().map(|note| note.replace(4..7, "dog")));
+    ///
+    /// let mut journal = Journal::default();
+    /// journal.note(&there, &delta);
+    /// there.merge(delta);
+    /// let touched = there.touched(&journal);
+    /// let (key, note) = touched.keys().next().expect("a key has changed");
+    /// let changes = note.text_changes(there.get(key).and_then(Json::as_text).expect("it is a text"));
+    /// assert_eq!((key, changes[0].at, changes[0].removed, changes[0].inserted.as_str()), ("note", 4, 3, "dog"));
+    /// ```
+    #[must_use]
+    pub fn touched(&self, journal: &Journal<Json>) -> Touched {
+        Touched::new(&journal.removed, &self.entries_of(&journal.added).entries)
+    }
+}
+
+impl Touched {
+    pub(in crate::json) fn new(removed: &[(Dot, JsonEntry)], added: &[(Dot, JsonEntry)]) -> Self {
+        let mut root = Self::default();
+        for (entries, is_added) in [(removed, false), (added, true)] {
+            entries.iter().for_each(|(dot, entry)| root.add(*dot, entry, is_added));
+        }
+        root
+    }
+
+    fn add(&mut self, dot: Dot, entry: &JsonEntry, is_added: bool) {
+        match entry {
+            JsonEntry::Map((key, entry)) => {
+                self.children.entry(Step::Key(key.clone())).or_default().add(dot, &entry.0, is_added);
+            }
+            JsonEntry::List(entry) => {
+                let item = self.children.entry(Step::Item(entry.item(dot))).or_default();
+                match entry.content() {
+                    Some(entry) => item.add(dot, &entry.0, is_added),
+                    None => item.is_placed = true,
+                }
+            }
+            JsonEntry::Text(entry) => self.characters.push((dot, entry.clone(), is_added)),
+            _ => {}
+        }
+    }
+
+    /// Returns the touched keys, in their order. A key may be gone.
+    pub fn keys(&self) -> impl Iterator<Item = (&str, &Self)> + '_ {
+        self.children.iter().filter_map(|(step, child)| match step {
+            Step::Key(key) => Some((key.as_str(), child)),
+            Step::Item(_) => None,
+        })
+    }
+
+    /// Returns the touched list items by their [ids](Json::id). An item may be gone.
+    pub fn items(&self) -> impl Iterator<Item = (Dot, &Self)> + '_ {
+        self.children.iter().filter_map(|(step, child)| match step {
+            Step::Item(item) => Some((*item, child)),
+            Step::Key(_) => None,
+        })
+    }
+
+    /// Returns whether this is a list item that has got or lost a position. All other items have kept their order.
+    #[must_use]
+    pub fn is_placed(&self) -> bool {
+        self.is_placed
+    }
+
+    /// Returns the changes that have led to the present text of this place, in their order.
+    #[must_use]
+    pub fn text_changes(&self, text: &Text) -> Vec<TextChange> {
+        text.changes_by(&self.characters)
+    }
+}
+
+impl fmt::Debug for Touched {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Touched").finish_non_exhaustive()
+    }
+}

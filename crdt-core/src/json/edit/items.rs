@@ -1,0 +1,269 @@
+//! The items of an old list that a new one takes over, and the ids of new items.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::diff::{self, Change};
+use super::likeness;
+use crate::dot::Dot;
+use crate::json::node::atom::Atom;
+use crate::json::node::notes;
+use crate::json::{Error, JsonEditor, Value};
+use crate::list::ListEditor;
+use crate::view::Crdt;
+use crate::view::Reset;
+
+/// Names have this many bits. Only items that replicas add to one list at the same time can collide.
+const NAME_BITS: u32 = 48;
+
+/// The source of the ids that `set` gives to new items in and below a node. Later variants take fewer bytes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::json) enum Naming {
+    /// A hash of the item's id or value. So equal writes of two replicas give one item.
+    #[default]
+    Content,
+    /// The index. The node is in a new item whose own name stands for all its content.
+    Index,
+    /// The same in an item that a [request with a key](JsonEditor::once) inserts. Its values have the time 0, so that a second
+    /// run does not win against edits of the first one.
+    Step,
+    /// A dot. The node is in a new item that no other replica can write.
+    Dot,
+}
+
+/// The old item that becomes an item of the new list.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Source {
+    /// The index in the old list.
+    at: usize,
+    /// Whether the order of the items changes at this one.
+    is_moved: bool,
+}
+
+/// An item for a comparison.
+struct Item<'a> {
+    value: &'a Value,
+    /// The hash of its id, or of its value if it has none.
+    key: u64,
+    has_id: bool,
+    /// Whether it must keep its place, because a new item would lack its kinds: it is a whole value, or has a stock.
+    is_pinned: bool,
+}
+
+impl<'a> Item<'a> {
+    fn new(value: &'a Value, field: &str, is_pinned: bool) -> Self {
+        let id = value.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
+        Self {
+            value,
+            key: id.map_or_else(|| likeness::hash(value), key_of_id),
+            has_id: id.is_some(),
+            is_pinned,
+        }
+    }
+
+    fn is_container(&self) -> bool {
+        matches!(self.value, Value::List(_) | Value::Map(_))
+    }
+}
+
+fn key_of_id(id: &Value) -> u64 {
+    !likeness::hash(id)
+}
+
+impl JsonEditor<'_> {
+    fn is_pinned(&self) -> bool {
+        self.is_whole() || self.base.is_some_and(Crdt::has_rights)
+    }
+
+    /// Inserts an item that is new even if the list has an equal one.
+    pub(in crate::json) fn insert_item(&self, at: usize) -> Self {
+        let Some(step) = self.next_step() else { return self.new_item(at, None, Naming::Dot) };
+        let item = self.new_item(at, Some((step, &mut 0)), Naming::Step);
+        item.write(Atom::Null);
+        item
+    }
+
+    /// Appends an item with the name that [`assign_items`](Self::assign_items) gives to this id.
+    pub(in crate::json) fn push_with_id(&self, id: &Value) -> Result<Self, Error> {
+        self.check_depth()?;
+        self.declare(Atom::List)?;
+        Ok(self.new_item(self.size(), Some((key_of_id(id), &mut 0)), Naming::Content))
+    }
+
+    /// Inserts an item. `name` is a hash, and the number of items with this hash so far. The caller writes content into a
+    /// named item.
+    fn new_item(&self, at: usize, name: Option<(u64, &mut u64)>, below: Naming) -> Self {
+        let list = self.list.open();
+        let item = match (self.place.naming.get(), name) {
+            (Naming::Dot, _) | (_, None) => list.insert(at),
+            (naming, Some((hash, repeats))) => loop {
+                let hash = if *repeats == 0 { hash } else { notes::hash_of(&[hash, 0]) };
+                let first = if naming == Naming::Content { hash >> (64 - NAME_BITS) } else { at as u64 };
+                let name = Dot::name(first + *repeats + 1);
+                *repeats += 1;
+                if list.index_of(name).is_none() {
+                    let item = list.insert_named(at, name);
+                    item.place.needs_content.set(true);
+                    break item;
+                }
+            },
+        };
+        item.place.naming.set(below);
+        self.child(item, None)
+    }
+
+    /// Sets an item in place if the value is recognisably the same item. Otherwise the item is replaced, so that concurrent
+    /// edits do not land on the new one.
+    pub(in crate::json) fn set_item(&self, at: usize, value: Value) -> Result<(), Error> {
+        let (item, kinds) = (self.item(at)?, self.kinds());
+        let before = item.value();
+        let (old, new) =
+            (Item::new(&before, kinds.id(), item.is_pinned()), Item::new(&value, kinds.id(), false));
+        let is_same =
+            if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
+        if is_same || item.is_whole() || !old.is_container() {
+            return item.set(value);
+        }
+        item.check(&value)?;
+        self.remove_item(at)?;
+        let below = if new.has_id { Naming::Content } else { Naming::Index };
+        self.new_item(at, Some((new.key, &mut 0)), below).assign(&value)
+    }
+
+    pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
+        let (list, kinds) = (self.list.open(), self.kinds());
+        list.drop_leftovers();
+        let values: Vec<Value> = (0..list.len()).map(|at| list.entry(at).value()).collect();
+        let old = values
+            .iter()
+            .enumerate()
+            .map(|(at, value)| Item::new(value, kinds.id(), list.entry(at).is_pinned()));
+        let old: Vec<Item<'_>> = old.collect();
+        let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
+        let sources = sources(&old, &new);
+        reorder(&list, &sources);
+        let mut repeats = BTreeMap::new();
+        for (at, (source, item)) in sources.iter().zip(&new).enumerate() {
+            let editor = match (source, self.place.naming.get()) {
+                (Some(_), _) => self.item(at)?,
+                (None, Naming::Content) => {
+                    let below = if item.has_id { Naming::Content } else { Naming::Index };
+                    self.new_item(at, Some((item.key, repeats.entry(item.key).or_default())), below)
+                }
+                (None, naming) => self.new_item(at, Some((0, &mut 0)), naming),
+            };
+            editor.assign(item.value)?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes and moves the items of a list with the values `old`. Returns for each new value whether an old item stays for it.
+pub(in crate::json) fn arrange<V: Reset>(
+    list: &ListEditor<'_, V>,
+    old: &[Value],
+    new: &[Value],
+) -> Vec<bool> {
+    list.drop_leftovers();
+    let [old, new] =
+        [old, new].map(|values| values.iter().map(|value| Item::new(value, "id", false)).collect::<Vec<_>>());
+    let sources = sources(&old, &new);
+    reorder(list, &sources);
+    sources.iter().map(Option::is_some).collect()
+}
+
+/// Leaves only the items that are sources, in their new order.
+fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
+    let ids: Vec<_> = (0..list.len()).filter_map(|at| list.id(at)).collect();
+    let mut is_used = vec![false; ids.len()];
+    sources.iter().flatten().for_each(|source| is_used[source.at] = true);
+    for at in (0..ids.len()).rev().filter(|at| !is_used[*at]) {
+        list.remove(at);
+    }
+    let mut next = 0;
+    for source in sources.iter().flatten() {
+        let Some(from) = list.index_of(ids[source.at]) else { continue };
+        if source.is_moved {
+            // Its own removal moves the items behind it.
+            next -= usize::from(from < next);
+            list.move_to(from, next);
+            next += 1;
+        } else {
+            next = from + 1;
+        }
+    }
+}
+
+/// Returns the source of each new item. Each old item is the source of at most one.
+fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
+    let mut sources = vec![None; new.len()];
+    if old.is_empty() {
+        return sources;
+    }
+    let keys = |items: &[Item<'_>]| items.iter().map(|item| item.key).collect::<Vec<_>>();
+    let gaps = diff::changes(&keys(old), &keys(new));
+    let end = Change { old: old.len()..old.len(), new: new.len()..new.len() };
+    let (mut at, mut to) = (0, 0);
+    for gap in gaps.iter().chain([&end]) {
+        for (at, to) in (at..gap.old.start).zip(to..gap.new.start) {
+            sources[to] = Some(Source { at, is_moved: false });
+        }
+        (at, to) = (gap.old.end, gap.new.end);
+    }
+    let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
+    for at in gaps.iter().flat_map(|gap| gap.old.clone()) {
+        lost.entry(old[at].key).or_default().push_back(at);
+    }
+    let mut is_moved = vec![false; old.len()];
+    for to in gaps.iter().flat_map(|gap| gap.new.clone()) {
+        if let Some(at) = lost.get_mut(&new[to].key).and_then(VecDeque::pop_front) {
+            (sources[to], is_moved[at]) = (Some(Source { at, is_moved: true }), true);
+        }
+    }
+    for gap in gaps {
+        let free: Vec<usize> = gap.old.filter(|at| !is_moved[*at] && !old[*at].has_id).collect();
+        let open: Vec<usize> = gap.new.filter(|to| sources[*to].is_none() && !new[*to].has_id).collect();
+        let alike = |at: &usize, to: &usize, level| is_alike(&old[*at], &new[*to], level);
+        pair_up((&free, &open), 0, &alike, &mut |at, to| sources[to] = Some(Source { at, is_moved: false }));
+    }
+    sources
+}
+
+/// The number of levels of [`is_alike`].
+const LEVELS: u8 = 3;
+
+/// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
+fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
+    if level == LEVELS - 1 && (old.is_pinned || !old.is_container() && !new.is_container()) {
+        return true;
+    }
+    if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
+        return false;
+    }
+    let (kept, weight) = (likeness::kept(old.value, new.value), likeness::weight(old.value));
+    [kept == weight, 2 * kept > weight, 2 * kept >= weight][usize::from(level)]
+}
+
+/// Pairs indices in their order: first the most similar items, then others between them.
+fn pair_up(
+    (old, new): (&[usize], &[usize]),
+    level: u8,
+    alike: &dyn Fn(&usize, &usize, u8) -> bool,
+    pair: &mut dyn FnMut(usize, usize),
+) {
+    if level == LEVELS || old.is_empty() || new.is_empty() {
+        return;
+    }
+    let is_alike = |at: &usize, to: &usize| alike(at, to, level);
+    let in_order =
+        || (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at])).map(|at| (at, at));
+    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| in_order().collect());
+    let (mut x, mut y) = (0, 0);
+    for (at, to) in pairs {
+        pair_up((&old[x..at], &new[y..to]), level + 1, alike, pair);
+        pair(old[at], new[to]);
+        (x, y) = (at + 1, to + 1);
+    }
+    pair_up((&old[x..], &new[y..]), level + 1, alike, pair);
+}

@@ -1,0 +1,398 @@
+//! Edits of a JSON document.
+
+mod access;
+mod diff;
+mod items;
+mod likeness;
+mod pointer;
+mod records;
+mod set;
+pub(super) mod typed;
+pub(super) mod undo;
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cell::{Cell, RefCell};
+use core::fmt;
+
+use super::node::atom::Atom;
+use super::node::child::Child;
+use super::node::held::{Held, HeldEditor};
+use super::node::lazy::{Lazy, LazyEditor};
+use super::node::notes::Notes;
+use super::node::parts;
+use super::{Error, Json, Kind, Kinds, MAX_DEPTH, MAX_KEY_BYTES, Number, Value};
+use crate::clock::Stamp;
+use crate::counter::{BoundedCounter, PnCounter};
+use crate::doc::Observed;
+use crate::list::List;
+use crate::map::OrMap;
+use crate::register::Stamped;
+use crate::sort;
+use crate::text::{Text, TextEditor};
+use crate::view::{Crdt, Reset, Tx};
+use items::Naming;
+
+/// Changes a [`Json`] within one update.
+#[derive(Clone, Copy)]
+pub struct JsonEditor<'a> {
+    pub(super) base: Option<&'a Json>,
+    pub(super) place: &'a Context,
+    pub(super) tx: &'a Tx<'a>,
+    pub(super) value: HeldEditor<'a>,
+    pub(super) map: LazyEditor<'a, OrMap<String, Child>>,
+    pub(super) list: LazyEditor<'a, List<Child>>,
+    pub(super) text: LazyEditor<'a, Text>,
+    pub(super) count: LazyEditor<'a, PnCounter>,
+    pub(super) notes: LazyEditor<'a, Notes>,
+    pub(super) stocks: LazyEditor<'a, OrMap<u64, BoundedCounter>>,
+}
+
+/// The changes of an edit to a [`Json`].
+#[derive(Default)]
+pub struct JsonScratch {
+    pub(super) parts: parts::JsonScratch,
+    place: Context,
+}
+
+/// The data that a node gets from the nodes above it, when an edit opens it.
+#[derive(Default)]
+pub(super) struct Context {
+    /// The number of nodes above.
+    depth: Cell<u8>,
+    is_child: bool,
+    /// Whether the node is a list item that exists only with content.
+    pub(super) needs_content: Cell<bool>,
+    pub(super) naming: Cell<Naming>,
+    kinds: RefCell<Option<Box<Kinds>>>,
+}
+
+impl JsonScratch {
+    pub(super) fn of_child() -> Self {
+        Self { place: Context { is_child: true, ..Context::default() }, ..Self::default() }
+    }
+}
+
+impl fmt::Debug for JsonScratch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JsonScratch").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for JsonEditor<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("JsonEditor").field(&self.value()).finish()
+    }
+}
+
+/// Each editor changes one place in the document: the root, the value of a key, or a list item. It reads the
+/// document with the changes so far. A call that returns an error has written nothing.
+impl<'a> JsonEditor<'a> {
+    pub(super) fn new(
+        base: Option<&'a Json>,
+        JsonScratch { parts: scratch, place }: &'a JsonScratch,
+        tx: &'a Tx<'a>,
+    ) -> Self {
+        let parts::JsonEditor { map, list, text, count, notes, stocks, .. } =
+            parts::Json::edit(base.and_then(Json::parts), scratch, tx);
+        let value = Held::edit(base.map(Json::held), &scratch.value, tx);
+        Self { base, place, tx, value, map, list, text, count, notes, stocks }
+    }
+
+    pub(super) fn parts(&self) -> parts::JsonEditor<'a> {
+        let Self { value, map, list, text, count, notes, stocks, .. } = *self;
+        parts::JsonEditor { value, map, list, text, count, notes, stocks }
+    }
+
+    /// Declares the kinds of the values that this edit writes here and below. Their pointers begin at this place.
+    #[must_use]
+    pub fn with_kinds(self, kinds: &Kinds) -> Self {
+        self.place.kinds.replace((!kinds.is_empty()).then(|| Box::new(kinds.clone())));
+        self
+    }
+
+    /// Returns this place as it was before the update. It includes data that an
+    /// [observed](crate::Doc::update_observed) update does not see.
+    #[must_use]
+    pub fn before(&self) -> Option<&'a Json> {
+        self.base
+    }
+
+    /// Returns the part of the value before the update that was [observed](crate::Doc::observe). It lacks all that was
+    /// added, replaced or removed since.
+    #[must_use]
+    pub fn observed_value(&self, observed: &Observed) -> Value {
+        JsonEditor::new(self.base, &JsonScratch::default(), &self.tx.observing(observed.dots())).value()
+    }
+
+    /// Returns the kind of the value that shows. Returns `None` if there is no value.
+    #[must_use]
+    pub fn kind(&self) -> Option<Kind> {
+        let (hides, has) = (self.hides_fragments(), |kind| self.has(kind));
+        self.value.inner.read(|seen| Kind::shown(seen.first().map(|first| &first.value), hides, &has))
+    }
+
+    pub(super) fn hides_fragments(&self) -> bool {
+        self.base.is_some_and(Json::hides_fragments)
+    }
+
+    /// Returns whether there is content of this kind, even if another kind shows.
+    pub(super) fn has(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Map => !self.map.is_empty(),
+            Kind::List => !self.list.is_empty(),
+            Kind::Text => !self.text.is_empty(),
+            Kind::Counter => !self.count.is_empty(),
+            Kind::Value | Kind::Stock => false,
+        }
+    }
+
+    /// Returns the editor of a key, even if the key is absent. Without a value, this place becomes a map.
+    ///
+    /// The key is in the map as soon as it has a value.
+    ///
+    /// # Errors
+    /// If this place has a value of another kind, or a limit is exceeded.
+    pub fn entry(&self, key: &str) -> Result<Self, Error> {
+        if key.len() > MAX_KEY_BYTES {
+            return Err(Error::LongKey);
+        }
+        self.check_depth()?;
+        self.declare(Atom::Map)?;
+        Ok(self.key(key))
+    }
+
+    /// Returns the editor of a key, if this is a map that has it.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<Self> {
+        let is_in = self.kind() == Some(Kind::Map) && self.map.open().contains_key(key);
+        is_in.then(|| self.key(key))
+    }
+
+    /// Removes a key with all that this replica has seen of its value, and returns whether it was in the map.
+    pub fn remove(&self, key: &str) -> bool {
+        let is_in = self.get(key).is_some();
+        if is_in {
+            self.keep_kind(Atom::Map);
+        }
+        if self.kind() == Some(Kind::Map) {
+            self.map.open().remove(key);
+        }
+        is_in
+    }
+
+    /// Returns the number of keys, items or characters. It is 0 for a counter and a plain value.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self.kind() {
+            Some(Kind::Map) => self.map.open().len(),
+            Some(Kind::List) => self.list.open().len(),
+            Some(Kind::Text) => self.text.open().len(),
+            _ => 0,
+        }
+    }
+
+    /// Returns the editor of a list item.
+    ///
+    /// # Errors
+    /// If this is no list, or the index is not below its length.
+    pub fn item(&self, index: usize) -> Result<Self, Error> {
+        self.check_index(index, 0)?;
+        let item = self.child(self.list.open().entry(index), None);
+        item.place.needs_content.set(self.list.open().needs_content(index));
+        Ok(item)
+    }
+
+    /// Inserts a list item before the one at an index, and returns its editor. Without a value, this place
+    /// becomes a list. The item is `null` until something is written to it.
+    ///
+    /// # Errors
+    /// If this place has a value of another kind, the index exceeds the length, or a limit is exceeded.
+    pub fn insert(&self, index: usize) -> Result<Self, Error> {
+        self.check_depth()?;
+        self.check_index(index, 1)?;
+        self.declare(Atom::List)?;
+        Ok(self.insert_item(index))
+    }
+
+    /// Appends a list item, and returns its editor.
+    ///
+    /// # Errors
+    /// Like [`insert`](JsonEditor::insert).
+    pub fn push(&self) -> Result<Self, Error> {
+        let end = if self.kind() == Some(Kind::List) { self.size() } else { 0 };
+        self.insert(end)
+    }
+
+    /// Removes a list item. A concurrent write of the whole item stays, at the end of the list.
+    ///
+    /// # Errors
+    /// If this is no list, or the index is not below its length.
+    pub fn remove_item(&self, index: usize) -> Result<(), Error> {
+        self.check_index(index, 0)?;
+        self.keep_kind(Atom::List);
+        self.list.open().remove(index);
+        Ok(())
+    }
+
+    /// Moves a list item. It has the index `to` afterwards, and keeps concurrent changes.
+    ///
+    /// # Errors
+    /// If this is no list, or an index is not below its length.
+    pub fn move_item(&self, from: usize, to: usize) -> Result<(), Error> {
+        self.check_index(from, 0)?;
+        self.check_index(to, 0)?;
+        self.keep_kind(Atom::List);
+        self.list.open().move_to(from, to);
+        Ok(())
+    }
+
+    /// Returns the editor of a text. Without a value, this place becomes an empty text.
+    ///
+    /// A plain string becomes a text. If two replicas do that at the same time, the text has the string twice. So create a
+    /// shared text as one: with this method, or by a [declaration](Kinds).
+    ///
+    /// # Errors
+    /// If this place has a value of another kind.
+    pub fn text(&self) -> Result<TextEditor<'a>, Error> {
+        if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
+            // With the old stamp, a concurrent write wins as it would against the string.
+            self.create_text(stamp, &plain);
+        }
+        self.declare(Atom::Text)?;
+        Ok(self.text.open())
+    }
+
+    /// Removes all that this replica has seen here. A concurrent write of the whole value stays. A list item becomes `null`.
+    pub fn clear(&self) {
+        self.remove_content();
+        if self.place.needs_content.get() {
+            self.write(Atom::Null);
+        }
+    }
+
+    pub(super) fn remove_content(&self) {
+        self.value.inner.clear();
+        self.remove_content_except(Kind::Value);
+    }
+
+    /// Removes the content of all other kinds. The register stays.
+    pub(super) fn remove_content_except(&self, kind: Kind) {
+        if kind != Kind::Map {
+            Lazy::<OrMap<_, _>>::reset(&self.map);
+        }
+        if kind != Kind::List {
+            Lazy::<List<_>>::reset(&self.list);
+        }
+        if kind != Kind::Text {
+            Lazy::<Text>::reset(&self.text);
+        }
+        if kind != Kind::Counter {
+            Lazy::<PnCounter>::reset(&self.count);
+            self.remove_number_notes();
+        }
+        self.remove_stocks();
+    }
+
+    /// Returns a copy of the value as plain JSON. A place without a value is `null`.
+    #[must_use]
+    pub fn value(&self) -> Value {
+        match self.kind() {
+            None => Value::Null,
+            Some(Kind::Value) => self
+                .value
+                .inner
+                .read(|seen| seen.first().and_then(|shown| shown.value.plain()))
+                .unwrap_or_default(),
+            Some(Kind::Map) => {
+                let map = self.map.open();
+                Value::Map(sort::map_of(
+                    map.keys().into_iter().map(|key| (key.clone(), map.entry(&key).value())),
+                ))
+            }
+            Some(Kind::List) => {
+                let list = self.list.open();
+                Value::List((0..list.len()).map(|at| list.entry(at).value()).collect::<Vec<_>>())
+            }
+            Some(Kind::Text) => Value::String(self.text.open().slice(..)),
+            Some(Kind::Counter) => Value::Number(Number::from_wide(self.count())),
+            Some(Kind::Stock) => Value::Number(Number::from_wide(self.units())),
+        }
+    }
+
+    /// Returns the editor of a key. It writes nothing.
+    pub(super) fn key(&self, key: &str) -> Self {
+        self.child(self.map.open().entry(key), Some(key))
+    }
+
+    /// Gives a node below this one its context. A list item has no key.
+    pub(super) fn child(&self, child: Self, key: Option<&str>) -> Self {
+        child.place.depth.set(self.place.depth.get() + 1);
+        child.place.naming.set(self.place.naming.get().max(child.place.naming.get()));
+        match &*self.place.kinds.borrow() {
+            Some(kinds) => child.with_kinds(&kinds.below(key)),
+            None => child,
+        }
+    }
+
+    pub(super) fn depth(&self) -> usize {
+        self.place.depth.get().into()
+    }
+
+    pub(super) fn kinds(&self) -> Kinds {
+        self.place.kinds.borrow().as_deref().cloned().unwrap_or_default()
+    }
+
+    pub(super) fn declared_kind(&self) -> Option<Kind> {
+        self.place.kinds.borrow().as_ref()?.kind()
+    }
+
+    pub(super) fn check_depth(&self) -> Result<(), Error> {
+        if self.depth() < MAX_DEPTH { Ok(()) } else { Err(Error::TooDeep) }
+    }
+
+    /// Checks that this is a list and that an index is below its length plus `extra`.
+    fn check_index(&self, index: usize, extra: usize) -> Result<(), Error> {
+        let len = match self.kind() {
+            Some(Kind::List) => self.list.open().len(),
+            Some(found) => return Err(Error::Kind { found, needed: Kind::List }),
+            None => 0,
+        };
+        if index < len + extra { Ok(()) } else { Err(Error::Index { index, len }) }
+    }
+
+    /// Makes this place a container of the kind of `atom`, if it has no value.
+    pub(super) fn declare(&self, atom: Atom) -> Result<(), Error> {
+        let needed = atom.kind();
+        match (self.kind(), self.declared_kind()) {
+            (Some(found), _) if found != needed => return Err(Error::Kind { found, needed }),
+            (None, Some(kind)) if kind != needed => return Err(Error::Declared { kind }),
+            _ => self.keep_kind(atom),
+        }
+        Ok(())
+    }
+
+    /// Writes the kind if the register is empty. The place is new, or another replica has removed it while its content was
+    /// written.
+    pub(super) fn keep_kind(&self, atom: Atom) {
+        if self.value.inner.is_empty() {
+            self.write(atom);
+        }
+    }
+
+    pub(super) fn write(&self, value: Atom) {
+        self.write_stamped(self.stamp(), value);
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        if self.place.naming.get() == Naming::Step { Stamp::default() } else { self.value.inner.stamp() }
+    }
+
+    pub(super) fn write_stamped(&self, stamp: Stamp, value: Atom) {
+        if !self.place.is_child && self.base.is_none_or(Json::is_bottom) {
+            self.hide_fragments();
+        }
+        self.value.inner.write(Stamped { stamp, value });
+    }
+}

@@ -1,0 +1,205 @@
+//! Reads and edits at a JSON Pointer.
+
+use alloc::string::String;
+
+use crate::doc::Doc;
+use crate::dot::ReplicaId;
+use crate::json::node::atom::Atom;
+use crate::json::path;
+use crate::json::{Error, Json, JsonEditor, Kind, Value};
+use crate::replica::Replica;
+use crate::view::Crdt;
+
+impl Json {
+    /// Returns the value at a JSON Pointer (RFC 6901), such as `/cards/0/name`. The root has the empty pointer.
+    ///
+    /// In a list, the step `id=7` selects the first item whose field `id` is 7 or `"7"`. Any other field is possible too.
+    /// Use [`value_at`](Json::value_at) for a part of a value that is [replaced as a whole](crate::json::Kinds).
+    #[must_use]
+    pub fn pointer(&self, pointer: &str) -> Option<&Self> {
+        path::steps(pointer).ok()?.iter().try_fold(self, |json, step| json.step(step))
+    }
+
+    /// Returns a copy of the value at a [pointer](Json::pointer), if there is one.
+    #[must_use]
+    pub fn value_at(&self, pointer: &str) -> Option<Value> {
+        let (steps, mut json) = (path::steps(pointer).ok()?, self);
+        for (depth, step) in steps.iter().enumerate() {
+            if json.kind()? == Kind::Value {
+                return path::inside(&json.value(), &steps[depth..]).cloned();
+            }
+            json = json.step(step)?;
+        }
+        json.kind().map(|_| json.value())
+    }
+
+    fn step(&self, step: &str) -> Option<&Self> {
+        if self.kind()? == Kind::List { self.item(self.index(step)?) } else { self.get(step) }
+    }
+
+    /// Returns the index that a step stands for in this list.
+    pub(in crate::json) fn index(&self, step: &str) -> Option<usize> {
+        path::item(step, self.size(), &|at, field| Some(self.item(at)?.get(field)?.value()))
+    }
+}
+
+impl Value {
+    /// Returns the part at a [pointer](Json::pointer), if there is one.
+    #[must_use]
+    pub fn pointer(&self, pointer: &str) -> Option<&Self> {
+        path::inside(self, &path::steps(pointer).ok()?)
+    }
+}
+
+impl JsonEditor<'_> {
+    /// Returns the editor at a [JSON Pointer](Json::pointer). It creates missing maps on the way. The step `-` appends
+    /// an item to a list.
+    ///
+    /// # Errors
+    /// If the pointer is invalid, a list lacks an item, a value on the way is no container, or a limit is
+    /// exceeded. Maps that were created on the way stay, so return the error from
+    /// [`try_update`](crate::Doc::try_update) to cancel them.
+    pub fn at(&self, pointer: &str) -> Result<Self, Error> {
+        self.walk(&path::steps(pointer)?)
+    }
+
+    fn walk(&self, steps: &[String]) -> Result<Self, Error> {
+        steps.iter().try_fold(*self, |place, step| match place.is_list() {
+            true if step == "-" => place.push(),
+            true => place.item(place.index(step)?),
+            false => place.entry(step),
+        })
+    }
+
+    /// Returns whether this is a list, or has no value and is declared as one.
+    fn is_list(&self) -> bool {
+        self.kind().or_else(|| self.declared_kind()) == Some(Kind::List)
+    }
+
+    /// Returns the index that a step stands for in this list: a number, or `FIELD=VALUE`.
+    ///
+    /// # Errors
+    /// If the step is neither, or no item has the field with this value.
+    pub fn index(&self, step: &str) -> Result<usize, Error> {
+        let field = |at, field: &str| Some(self.item(at).ok()?.get(field)?.value());
+        path::item(step, self.size(), &field).ok_or_else(|| Error::Absent { step: step.into() })
+    }
+
+    /// [Sets](JsonEditor::set) the value at a [pointer](JsonEditor::at), also inside a value that is replaced as a whole.
+    ///
+    /// A list item at an index is replaced if the value is another item, by the rules of `set` for a list.
+    ///
+    /// If the last step is `FIELD=VALUE` and the list has no such item, the item is appended. Replicas that do this at the same
+    /// time get one item. A missing list is created if it is [declared](crate::json::Kinds) or the step begins with `id=`.
+    ///
+    /// # Errors
+    /// As [`at`](JsonEditor::at) and [`set`](JsonEditor::set). If the item lacks the field of its step.
+    pub fn set_at(&self, pointer: &str, value: impl Into<Value>) -> Result<(), Error> {
+        let value = value.into();
+        self.edit_at(pointer, |root, pointer| {
+            let steps = path::steps(pointer)?;
+            let Some((last, way)) = steps.split_last() else { return root.set(value) };
+            let parent = root.walk(way)?;
+            if let (Some(Kind::List), Some(index)) = (parent.kind(), path::index(last)) {
+                return parent.set_item(index, value);
+            }
+            let selector = last.split_once('=');
+            let id = selector
+                .and_then(|(field, text)| value.get(field).filter(|id| path::is_written_as(id, text)));
+            let is_new_list = parent.kind().is_none() && id.is_some() && last.starts_with("id=");
+            if selector.is_none() || !parent.is_list() && !is_new_list {
+                return parent.walk(&steps[way.len()..])?.set(value);
+            }
+            match (parent.index(last), id) {
+                (_, None) => Err(Error::OtherItem { step: last.clone() }),
+                (Ok(index), _) => parent.item(index)?.set(value),
+                (Err(_), Some(id)) => parent.push_with_id(id)?.set(value),
+            }
+        })
+    }
+
+    /// Removes the value at a [pointer](Json::pointer): a key, a list item, or the whole document. It also removes an edit
+    /// that is in [`conflicts`](Json::conflicts) under this key.
+    ///
+    /// # Errors
+    /// If the pointer is invalid or there is no value.
+    pub fn remove_at(&self, pointer: &str) -> Result<(), Error> {
+        self.edit_at(pointer, |root, pointer| root.remove_below(&path::steps(pointer)?))
+    }
+
+    fn remove_below(&self, steps: &[String]) -> Result<(), Error> {
+        let Some((step, rest)) = steps.split_first() else {
+            self.clear();
+            return Ok(());
+        };
+        let is_hidden = |json: &Self| json.kind().is_none() && json.base.is_some_and(Crdt::is_leftover);
+        match self.kind() {
+            Some(Kind::List) if rest.is_empty() => return self.remove_item(self.index(step)?),
+            Some(Kind::List) => return self.item(self.index(step)?)?.remove_below(rest),
+            Some(Kind::Map) | None => {}
+            Some(_) => return Err(Error::Absent { step: step.clone() }),
+        }
+        let child = self.key(step);
+        let has_leftover = is_hidden(&child) && child.base.is_some_and(|base| !base.others().is_empty());
+        if !self.map.open().contains_key(step) && !has_leftover {
+            return Err(Error::Absent { step: step.clone() });
+        }
+        if rest.is_empty() {
+            self.map.open().remove(step);
+        } else {
+            child.remove_below(rest)?;
+        }
+        self.keep_kind(Atom::Map);
+        Ok(())
+    }
+
+    /// Calls `edit` with an editor and a pointer that lead to the place at `pointer`.
+    ///
+    /// These are the arguments themselves, unless the place is in a value that is [replaced as a whole](crate::json::Kinds). `edit`
+    /// then changes a copy of this value, which is written back.
+    ///
+    /// # Errors
+    /// The error of `edit`. If the pointer is invalid, or the new value exceeds a limit.
+    pub fn edit_at<R, E: From<Error>>(
+        &self,
+        pointer: &str,
+        edit: impl FnOnce(JsonEditor<'_>, &str) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let steps = path::steps(pointer)?;
+        let Some(depth) = self.find_whole(&steps) else { return edit(*self, pointer) };
+        let place = self.walk(&steps[..depth])?;
+        let mut copy = Doc::<Json>::new();
+        let (result, _) = copy.try_update(&mut Replica::new(ReplicaId::from_u128(1)), |copy| {
+            if place.kind().is_some() {
+                copy.set(place.value())?;
+            }
+            edit(copy, &path::pointer(&steps[depth..]))
+        })?;
+        match copy.kind() {
+            Some(_) => place.set(copy.value())?,
+            None => self.remove_below(&steps[..depth])?,
+        }
+        Ok(result)
+    }
+
+    /// Returns the number of steps to an array or object that is replaced as a whole, or to a place declared for one.
+    fn find_whole(&self, steps: &[String]) -> Option<usize> {
+        let mut place = *self;
+        for depth in 0..=steps.len().min(crate::json::MAX_DEPTH - self.depth()) {
+            if place.is_whole() || place.kind().is_none() && place.declared_kind() == Some(Kind::Value) {
+                return Some(depth);
+            }
+            let step = steps.get(depth)?;
+            place = match place.kind() {
+                Some(Kind::List) => place.item(place.index(step).ok()?).ok()?,
+                Some(Kind::Map) | None => place.key(step),
+                Some(_) => return None,
+            };
+        }
+        None
+    }
+
+    pub(in crate::json) fn is_whole(&self) -> bool {
+        self.value.inner.read(|seen| seen.first().is_some_and(|first| matches!(first.value, Atom::Whole(_))))
+    }
+}

@@ -1,0 +1,227 @@
+//! Whole values that become differences.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::diff::changes;
+use crate::clock::Stamp;
+use crate::json::node::atom::Atom;
+use crate::json::{Error, JsonEditor, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};
+use crate::text::TextEditor;
+
+impl JsonEditor<'_> {
+    /// Makes the value here equal to this one, and writes only the differences.
+    ///
+    /// [`set_from`](JsonEditor::set_from) takes any value of serde.
+    ///
+    /// - Maps are compared by key.
+    /// - Lists are compared like the lines of a file. Objects with equal `id` are the same item. They keep
+    ///   concurrent changes if they are changed or moved.
+    /// - An object or array without `id` is changed in place if at least half of its values stay, where a string counts as
+    ///   three. Otherwise it is replaced, so that a concurrent edit does not land on another item.
+    /// - If two replicas add an equal item, or one with an equal `id`, the list has it once.
+    /// - In a text, the words that differ are replaced. A counter gets the number, and concurrent additions count on top.
+    /// - [Conflicts](crate::json::Json::conflicts) here and below are removed.
+    ///
+    /// ```
+    /// use crdt_core::json::Value;
+    /// use crdt_core::{Doc, Json, Replica};
+    ///
+    /// let (mut me, mut shop) = (Replica::random(), Doc::<Json>::default());
+    /// let before: Value = serde_json::from_str(r#"{"name": "Corner", "open": ["Mo", "Tu"]}"#)?;
+    /// let _ = shop.try_update(&mut me, |shop| shop.set(before))?;
+    /// let after: Value = serde_json::from_str(r#"{"name": "Corner", "open": ["Mo", "Tu", "We"]}"#)?;
+    /// let ((), delta) = shop.try_update(&mut me, |shop| shop.set(after))?;
+    /// assert_eq!(delta.entries().len(), 2, "the item and its value");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If the value exceeds a [limit](crate::json::Json#limits) or does not fit the declared [kinds](crate::json::Kinds). If it would change
+    /// a [stock](Kind::Stock): other parts may be written then, so return the error from [`try_update`](crate::Doc::try_update).
+    pub fn set(&self, value: impl Into<Value>) -> Result<(), Error> {
+        let value = value.into();
+        self.check(&value)?;
+        self.assign(&value)
+    }
+
+    /// Applies a JSON Merge Patch (RFC 7396): objects are merged key by key, `null` removes a key, and any other
+    /// value is [set](JsonEditor::set).
+    ///
+    /// # Errors
+    /// As [`set`](JsonEditor::set).
+    pub fn merge_patch(&self, patch: &Value) -> Result<(), Error> {
+        self.check(patch)?;
+        self.patch(patch)
+    }
+
+    /// Checks the limits and the declared kinds for a value here.
+    pub(in crate::json) fn check(&self, value: &Value) -> Result<(), Error> {
+        check(value, self.depth())?;
+        self.kinds().check(value)
+    }
+
+    fn patch(&self, patch: &Value) -> Result<(), Error> {
+        let Value::Map(pairs) = patch else { return self.assign(patch) };
+        let kind = self.kind();
+        if self.is_whole() || self.declared_kind() == Some(Kind::Value) || kind == Some(Kind::Stock) {
+            return self.assign(&patched(self.value(), patch));
+        }
+        if kind != Some(Kind::Map) {
+            self.remove_content();
+        }
+        self.keep_kind(Atom::Map);
+        for (key, value) in pairs {
+            if *value == Value::Null {
+                self.map.open().remove(key);
+            } else {
+                self.key(key).patch(value)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::json) fn assign(&self, value: &Value) -> Result<(), Error> {
+        let kind = self.kind();
+        if kind.is_none() && self.base.is_some() {
+            self.remove_content();
+        }
+        let integer = if let Value::Number(number) = value { number.as_integer() } else { None };
+        let wanted = self.declared_kind().or(kind.filter(|kind| *kind != Kind::Value || self.is_whole()));
+        match (value, integer, wanted) {
+            _ if kind == Some(Kind::Stock) => return self.assign_units(integer),
+            (_, Some(units), Some(Kind::Stock)) => {
+                self.create_stock(units)?;
+                self.write_receipt(units);
+            }
+            (_, Some(number), Some(Kind::Counter)) => self.assign_count(number),
+            (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
+                self.settle(Atom::Text);
+                replace_words(&self.text.open(), new);
+            }
+            (Value::String(new), _, Some(Kind::Text)) => self.create_text(self.stamp(), new),
+            (Value::Map(_) | Value::List(_), _, Some(Kind::Value)) => {
+                self.settle(Atom::Whole(Box::new(value.clone())))
+            }
+            (Value::Map(new), ..) => {
+                self.settle(Atom::Map);
+                let map = self.map.open();
+                map.keys().iter().filter(|key| !new.contains_key(*key)).for_each(|key| _ = map.remove(key));
+                map.drop_leftovers();
+                new.iter().try_for_each(|(key, value)| self.key(key).assign(value))?;
+            }
+            (Value::List(new), ..) => {
+                self.settle(Atom::List);
+                self.assign_items(new)?;
+            }
+            (Value::String(text), ..) => self.settle(Atom::String(text.clone())),
+            (Value::Number(number), ..) => self.settle(Atom::Number(*number)),
+            (Value::Bool(value), ..) => self.settle(Atom::Bool(*value)),
+            (Value::Null, ..) => self.settle(Atom::Null),
+        }
+        Ok(())
+    }
+
+    /// Makes this the only value here, and removes the content of other kinds.
+    fn settle(&self, atom: Atom) {
+        self.remove_content_except(atom.kind());
+        let (shows, is_only) = self.value.inner.read(|seen| {
+            (
+                seen.first().is_some_and(|first| first.value == atom),
+                seen.iter().all(|seen| seen.value == atom),
+            )
+        });
+        match (shows, is_only) {
+            (true, true) => {}
+            // A new kind without its content would survive a concurrent removal as a fragment.
+            (true, false) if atom.kind() != Kind::Value => self.value.inner.retain(|seen| seen.value == atom),
+            _ => self.write(atom),
+        }
+    }
+
+    /// Replaces the value here by a new text.
+    pub(in crate::json) fn create_text(&self, stamp: Stamp, content: &str) {
+        self.remove_content_except(Kind::Value);
+        self.write_stamped(stamp, Atom::Text);
+        self.text.open().push_str(content);
+    }
+
+    /// Accepts the present number of a stock, and ends its conflicts.
+    fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
+        let units = self.units();
+        if number != Some(units) {
+            return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
+        }
+        self.value.inner.retain(|seen| seen.value.kind() == Kind::Stock);
+        self.remove_number_notes();
+        Ok(())
+    }
+}
+
+/// Returns a plain value after a JSON Merge Patch.
+fn patched(value: Value, patch: &Value) -> Value {
+    let Value::Map(pairs) = patch else { return patch.clone() };
+    let mut map = if let Value::Map(map) = value { map } else { Default::default() };
+    for (key, patch) in pairs {
+        let old = map.remove(key).unwrap_or_default();
+        if *patch != Value::Null {
+            map.insert(key.clone(), patched(old, patch));
+        }
+    }
+    Value::Map(map)
+}
+
+/// Replaces the words of a text that differ. The equal ends of a replaced part stay.
+pub(in crate::json) fn replace_words(text: &TextEditor<'_>, new: &str) {
+    let old = text.slice(..);
+    let (old, new) = (words(&old), words(new));
+    let mut end = text.len();
+    let mut last = old.len();
+    for change in changes(&old, &new).into_iter().rev() {
+        let len = |words: &[&str]| words.iter().map(|word| word.chars().count()).sum::<usize>();
+        end -= len(&old[change.old.end..last]);
+        last = change.old.start;
+        let gone: Vec<char> = old[change.old].iter().flat_map(|word| word.chars()).collect();
+        let come: Vec<char> = new[change.new].iter().flat_map(|word| word.chars()).collect();
+        let at = end - gone.len();
+        let head = gone.iter().zip(&come).take_while(|(gone, come)| gone == come).count();
+        let (gone, come) = (&gone[head..], &come[head..]);
+        let tail = gone.iter().rev().zip(come.iter().rev()).take_while(|(gone, come)| gone == come).count();
+        let come: String = come[..come.len() - tail].iter().collect();
+        text.replace(at + head..at + head + gone.len() - tail, &come);
+        end = at;
+    }
+}
+
+/// Returns the words of a text, and each character between them.
+fn words(text: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    let mut rest = text;
+    while let Some(first) = rest.chars().next() {
+        let len = match rest.find(|character: char| !character.is_alphanumeric()) {
+            Some(0) => first.len_utf8(),
+            Some(end) => end,
+            None => rest.len(),
+        };
+        let (word, after) = rest.split_at(len);
+        words.push(word);
+        rest = after;
+    }
+    words
+}
+
+/// Checks the limits of a value that will be this many levels below the root.
+fn check(value: &Value, depth: usize) -> Result<(), Error> {
+    if depth > MAX_DEPTH {
+        return Err(Error::TooDeep);
+    }
+    match value {
+        Value::String(text) if text.len() > MAX_STRING_BYTES => Err(Error::LongString),
+        Value::List(items) => items.iter().try_for_each(|item| check(item, depth + 1)),
+        Value::Map(map) => map.iter().try_for_each(|(key, value)| {
+            if key.len() > MAX_KEY_BYTES { Err(Error::LongKey) } else { check(value, depth + 1) }
+        }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,304 @@
+//! Whole values for the editors of all other types.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::hash::Hash;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::items;
+use super::set::replace_words;
+use crate::counter::{BoundedCounterEditor, GCounterEditor, PnCounterEditor};
+use crate::flag::{DwFlagEditor, EwFlagEditor};
+use crate::json::value::de::key_of;
+use crate::json::value::ser::key_text;
+use crate::json::{Error, JsonEditor, Value};
+use crate::list::ListEditor;
+use crate::map::{LwwMapEditor, OrMapEditor};
+use crate::register::{
+    LwwRegisterEditor, MaxEditor, MinEditor, MvRegisterEditor, Ranked, RankedRegisterEditor,
+    ResolvedRegisterEditor,
+};
+use crate::set::{GSetEditor, OrSetEditor, RwSetEditor};
+use crate::text::TextEditor;
+use crate::view::Reset;
+
+/// An editor that takes a whole plain value, and writes only the differences.
+///
+/// The editors of this crate implement it if serde can write and read their values. The editor of a struct with
+/// [`#[derive(Crdt)]`](derive@crate::Crdt) implements it if those of all fields do.
+///
+/// | type | plain value | effect |
+/// |---|---|---|
+/// | struct | struct or map with the Rust names of the fields | missing fields stay; an unknown field is an error |
+/// | register | its value | `None` clears it |
+/// | flag | `bool` | |
+/// | `Text` | string | replaces the words that differ |
+/// | `List` | sequence | matches items as [`JsonEditor::set`] does |
+/// | map, set | map, sequence | removes missing keys and elements |
+/// | `PnCounter` | integer | adds the difference, so two concurrent calls both count |
+/// | `GCounter`, `GSet`, `Max`, `Min` | as above | a step back is an error |
+/// | `BoundedCounter` | integer | another number is an error; use `add` and `sub` |
+///
+/// ```
+/// use crdt_core::{Crdt, Doc, EwFlag, List, Replica, SetFrom, Text};
+///
+/// #[derive(Crdt)]
+/// struct Task {
+///     title: Text,
+///     done: EwFlag,
+/// }
+///
+/// #[derive(serde::Serialize)]
+/// struct Form {
+///     title: String,
+///     done: bool,
+/// }
+///
+/// let (mut me, mut tasks) = (Replica::random(), Doc::<List<Task>>::default());
+/// let form = Form { title: "Buy milk".to_owned(), done: true };
+/// let _ = tasks.try_update(&mut me, |tasks| tasks.push().set_from(&form))?;
+/// assert!(tasks[0].title == "Buy milk" && tasks[0].done.is_enabled());
+/// # Ok::<(), crdt_core::json::Error>(())
+/// ```
+#[doc(alias("reconcile", "assign"))]
+pub trait SetFrom {
+    /// Makes the content equal to any value that serde can write.
+    ///
+    /// # Errors
+    /// If the value does not fit the type. The error names the place. Other parts may be written then, so return the error
+    /// from [`try_update`](crate::Doc::try_update).
+    fn set_from<T: Serialize + ?Sized>(&self, value: &T) -> Result<(), Error> {
+        self.set_value(&Value::from_serde(value)?)
+    }
+
+    /// Does the same with a JSON value.
+    ///
+    /// # Errors
+    /// As [`set_from`](SetFrom::set_from).
+    fn set_value(&self, value: &Value) -> Result<(), Error>;
+
+    /// Returns the content as a JSON value, with the changes so far.
+    ///
+    /// # Errors
+    /// If JSON has no form for a part: see [`Value::from_serde`].
+    fn to_value(&self) -> Result<Value, Error>;
+}
+
+impl TextEditor<'_> {
+    /// Makes the text equal to this one. It replaces only the words that differ, so concurrent edits of other words stay.
+    pub fn set(&self, text: &str) {
+        replace_words(self, text);
+    }
+}
+
+/// A key, an element or the value of a register.
+trait Plain: Serialize + DeserializeOwned + Clone + 'static {}
+
+impl<V: Serialize + DeserializeOwned + Clone + 'static> Plain for V {}
+
+/// Implements the trait. The write is skipped if the value is there already.
+macro_rules! set_from {
+    ($([$($params:tt)*] $editor:ty: |$this:ident| $read:expr, |$value:ident| $write:expr;)+) => {$(
+        impl<$($params)*> SetFrom for $editor {
+            fn set_value(&self, $value: &Value) -> Result<(), Error> {
+                let $this = self;
+                if !self.to_value().is_ok_and(|old| old == *$value) {
+                    $write;
+                }
+                Ok(())
+            }
+
+            fn to_value(&self) -> Result<Value, Error> {
+                let $this = self;
+                Value::from_serde(&$read)
+            }
+        }
+    )+};
+}
+
+set_from! {
+    [] TextEditor<'_>: |text| text.slice(..), |value| text.set(value.to_serde()?);
+    [] EwFlagEditor<'_>: |flag| flag.is_enabled(), |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
+    [] DwFlagEditor<'_>: |flag| flag.is_enabled(), |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
+    [V: Plain] LwwRegisterEditor<'_, V>: |register| register.get(),
+        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+    [V: Plain + Ranked] RankedRegisterEditor<'_, V>: |register| register.get(),
+        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+    [V: Plain] MvRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?,
+        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+    [V: Plain] ResolvedRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?,
+        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+    [V: Plain + Ord] MaxEditor<'_, V>: |most| most.get(), |value| require(most.raise(value.to_serde()?), "a `Max` cannot fall")?;
+    [V: Plain + Ord] MinEditor<'_, V>: |least| least.get(), |value| require(least.lower(value.to_serde()?), "a `Min` cannot rise")?;
+    [] PnCounterEditor<'_>: |count| count.value(), |value| {
+        let (new, old) = (value.to_serde::<i128>()?, count.value());
+        let amount = u64::try_from(new.abs_diff(old)).map_err(|_| Error::mismatch("the difference has more than 64 bits"))?;
+        if new < old { count.sub(amount) } else { count.add(amount) }
+    };
+    [] GCounterEditor<'_>: |count| count.value(), |value| {
+        let old = u64::try_from(count.value()).unwrap_or(u64::MAX);
+        count.add(value.to_serde::<u64>()?.checked_sub(old).ok_or_else(|| Error::mismatch("a `GCounter` cannot fall"))?)
+    };
+    [] BoundedCounterEditor<'_>: |stock| stock.value(), |_value| {
+        let value = stock.value();
+        let cause = format_args!("a `BoundedCounter` of {value} changes only by `add` and `sub`");
+        Err::<(), _>(Error::mismatch(cause))?
+    };
+    [K: Plain + Hash + Ord] OrSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
+        let new = sorted(value.to_serde::<Vec<K>>()?);
+        set.retain(|element| new.binary_search(element).is_ok());
+        new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
+    };
+    [K: Plain + Hash + Ord] RwSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
+        let new = sorted(value.to_serde::<Vec<K>>()?);
+        set.retain(|element| new.binary_search(element).is_ok());
+        new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
+    };
+    [K: Plain + Hash + Ord] GSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
+        let new = sorted(value.to_serde::<Vec<K>>()?);
+        require(set.to_vec().iter().all(|old| new.binary_search(old).is_ok()), "a `GSet` cannot lose an element")?;
+        new.into_iter().for_each(|element| _ = set.insert(element))
+    };
+}
+
+impl SetFrom for JsonEditor<'_> {
+    fn set_value(&self, value: &Value) -> Result<(), Error> {
+        self.set(value)
+    }
+
+    fn to_value(&self) -> Result<Value, Error> {
+        Ok(self.value())
+    }
+}
+
+impl<K: Plain + Hash + Eq, V: Plain> SetFrom for LwwMapEditor<'_, K, V> {
+    fn set_value(&self, value: &Value) -> Result<(), Error> {
+        let new = pairs(value)?;
+        for key in missing(self.keys(), new)? {
+            self.remove(&key);
+        }
+        for (text, value) in new {
+            let key: K = key_of(text)?;
+            if !self.get(&key).is_some_and(|old| Value::from_serde(&old).is_ok_and(|old| old == *value)) {
+                self.insert(key, value.to_serde().map_err(|error| error.below(text))?);
+            }
+        }
+        Ok(())
+    }
+
+    fn to_value(&self) -> Result<Value, Error> {
+        map_of(self.iter(), |value| Value::from_serde(&value))
+    }
+}
+
+impl<'a, K: Plain + Hash + Eq, V: Reset> SetFrom for OrMapEditor<'a, K, V>
+where
+    V::Editor<'a>: SetFrom,
+{
+    fn set_value(&self, value: &Value) -> Result<(), Error> {
+        let new = pairs(value)?;
+        for key in missing(self.keys(), new)? {
+            self.remove(&key);
+        }
+        self.drop_leftovers();
+        for (text, value) in new {
+            self.entry(&key_of::<K>(text)?).set_value(value).map_err(|error| error.below(text))?;
+        }
+        Ok(())
+    }
+
+    fn to_value(&self) -> Result<Value, Error> {
+        map_of(self.iter(), |value| value.to_value())
+    }
+}
+
+impl<'a, V: Reset> SetFrom for ListEditor<'a, V>
+where
+    V::Editor<'a>: SetFrom,
+{
+    fn set_value(&self, value: &Value) -> Result<(), Error> {
+        let new = value.as_list().ok_or_else(|| Error::mismatch("a `List` needs a sequence"))?;
+        let old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
+        for (at, (stays, value)) in items::arrange(self, &old, new).into_iter().zip(new).enumerate() {
+            let item = if stays { self.entry(at) } else { self.insert(at) };
+            item.set_value(value).map_err(|error| error.below(at))?;
+        }
+        Ok(())
+    }
+
+    fn to_value(&self) -> Result<Value, Error> {
+        self.iter().map(|item| item.to_value()).collect::<Result<_, _>>().map(Value::List)
+    }
+}
+
+/// The parts of [`SetFrom`] that the code of `#[derive(Crdt)]` calls. `names` are those of the fields, or else their numbers.
+#[doc(hidden)]
+impl Value {
+    /// Returns the value for each field.
+    pub fn __to_fields<const N: usize>(
+        &self,
+        names: [&str; N],
+        is_tuple: bool,
+    ) -> Result<[Option<&Self>; N], Error> {
+        match self {
+            _ if is_tuple && N == 1 => Ok([Some(self); N]),
+            Self::List(items) if is_tuple && items.len() == N => Ok(core::array::from_fn(|at| items.get(at))),
+            Self::Map(map) if !is_tuple => match map.keys().find(|key| !names.contains(&key.as_str())) {
+                Some(key) => {
+                    Err(Error::mismatch(format_args!("unknown field `{key}`, expected one of {names:?}")))
+                }
+                None => Ok(names.map(|name| map.get(name))),
+            },
+            _ => Err(Error::mismatch(format_args!("expected a struct with the fields {names:?}"))),
+        }
+    }
+
+    /// Returns the value of a struct.
+    #[must_use]
+    pub fn __from_fields<const N: usize>(names: [&str; N], is_tuple: bool, values: [Self; N]) -> Self {
+        match (is_tuple, N) {
+            (true, 1) => values.into_iter().next().unwrap_or_default(),
+            (true, _) => Self::List(values.into()),
+            (false, _) => Self::Map(names.into_iter().map(String::from).zip(values).collect()),
+        }
+    }
+}
+
+fn require(condition: bool, cause: &str) -> Result<(), Error> {
+    if condition { Ok(()) } else { Err(Error::mismatch(cause)) }
+}
+
+/// Returns the only value of a register, `null` if it has none, and otherwise the list of all.
+fn one_or_all<V: Serialize>(values: &[V]) -> Result<Value, Error> {
+    if values.len() > 1 { Value::from_serde(values) } else { Value::from_serde(&values.first()) }
+}
+
+fn sorted<K: Ord>(mut elements: Vec<K>) -> Vec<K> {
+    crate::sort::ascending(&mut elements);
+    elements
+}
+
+fn pairs(value: &Value) -> Result<&BTreeMap<String, Value>, Error> {
+    value.as_map().ok_or_else(|| Error::mismatch("expected a map"))
+}
+
+/// Returns the keys that a new map lacks.
+fn missing<K: Serialize>(keys: Vec<K>, new: &BTreeMap<String, Value>) -> Result<Vec<K>, Error> {
+    let mut missing = Vec::new();
+    for key in keys {
+        if !new.contains_key(&key_text(&key)?) {
+            missing.push(key);
+        }
+    }
+    Ok(missing)
+}
+
+fn map_of<K: Serialize, V>(
+    pairs: impl Iterator<Item = (K, V)>,
+    convert: impl Fn(V) -> Result<Value, Error>,
+) -> Result<Value, Error> {
+    pairs.map(|(key, value)| Ok((key_text(&key)?, convert(value)?))).collect::<Result<_, _>>().map(Value::Map)
+}

@@ -1,0 +1,120 @@
+//! Changes of a JSON node that an undo takes back.
+
+use super::records::{self, Record};
+use crate::dot::Dot;
+use crate::json::node::atom::Atom;
+use crate::json::node::lazy::Lazy;
+use crate::json::{Json, JsonEditor, JsonEntry, Kind};
+use crate::map::OrMap;
+use crate::view::{Change, Crdt, Presence, Reset, Standing};
+
+/// Takes back the change of a node. A container that the change created stays if others have written into it.
+pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
+    if node.depth() == 0 && records::is_move_overtaken(node, change) {
+        return;
+    }
+    let created = match converted(change) {
+        // The integer comes back, and the additions of others count on top of it.
+        Some((Atom::Number(_), _)) => None,
+        Some((Atom::String(plain), first)) if node.kind() == Some(Kind::Text) => {
+            let (added, characters) = (change.added().and_then(Json::as_text), plain.chars().count() as u64);
+            if added.is_some_and(|added| node.text.open().take_back_except(added, first..first + characters))
+            {
+                return;
+            }
+            created(node, change)
+        }
+        _ => created(node, change),
+    };
+    let record = if created == Some(Kind::Map) { records::compare(node, change) } else { None };
+    if record == Some(Record::Edited) {
+        return;
+    }
+    if let Some(kind) = created {
+        take_back_part(node, change, kind);
+    }
+    if record == Some(Record::Equal) && node.has(Kind::Map) {
+        // Others have written the same values again.
+        Lazy::<OrMap<_, _>>::reset(&node.map);
+    }
+    let kept = created.filter(|kind| node.has(*kind));
+    // The replaced value would hide the content of the others.
+    let only_added = change.without_removed();
+    let rest = if kept.is_some() { &only_added } else { change };
+    for kind in Kind::CONTAINERS.into_iter().chain([Kind::Stock]).filter(|kind| Some(*kind) != created) {
+        take_back_part(node, rest, kind);
+    }
+    if kept.is_none() || kept == kind_of_others(node, change) {
+        take_back_part(node, rest, Kind::Value);
+    }
+}
+
+/// Returns the standing of an entry. The node is a container of its content, but not of its register.
+pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Standing {
+    let parts = node.and_then(Json::parts);
+    let (kind, inner) = match entry {
+        JsonEntry::Value(written) => {
+            let kind = written.value.kind();
+            return Standing::first(kind != Kind::Value && node.is_none_or(|node| !node.has(kind)));
+        }
+        JsonEntry::Map(entry) => (Kind::Map, Crdt::standing(parts.map(|parts| &parts.map), entry, dot)),
+        JsonEntry::List(entry) => (Kind::List, Crdt::standing(parts.map(|parts| &parts.list), entry, dot)),
+        JsonEntry::Text(_) => (Kind::Text, Standing::default()),
+        JsonEntry::Count(entry) => {
+            (Kind::Counter, Crdt::standing(parts.map(|parts| &parts.count), entry, dot))
+        }
+        JsonEntry::Notes(_) | JsonEntry::Stocks(_) | JsonEntry::Unknown(_) => return Standing::default(),
+    };
+    inner.inside(match node.filter(|node| node.kind() == Some(kind)) {
+        None => Presence::Absent,
+        Some(node) if node.held().inner.is_empty() => Presence::Loose,
+        Some(_) => Presence::Firm,
+    })
+}
+
+/// Returns the plain value that the change made a counter or a text, and the number of the first dot of that content. The new
+/// kind has the stamp of the value.
+fn converted<'a>(change: &Change<'a, Json>) -> Option<(&'a Atom, u64)> {
+    let (new, old) = (&change.added()?.held().inner, change.removed()?.held().inner.first()?);
+    let is_converted = new
+        .first()
+        .is_some_and(|new| new.stamp == old.stamp && matches!(new.value, Atom::Counter | Atom::Text));
+    is_converted.then_some((&old.value, new.dots().next()?.seq() + 1))
+}
+
+/// Returns the kind of the container that shows, if all its content is of the change or newer.
+fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
+    let kind = node.kind().filter(|kind| *kind != Kind::Value)?;
+    let Some(added) = change.added().filter(|added| !added.held().inner.is_empty()) else {
+        // The change removed a value of another kind. Content without a register entry has arrived since.
+        let replaced = change.removed()?.held().inner.first()?.value.kind();
+        let is_restored = change.added().is_some_and(|added| added.has(kind));
+        return (node.value.inner.is_empty() && replaced != kind && !is_restored).then_some(kind);
+    };
+    let own = &added.held().inner;
+    (own.first()?.value.kind() == kind && change.is_first(own.dots().next()?)).then_some(kind)
+}
+
+/// Returns the kind that would show without the entries that the change wrote into the register.
+fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
+    let added = &change.added()?.held().inner;
+    node.value.inner.read(|seen| {
+        let others = seen.iter().find(|seen| added.iter().all(|own| own.stamp != seen.stamp));
+        others.map(|written| written.value.kind())
+    })
+}
+
+/// Takes back the change of one container, or of the register.
+fn take_back_part(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) {
+    match kind {
+        Kind::Value => Crdt::take_back(&node.value, &change.part(|of| Some(of.held()))),
+        Kind::Map => Crdt::take_back(&node.map, &change.part(|of| Some(&of.parts()?.map))),
+        Kind::List => Crdt::take_back(&node.list, &change.part(|of| Some(&of.parts()?.list))),
+        Kind::Text => Crdt::take_back(&node.text, &change.part(|of| Some(&of.parts()?.text))),
+        Kind::Counter => {
+            Crdt::take_back(&node.count, &change.part(|of| Some(&of.parts()?.count)));
+            node.take_back_start(&change.part(|of| of.parts()?.notes.get()));
+        }
+        Kind::Stock => Crdt::take_back(&node.stocks, &change.part(|of| Some(&of.parts()?.stocks))),
+    }
+}

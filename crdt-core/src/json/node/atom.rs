@@ -1,0 +1,142 @@
+//! The value of a node's register.
+
+use alloc::borrow::ToOwned;
+use alloc::boxed::Box;
+use alloc::string::String;
+use core::fmt;
+
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::ser::{Serialize, Serializer};
+
+use crate::json::{Kind, Number, Value};
+
+/// A plain value, or the kind of container that the node is. The contents of a container are in other parts of
+/// the node.
+///
+/// Plain values have their natural form in MessagePack. A container is a byte string of one byte: 0 for a map,
+/// 1 for a list, 2 for a text, 3 for a counter. A stock is the byte 4 and eight bytes of its id.
+/// Builds that do not know a form keep it and pass it on.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Atom {
+    Null,
+    Bool(bool),
+    Number(Number),
+    String(String),
+    Map,
+    List,
+    Text,
+    Counter,
+    Stock(u64),
+    /// An array or an object that is replaced as a whole.
+    Whole(Box<Value>),
+}
+
+impl Atom {
+    pub(in crate::json) fn kind(&self) -> Kind {
+        match self {
+            Self::Map => Kind::Map,
+            Self::List => Kind::List,
+            Self::Text => Kind::Text,
+            Self::Counter => Kind::Counter,
+            Self::Stock(_) => Kind::Stock,
+            Self::Null | Self::Bool(_) | Self::Number(_) | Self::String(_) | Self::Whole(_) => Kind::Value,
+        }
+    }
+
+    /// Returns the plain value, or `None` for a container.
+    pub(in crate::json) fn plain(&self) -> Option<Value> {
+        Some(match self {
+            Self::Null => Value::Null,
+            Self::Bool(value) => Value::Bool(*value),
+            Self::Number(number) => Value::Number(*number),
+            Self::String(text) => Value::String(text.clone()),
+            Self::Whole(value) => Value::clone(value),
+            Self::Map | Self::List | Self::Text | Self::Counter | Self::Stock(_) => return None,
+        })
+    }
+
+    /// Returns the number of a plain integer.
+    pub(in crate::json) fn integer(&self) -> Option<i128> {
+        if let Self::Number(number) = self { number.as_integer() } else { None }
+    }
+}
+
+impl Serialize for Atom {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Null => to.serialize_unit(),
+            Self::Bool(value) => to.serialize_bool(*value),
+            Self::Number(number) => number.serialize(to),
+            Self::String(text) => to.serialize_str(text),
+            Self::Map => to.serialize_bytes(&[0]),
+            Self::List => to.serialize_bytes(&[1]),
+            Self::Text => to.serialize_bytes(&[2]),
+            Self::Counter => to.serialize_bytes(&[3]),
+            Self::Stock(id) => to.serialize_bytes(&[&[4][..], &id.to_be_bytes()].concat()),
+            Self::Whole(value) => value.serialize(to),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Atom {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(AtomVisitor)
+    }
+}
+
+struct AtomVisitor;
+
+impl<'de> Visitor<'de> for AtomVisitor {
+    type Value = Atom;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a plain JSON value or a kind of container")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Atom, E> {
+        Ok(Atom::Null)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Atom, E> {
+        Ok(Atom::Bool(value))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Atom, E> {
+        Ok(Atom::Number(number.into()))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Atom, E> {
+        Ok(Atom::Number(number.into()))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Atom, E> {
+        let number = Number::from_f64(number);
+        number.map(Atom::Number).ok_or_else(|| E::custom("JSON has no infinity and no NaN"))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Atom, E> {
+        Ok(Atom::String(text.to_owned()))
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Atom, E> {
+        match bytes {
+            [0] => Ok(Atom::Map),
+            [1] => Ok(Atom::List),
+            [2] => Ok(Atom::Text),
+            [3] => Ok(Atom::Counter),
+            [4, id @ ..] if id.len() == 8 => {
+                Ok(Atom::Stock(id.iter().fold(0, |id, byte| id << 8 | u64::from(*byte))))
+            }
+            _ => Err(E::custom("this build does not know this kind of container")),
+        }
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Atom, A::Error> {
+        Ok(Atom::Whole(Box::new(Value::deserialize(SeqAccessDeserializer::new(items))?)))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, pairs: A) -> Result<Atom, A::Error> {
+        Ok(Atom::Whole(Box::new(Value::deserialize(MapAccessDeserializer::new(pairs))?)))
+    }
+}

@@ -1,0 +1,358 @@
+//! A node as a view: it stores entries, and passes the rule for removed values on to the nodes below it.
+
+pub(super) mod atom;
+pub(super) mod child;
+pub(super) mod held;
+pub(super) mod lazy;
+pub(super) mod notes;
+pub(super) mod parts;
+mod routes;
+#[cfg(feature = "codec")]
+mod wire;
+
+use alloc::boxed::Box;
+use core::mem;
+
+use super::edit::JsonScratch;
+use super::edit::undo;
+use super::offers::vet;
+use super::{Json, JsonEditor, JsonEntry, JsonSlot};
+use crate::clock::Stamp;
+use crate::dot::{Dot, ReplicaId};
+use crate::view::{
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Opaque, Positioned, Renames, Reset, Rights, Standing,
+    Tx, Vetting,
+};
+use child::Child;
+use held::Held;
+use lazy::Lazy;
+use notes::Notes;
+use parts::Json as Parts;
+use routes::Routes;
+
+/// Most nodes are plain values, and take no memory for other parts.
+#[derive(Clone)]
+pub(super) enum Node {
+    Plain(Held),
+    Full(Box<Full>),
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Full {
+    pub(super) parts: Parts,
+    /// The root has none, because the document stores its slots.
+    pub(super) routes: Routes,
+    /// The number of entries of stocks, here and below.
+    stock_entries: u32,
+    /// Whether this node or one above it has the marker of [`JsonEditor::hide_fragments`].
+    hides_fragments: bool,
+}
+
+impl Default for Json {
+    fn default() -> Self {
+        Self(Node::Plain(Held::default()))
+    }
+}
+
+impl Json {
+    pub(super) fn held(&self) -> &Held {
+        match &self.0 {
+            Node::Plain(held) => held,
+            Node::Full(full) => &full.parts.value,
+        }
+    }
+
+    pub(super) fn full(&self) -> Option<&Full> {
+        if let Node::Full(full) = &self.0 { Some(full) } else { None }
+    }
+
+    pub(super) fn parts(&self) -> Option<&Parts> {
+        Some(&self.full()?.parts)
+    }
+
+    /// Returns the parts of a node that has an entry outside its register.
+    fn stored(&self) -> &Parts {
+        self.parts().expect("a node with such an entry has all parts")
+    }
+
+    /// Returns whether removed values stay removed in this document: see [`JsonEditor::hide_fragments`].
+    #[must_use]
+    pub fn hides_fragments(&self) -> bool {
+        self.full().is_some_and(|full| full.hides_fragments)
+    }
+
+    /// Changes the parts of the node.
+    pub(super) fn change<R>(
+        &mut self,
+        at: &mut At<'_>,
+        change: impl FnOnce(&mut Parts, &mut At<'_>) -> R,
+    ) -> R {
+        if let Node::Plain(held) = &mut self.0 {
+            let parts = Parts { value: mem::take(held), ..Parts::default() };
+            self.0 =
+                Node::Full(Box::new(Full { parts, hides_fragments: at.hides_fragments, ..Full::default() }));
+        }
+        let Node::Full(full) = &mut self.0 else { unreachable!("the node has just been given this form") };
+        let hides_fragments = full.hides_fragments;
+        let result = change(&mut full.parts, &mut At { unknown: &mut *at.unknown, hides_fragments, ..*at });
+        self.pass_rule(at);
+        result
+    }
+
+    /// Updates the nodes below if a marker came or went. This happens about once in the life of a document.
+    fn pass_rule(&mut self, at: &mut At<'_>) {
+        let Node::Full(full) = &mut self.0 else { return };
+        let hides_fragments = at.hides_fragments || full.parts.notes.get().is_some_and(notes::has_marker);
+        if mem::replace(&mut full.hides_fragments, hides_fragments) != hides_fragments {
+            let at = At { unknown: &mut *at.unknown, hides_fragments, ..*at };
+            let pass = |child: &mut Child, at: &mut At<'_>| child.json.pass_rule(at);
+            full.parts.map.get_mut().into_iter().for_each(|map| map.change_all(&at, &pass));
+            full.parts.list.get_mut().into_iter().for_each(|list| list.change_all(&at, &pass));
+        }
+    }
+
+    /// Counts an entry that was added or removed, if it belongs to a stock.
+    pub(super) fn counted(&mut self, slot: JsonSlot, change: i32) -> JsonSlot {
+        if let Node::Full(full) = &mut self.0
+            && Routes::is_stock(slot)
+        {
+            full.stock_entries = full.stock_entries.wrapping_add_signed(change);
+        }
+        slot
+    }
+}
+
+impl Crdt for Json {
+    type Entry = JsonEntry;
+    type Slot = JsonSlot;
+    type Scratch = JsonScratch;
+    type Editor<'a> = JsonEditor<'a>;
+
+    const GAINS_RIGHTS: bool = true;
+    const NEEDS_ORDER: bool = true;
+    const HAS_RUNS: bool = true;
+
+    fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: JsonEntry) -> JsonSlot {
+        let slot = match (&mut self.0, entry) {
+            (Node::Plain(held), JsonEntry::Value(entry)) => {
+                held.take_in(at, dot, entry);
+                JsonSlot::Value(())
+            }
+            (_, entry) => self.change(at, |parts, at| parts.take_in(at, dot, entry)),
+        };
+        self.counted(slot, 1)
+    }
+
+    fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &JsonEntry) -> JsonSlot {
+        if let JsonEntry::Value(_) = entry {
+            return self.take_in(at, dot, entry.clone());
+        }
+        let slot = self.change(at, |parts, at| parts.take_in_copy(at, dot, entry));
+        self.counted(slot, 1)
+    }
+
+    fn take_in_from(
+        &mut self,
+        at: &mut At<'_>,
+        dot: LocalDot,
+        other: &Self,
+        look: Look<'_>,
+        (there, slot): (LocalDot, JsonSlot),
+    ) -> JsonSlot {
+        if let JsonSlot::Value(()) = slot {
+            return self.take_in(at, dot, other.entry_at(look, there, slot));
+        }
+        let slot =
+            self.change(at, |parts, at| parts.take_in_from(at, dot, other.stored(), look, (there, slot)));
+        self.counted(slot, 1)
+    }
+
+    fn look_ahead(&self, other: &Self, slot: JsonSlot) -> u32 {
+        self.parts().zip(other.parts()).map_or(0, |(own, other)| own.look_ahead(other, slot))
+    }
+
+    fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: JsonSlot) {
+        match &mut self.0 {
+            Node::Plain(held) => held.take_out(at, dot, ()),
+            Node::Full(_) => self.change(at, |parts, at| parts.take_out(at, dot, slot)),
+        }
+        self.counted(slot, -1);
+    }
+
+    fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: JsonSlot) -> JsonEntry {
+        match &self.0 {
+            Node::Plain(held) => JsonEntry::Value(held.entry_at(at, dot, ())),
+            Node::Full(full) => full.parts.entry_at(at, dot, slot),
+        }
+    }
+
+    fn is_same_slot(one: JsonSlot, other: JsonSlot) -> bool {
+        Parts::is_same_slot(one, other)
+    }
+
+    fn joins(one: &JsonEntry, next: &JsonEntry) -> bool {
+        Parts::joins(one, next)
+    }
+
+    fn take_in_run(
+        &mut self,
+        at: &mut At<'_>,
+        first: LocalDot,
+        run: &mut dyn Iterator<Item = &JsonEntry>,
+    ) -> JsonSlot {
+        let mut run = run.peekable();
+        if let Some(JsonEntry::Value(_)) = run.peek() {
+            let dots = (first.seq()..).map(|seq| LocalDot::new(first.replica(), seq));
+            dots.zip(run).for_each(|(dot, entry)| _ = self.take_in_copy(at, dot, entry));
+            return JsonSlot::Value(());
+        }
+        let mut count = 0i32;
+        let slot = self.change(at, |parts, at| {
+            parts.take_in_run(at, first, &mut run.inspect(|_| count = count.wrapping_add(1)))
+        });
+        self.counted(slot, count)
+    }
+
+    fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: JsonSlot) {
+        match &mut self.0 {
+            Node::Plain(held) => held.take_out_run(at, first, count, ()),
+            Node::Full(_) => self.change(at, |parts, at| parts.take_out_run(at, first, count, slot)),
+        }
+        self.counted(slot, (count as i32).wrapping_neg());
+    }
+
+    fn run_at(
+        &self,
+        at: Look<'_>,
+        first: LocalDot,
+        count: u64,
+        slot: JsonSlot,
+        each: &mut dyn FnMut(JsonEntry),
+    ) {
+        match &self.0 {
+            Node::Plain(held) => {
+                held.run_at(at, first, count, (), &mut |entry| each(JsonEntry::Value(entry)))
+            }
+            Node::Full(full) => full.parts.run_at(at, first, count, slot, each),
+        }
+    }
+
+    fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: JsonSlot) -> Option<JsonEntry> {
+        self.parts()?.run_entry(at, first, count, slot)
+    }
+
+    fn positioned(entry: &JsonEntry) -> Option<Positioned<'_>> {
+        Parts::positioned(entry)
+    }
+
+    fn characters_mut(entry: &mut JsonEntry) -> Option<&mut Characters> {
+        Parts::characters_mut(entry)
+    }
+
+    fn siblings(&self, dot: LocalDot, slot: JsonSlot, each: &mut dyn FnMut(LocalDot)) {
+        match &self.0 {
+            Node::Plain(held) => held.siblings(dot, (), each),
+            Node::Full(full) => full.parts.siblings(dot, slot, each),
+        }
+    }
+
+    fn is_bottom(&self) -> bool {
+        self.held().is_bottom() && self.parts().is_none_or(Parts::is_bottom)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.held().inner.is_empty() && self.kind().is_none()
+    }
+
+    fn is_leftover(&self) -> bool {
+        Crdt::is_empty(self) && !self.is_bottom()
+    }
+
+    fn stamp(entry: &JsonEntry) -> Option<Stamp> {
+        Parts::stamp(entry)
+    }
+
+    fn edit<'a>(base: Option<&'a Self>, scratch: &'a JsonScratch, tx: &'a Tx<'a>) -> JsonEditor<'a> {
+        JsonEditor::new(base, scratch, tx)
+    }
+
+    fn reads_empty(editor: &JsonEditor<'_>) -> bool {
+        editor.kind().is_none()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Node::Plain(held) => held.heap_bytes(),
+            Node::Full(full) => size_of::<Full>() + full.parts.heap_bytes() + full.routes.heap_bytes(),
+        }
+    }
+
+    fn contest(&self, dot: LocalDot, slot: JsonSlot) -> Option<LocalDot> {
+        match slot {
+            JsonSlot::Value(()) => self.held().contest(dot, ()),
+            JsonSlot::Notes(_) => None,
+            _ => self.stored().contest(dot, slot),
+        }
+    }
+
+    fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        if let Some(parts) = self.parts() {
+            parts.tombstones(each);
+            parts.notes.get().into_iter().for_each(|notes| notes::single_receipts(notes, each));
+        }
+    }
+
+    fn drain(scratch: &mut JsonScratch, out: impl FnMut(u64, JsonEntry)) {
+        Self::drain_as(scratch, false, out);
+    }
+
+    fn drain_as(scratch: &mut JsonScratch, in_runs: bool, out: impl FnMut(u64, JsonEntry)) {
+        Parts::drain_as(&mut scratch.parts, in_runs, out);
+    }
+
+    fn take_back(editor: &JsonEditor<'_>, change: &Change<'_, Self>) {
+        undo::take_back(editor, change);
+    }
+
+    fn standing(view: Option<&Self>, entry: &JsonEntry, dot: Dot) -> Standing {
+        undo::standing(view, entry, dot)
+    }
+
+    fn vet(view: Option<&Self>, entry: &JsonEntry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+        vet::vet(view, entry, dot, of)
+    }
+
+    fn opaque(entry: &JsonEntry) -> Option<&Opaque> {
+        Parts::opaque(entry)
+    }
+
+    fn rename_items(entry: &mut JsonEntry, dot: Dot, names: &Renames) {
+        Parts::rename_items(entry, dot, names);
+    }
+
+    fn has_rights(&self) -> bool {
+        self.full().is_some_and(|full| full.stock_entries > 0)
+    }
+
+    fn rights(editor: &JsonEditor<'_>, at: &JsonEntry, with: &mut dyn FnMut(&dyn Rights)) {
+        Parts::rights(&editor.parts(), at, with);
+    }
+
+    fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
+        if self.has_rights() {
+            self.stored().rights_of(holder, each);
+        }
+    }
+
+    fn rights_drawn(scratch: &JsonScratch, each: &mut dyn FnMut(JsonEntry, u64)) {
+        Parts::rights_drawn(&scratch.parts, each);
+    }
+}
+
+/// Unlike [`JsonEditor::clear`], this leaves no entry about the document, so that a map can drop it.
+impl Reset for Json {
+    fn reset(editor: &JsonEditor<'_>) {
+        editor.remove_content();
+        Lazy::<Notes>::reset(&editor.notes);
+    }
+}

@@ -1,0 +1,27 @@
+//! The parts of a node that is more than a plain value.
+
+use alloc::string::String;
+
+use super::child::Child;
+use super::held::Held;
+use super::lazy::Lazy;
+use super::notes::Notes;
+use crate::counter::{BoundedCounter, PnCounter};
+use crate::list::List;
+use crate::map::OrMap;
+use crate::text::Text;
+
+/// The order of the fields is part of the format. The name gives the public types for entries and slots their names.
+#[expect(unreachable_pub, reason = "the types for entries and slots get this visibility")]
+#[derive(Clone, crdt_core_derive::Crdt)]
+#[crdt(crate = crate)]
+pub struct Json {
+    pub(in crate::json) value: Held,
+    pub(in crate::json) map: Lazy<OrMap<String, Child>>,
+    pub(in crate::json) list: Lazy<List<Child>>,
+    pub(in crate::json) text: Lazy<Text>,
+    pub(in crate::json) count: Lazy<PnCounter>,
+    pub(in crate::json) notes: Lazy<Notes>,
+    /// By the id in the register. A stock that is created again has a new one, and so inherits no rights.
+    pub(in crate::json) stocks: Lazy<OrMap<u64, BoundedCounter>>,
+}

@@ -1,0 +1,206 @@
+//! Slots of a fixed size for entries at any depth.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use crate::json::JsonSlot;
+use crate::list::{ListPart, ListSlot};
+use crate::text::TextSlot;
+
+/// The position of an entry below a [`Child`](crate::json::Child).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChildSlot {
+    /// The route to the node of the entry, or [`HERE`].
+    route: u32,
+    leaf: Leaf,
+}
+
+/// The route of a node to itself.
+const HERE: u32 = u32::MAX;
+/// Routes from this number on lead to a child, and need no table: most nodes have no grandchildren. The rest of the number is
+/// the slot of the child times two, plus one for an item.
+const DIRECT: u32 = 1 << 31;
+
+impl ChildSlot {
+    /// Returns whether the document may store one slot for both. Entries of unknown fields have equal slots, but are no run.
+    pub(in crate::json) fn joins(self, next: Self) -> bool {
+        self == next && self.leaf != Leaf::Unknown
+    }
+
+    /// Returns whether version 4 of the format writes the entry as a part of its text.
+    #[cfg(feature = "codec")]
+    pub(in crate::json) fn is_character(self) -> bool {
+        matches!(self.leaf, Leaf::Text(_))
+    }
+}
+
+/// The position of an entry in its node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Leaf {
+    Value,
+    Count,
+    Note(u32),
+    Stock(u32),
+    Unknown,
+    Text(TextSlot),
+    /// A character whose path contains a list item.
+    TextInList(TextSlot),
+    /// The place of a list item.
+    Place {
+        item: u32,
+        branch: u32,
+    },
+}
+
+/// The routes to the nodes below one, by their numbers.
+///
+/// Each route is used by at least one entry. Entries that come in a row from one node share a route, so a
+/// text has a few routes and not one for each character.
+#[derive(Clone, Default)]
+pub(in crate::json) struct Routes(Option<Box<Table>>);
+
+#[derive(Clone, Default)]
+struct Table {
+    routes: Vec<Route>,
+    /// The numbers without a route.
+    free: Vec<u32>,
+    /// The number of the route that was used last.
+    last: u32,
+}
+
+#[derive(Clone, Copy)]
+struct Route {
+    step: Step,
+    /// The route from there.
+    next: u32,
+    /// The number of dots that use it.
+    uses: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Key(u32),
+    Item(u32),
+}
+
+impl Routes {
+    /// Returns whether a slot belongs to a stock at any depth.
+    pub(in crate::json) fn is_stock(slot: JsonSlot) -> bool {
+        match slot {
+            JsonSlot::Stocks(_) => true,
+            JsonSlot::Map((_, below)) | JsonSlot::List(ListSlot { part: ListPart::Content(below), .. }) => {
+                matches!(below.leaf, Leaf::Stock(_))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the number of a route for this many more dots.
+    fn add(&mut self, step: Step, next: u32, dots: u32) -> u32 {
+        let (Step::Key(slot) | Step::Item(slot)) = step;
+        if next == HERE && slot < DIRECT / 2 - 1 {
+            return DIRECT + slot * 2 + u32::from(step == Step::Item(slot));
+        }
+        let Table { routes, free, last } = &mut **self.0.get_or_insert_default();
+        if let Some(route) = routes.get_mut(*last as usize)
+            && (route.step, route.next) == (step, next)
+            && route.uses > 0
+        {
+            route.uses += dots;
+            return *last;
+        }
+        let route = Route { step, next, uses: dots };
+        *last = match free.pop() {
+            Some(number) => {
+                routes[number as usize] = route;
+                number
+            }
+            None => {
+                routes.push(route);
+                routes.len() as u32 - 1
+            }
+        };
+        *last
+    }
+
+    fn get(&self, number: u32) -> Route {
+        if let Some(direct) = number.checked_sub(DIRECT) {
+            let step = if direct % 2 == 1 { Step::Item(direct / 2) } else { Step::Key(direct / 2) };
+            return Route { step, next: HERE, uses: 1 };
+        }
+        let table = self.0.as_deref().expect("an entry has a route");
+        table.routes[number as usize]
+    }
+
+    /// Forgets that this many dots use the route of a slot.
+    pub(in crate::json) fn release(&mut self, ChildSlot { route: number, .. }: ChildSlot, dots: u32) {
+        if number >= DIRECT {
+            return;
+        }
+        let table = self.0.as_deref_mut().expect("an entry has a route");
+        let route = &mut table.routes[number as usize];
+        route.uses -= dots;
+        if route.uses == 0 {
+            table.free.push(number);
+            if table.free.len() == table.routes.len() {
+                self.0 = None;
+            }
+        }
+    }
+
+    pub(in crate::json) fn heap_bytes(&self) -> usize {
+        let size = |table: &Table| {
+            size_of::<Table>()
+                + table.routes.capacity() * size_of::<Route>()
+                + table.free.capacity() * size_of::<u32>()
+        };
+        self.0.as_deref().map_or(0, size)
+    }
+
+    /// Returns the slot for this many new dots at this position.
+    pub(in crate::json) fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
+        let here = |leaf| ChildSlot { route: HERE, leaf };
+        let (step, ChildSlot { route, leaf }) = match slot {
+            JsonSlot::Value(()) => return here(Leaf::Value),
+            JsonSlot::Count(()) => return here(Leaf::Count),
+            JsonSlot::Text(slot) => return here(Leaf::Text(slot)),
+            JsonSlot::Notes((topic, ())) => return here(Leaf::Note(topic)),
+            JsonSlot::Stocks((id, ())) => return here(Leaf::Stock(id)),
+            JsonSlot::Unknown => return here(Leaf::Unknown),
+            JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) }) => {
+                return here(Leaf::Place { item, branch });
+            }
+            JsonSlot::List(ListSlot { item, part: ListPart::Content(slot) }) => (Step::Item(item), slot),
+            JsonSlot::Map((key, slot)) => (Step::Key(key), slot),
+        };
+        let leaf = match (step, leaf) {
+            (Step::Item(_), Leaf::Text(slot)) => Leaf::TextInList(slot),
+            (_, leaf) => leaf,
+        };
+        // A text has less than 2^32 characters.
+        ChildSlot { route: self.add(step, route, dots as u32), leaf }
+    }
+
+    /// Returns the position of a slot.
+    pub(in crate::json) fn unfold(&self, ChildSlot { route, leaf }: ChildSlot) -> JsonSlot {
+        if route == HERE {
+            return match leaf {
+                Leaf::Value => JsonSlot::Value(()),
+                Leaf::Count => JsonSlot::Count(()),
+                Leaf::Note(topic) => JsonSlot::Notes((topic, ())),
+                Leaf::Stock(id) => JsonSlot::Stocks((id, ())),
+                Leaf::Unknown => JsonSlot::Unknown,
+                Leaf::Text(slot) | Leaf::TextInList(slot) => JsonSlot::Text(slot),
+                Leaf::Place { item, branch } => {
+                    JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) })
+                }
+            };
+        }
+        let Route { step, next, .. } = self.get(route);
+        let slot = ChildSlot { route: next, leaf };
+        match step {
+            Step::Key(key) => JsonSlot::Map((key, slot)),
+            Step::Item(item) => JsonSlot::List(ListSlot { item, part: ListPart::Content(slot) }),
+        }
+    }
+}

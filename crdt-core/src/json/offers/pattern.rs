@@ -1,0 +1,83 @@
+//! The places that a user may write.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::str::FromStr;
+
+use crate::json::path;
+use crate::json::{Content, Error, Json, Kind, Step, Write};
+
+/// A JSON Pointer that gives the right to write its places and everything below them.
+///
+/// A step `*` stands for each key and each list item. In a key, `{user}` stands for the name of the user. The empty
+/// pointer is the whole document. [`Offered::writes`](crate::Offered::writes) has an example.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PathPattern {
+    steps: Vec<String>,
+}
+
+impl PathPattern {
+    /// Returns the steps, without the escapes of a pointer.
+    #[must_use]
+    pub fn steps(&self) -> &[String] {
+        &self.steps
+    }
+
+    /// Returns whether the pattern permits a write of this user to a document.
+    ///
+    /// A first write also creates the maps above its place. The pattern permits that, unless a map would hide a value of
+    /// another kind. A pattern that ends with `*` permits a new list in the same way. Nothing above the places of the pattern
+    /// may be removed, because everything below would go with it.
+    #[must_use]
+    pub fn permits(&self, write: &Write<'_>, doc: &Json, user: &str) -> bool {
+        let steps = write.path.steps();
+        if !self.steps.iter().zip(steps).all(|(own, step)| matches(own, *step, user)) {
+            return false;
+        }
+        if let Some(above) = steps.get(..self.steps.len()) {
+            return write.is_removal || hides_nothing(doc, above, None);
+        }
+        match write.content {
+            Content::Note => true,
+            _ if write.is_removal => false,
+            // In a document of version 0.1.1, the marker hides fragments everywhere.
+            Content::Marker => steps.is_empty() && (doc.hides_fragments() || doc.kind().is_none()),
+            // A value makes an item show, so it is an insertion.
+            Content::Container(_) if matches!(steps.last(), Some(Step::Item(_))) => false,
+            Content::Container(kind) => {
+                let is_needed = kind == Kind::Map || kind == Kind::List && self.steps[steps.len()..] == ["*"];
+                is_needed && hides_nothing(doc, steps, Some(kind))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl FromStr for PathPattern {
+    type Err = Error;
+
+    fn from_str(pointer: &str) -> Result<Self, Error> {
+        Ok(Self { steps: path::steps(pointer)? })
+    }
+}
+
+/// The name of the user is compared as text, so `*` and `/` in it have no meaning.
+fn matches(pattern: &str, step: Step<'_>, user: &str) -> bool {
+    match step {
+        _ if pattern == "*" => true,
+        Step::Key(key) => pattern.replace("{user}", user) == key,
+        Step::Item(_) => false,
+    }
+}
+
+/// Returns whether each place on the way has no value, or the kind that its step needs. `last` is the kind for the end.
+fn hides_nothing(mut json: &Json, steps: &[Step<'_>], last: Option<Kind>) -> bool {
+    for step in steps {
+        if json.kind().is_some_and(|kind| kind != step.container()) {
+            return false;
+        }
+        let Some(below) = json.stored_at(*step) else { return true };
+        json = below;
+    }
+    json.kind().zip(last).is_none_or(|(kind, last)| kind == last)
+}

@@ -1,0 +1,187 @@
+//! The entries of an offered change, as a rule of the application reads them.
+
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
+use core::fmt;
+
+use crate::counter::RunEntry;
+use crate::doc::Offered;
+use crate::dot::Dot;
+use crate::json::node::notes::{CLAIM, FLOOR, MARKER, RECEIPT, START};
+use crate::json::path;
+use crate::json::{Json, JsonEntry, Kind, Value};
+use crate::view::Crdt;
+
+/// An entry that a change adds to a [`Json`] or removes from it: see [`Offered::writes`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Write<'a> {
+    /// The place of the entry.
+    pub path: Path<'a>,
+    /// The meaning of the entry.
+    pub content: Content<'a>,
+    /// Whether the change removes the entry. A replacement is a removal and an addition.
+    pub is_removal: bool,
+}
+
+/// The steps from the root of a [`Json`] to a place. It prints as a JSON Pointer with the ids of list items.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Path<'a>(pub(in crate::json) Vec<Step<'a>>);
+
+/// One step of a [`Path`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step<'a> {
+    /// To the value of a key in a map.
+    Key(&'a str),
+    /// To the list item with this [id](Json::id). An index would differ between replicas.
+    Item(Dot),
+}
+
+/// The meaning of the entry in a [`Write`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Content<'a> {
+    /// A plain value. An array or an object here is [replaced as a whole](crate::json::Kinds).
+    Value(Value),
+    /// The place is a map, a list, a text, a counter or a stock. Its content is in other entries.
+    Container(Kind),
+    /// Characters of a text.
+    Characters(Cow<'a, str>),
+    /// The position of a list item, from an insertion or a move. The path ends with the item.
+    Position,
+    /// The additions of one replica to a counter, or the number that the counter was set to.
+    Amount,
+    /// A record that additions to a counter were removed. It is part of a removal, and shows no value.
+    Reset,
+    /// The units or the rights of one replica in a stock.
+    Units,
+    /// A record that an addition to a counter or a stock belongs to a [request with a key](crate::json::JsonEditor::once).
+    Receipt,
+    /// The marker of [`hide_fragments`](crate::json::JsonEditor::hide_fragments). The first change of a document adds it.
+    Marker,
+    /// A note of a host at the root: the key of a request, or data for session tokens. It changes no value.
+    Note,
+    /// An entry that this build does not know.
+    Unknown,
+}
+
+impl Offered<'_, Json> {
+    /// Returns the added entries and then the removed ones. A run of characters is one entry.
+    ///
+    /// A modified page can send any entry at any path, also below a place of another kind or without a value. A later change
+    /// can make such an entry show. So check each addition by itself, and not the value that would show.
+    /// [`PathPattern`](crate::json::PathPattern) checks rights, and [`growth`](Offered::growth) gives lengths.
+    ///
+    /// ```
+    /// use crdt_core::json::{Content, PathPattern, Value};
+    /// use crdt_core::{Doc, Json, Offered, Replica};
+    ///
+    /// let own: PathPattern = "/cards/{user}".parse()?;
+    /// let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| {
+    ///     change.writes().try_for_each(|write| match &write.content {
+    ///         _ if !own.permits(&write, doc, "ann") => Err(format!("{} is not yours", write.path)),
+    ///         Content::Value(Value::String(text)) if !write.is_removal && text.len() > 20 => Err("too long".into()),
+    ///         _ => Ok(()),
+    ///     })
+    /// };
+    ///
+    /// let doc = Doc::<Json>::new();
+    /// let offer = |at: &str, title: &str| {
+    ///     let ((), change) = doc.stage(&mut Replica::random(), |doc| doc.set_at(at, title)).expect("the edit is valid");
+    ///     rule(&doc.offered(&change), &doc)
+    /// };
+    /// assert_eq!(offer("/cards/ann/title", "Dig"), Ok(()));
+    /// assert_eq!(offer("/cards/bob", "Dig"), Err("/cards/bob is not yours".to_owned()));
+    /// assert_eq!(offer("/cards/ann/title", &"Dig".repeat(7)), Err("too long".to_owned()));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn writes(&self) -> impl Iterator<Item = Write<'_>> + '_ {
+        let added = self.added.entries.iter().map(|(dot, entry)| Write::new(*dot, entry, false));
+        added.chain(self.removed.entries.iter().map(|(dot, entry)| Write::new(*dot, entry, true)))
+    }
+}
+
+impl<'a> Write<'a> {
+    pub(in crate::json) fn new(dot: Dot, mut entry: &'a JsonEntry, is_removal: bool) -> Self {
+        let mut steps = Vec::new();
+        let content = loop {
+            entry = match entry {
+                JsonEntry::Map((key, below)) => {
+                    steps.push(Step::Key(key));
+                    &below.0
+                }
+                JsonEntry::List(entry) => {
+                    steps.push(Step::Item(entry.item(dot)));
+                    let Some(below) = entry.content() else { break Content::Position };
+                    &below.0
+                }
+                _ => break Content::of(entry, steps.is_empty()),
+            };
+        };
+        Self { path: Path(steps), content, is_removal }
+    }
+}
+
+impl<'a> Content<'a> {
+    /// Describes an entry that leads to no other node.
+    fn of(entry: &'a JsonEntry, is_root: bool) -> Self {
+        match entry {
+            JsonEntry::Value(written) => {
+                written.value.plain().map_or(Self::Container(written.value.kind()), Self::Value)
+            }
+            JsonEntry::Count(RunEntry::Run { .. }) => Self::Amount,
+            JsonEntry::Count(RunEntry::Taken { .. }) => Self::Reset,
+            JsonEntry::Stocks(_) => Self::Units,
+            JsonEntry::Notes((topic, _)) => match topic.0 {
+                _ if *topic == MARKER => Self::Marker,
+                _ if *topic == START => Self::Amount,
+                RECEIPT => Self::Receipt,
+                CLAIM | FLOOR if is_root => Self::Note,
+                _ => Self::Unknown,
+            },
+            _ => match Json::positioned(entry).and_then(|found| found.characters) {
+                Some(characters) => Self::Characters(characters.text()),
+                None => Self::Unknown,
+            },
+        }
+    }
+}
+
+impl<'a> Path<'a> {
+    /// Returns the steps. The root has none.
+    #[must_use]
+    pub fn steps(&self) -> &[Step<'a>] {
+        &self.0
+    }
+}
+
+impl fmt::Display for Path<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|step| match step {
+            Step::Key(key) => write!(f, "/{}", path::escaped(key)),
+            Step::Item(item) => write!(f, "/{item}"),
+        })
+    }
+}
+
+impl Step<'_> {
+    /// Returns the kind of the place from which the step leads: a map or a list.
+    #[must_use]
+    pub fn container(self) -> Kind {
+        match self {
+            Self::Key(_) => Kind::Map,
+            Self::Item(_) => Kind::List,
+        }
+    }
+}
+
+impl Json {
+    /// Returns the node below this one, even if it does not show.
+    pub(in crate::json) fn stored_at(&self, step: Step<'_>) -> Option<&Self> {
+        let child = match step {
+            Step::Key(key) => self.parts()?.map.get()?.stored(key),
+            Step::Item(item) => self.parts()?.list.get()?.stored(item),
+        };
+        Some(&child?.json)
+    }
+}

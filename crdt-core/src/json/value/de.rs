@@ -1,0 +1,185 @@
+//! From a [`Value`] to any value of serde.
+
+use core::fmt;
+
+use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
+use serde::de::{self, Deserialize, Deserializer, IntoDeserializer, Visitor};
+use serde::forward_to_deserialize_any;
+
+use crate::json::{Error, Value};
+
+impl Value {
+    /// Converts the value into any type that serde can read.
+    ///
+    /// # Errors
+    /// If the value does not fit the type. The error names the place.
+    pub fn to_serde<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
+        T::deserialize(Part { value: self, step: Step::Root })
+    }
+}
+
+impl de::Error for Error {
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        Self::mismatch(message)
+    }
+}
+
+/// Reads a key of any type from its text.
+pub(in crate::json) fn key_of<'a, K: Deserialize<'a>>(text: &'a str) -> Result<K, Error> {
+    K::deserialize(Key(text))
+}
+
+/// A value, and its place in its container.
+#[derive(Clone, Copy)]
+struct Part<'a> {
+    value: &'a Value,
+    step: Step<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    Root,
+    Index(usize),
+    Key(&'a str),
+}
+
+impl<'a> Part<'a> {
+    /// Reads the value, and adds its step to an error.
+    fn read<R>(self, read: impl FnOnce(Self) -> Result<R, Error>) -> Result<R, Error> {
+        read(Self { step: Step::Root, ..self }).map_err(|error| match self.step {
+            Step::Root => error,
+            Step::Index(at) => error.below(at),
+            Step::Key(key) => error.below(key),
+        })
+    }
+
+    fn pairs(self) -> MapDeserializer<'a, impl Iterator<Item = (Key<'a>, Self)>, Error> {
+        let pairs = self.value.as_map().into_iter().flatten();
+        MapDeserializer::new(pairs.map(|(key, value)| (Key(key), Self { value, step: Step::Key(key) })))
+    }
+}
+
+impl<'a> Deserializer<'a> for Part<'a> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.read(|part| match part.value {
+            Value::Null => visitor.visit_unit(),
+            Value::Bool(value) => visitor.visit_bool(*value),
+            Value::Number(number) => match (part.value.as_u64(), part.value.as_i64()) {
+                (Some(number), _) => visitor.visit_u64(number),
+                (_, Some(number)) => visitor.visit_i64(number),
+                _ => visitor.visit_f64(number.as_f64()),
+            },
+            Value::String(text) => visitor.visit_borrowed_str(text),
+            Value::List(items) => {
+                let items = items.iter().enumerate().map(|(at, value)| Part { value, step: Step::Index(at) });
+                SeqDeserializer::new(items).deserialize_any(visitor)
+            }
+            Value::Map(_) => part.pairs().deserialize_any(visitor),
+        })
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.read(|part| if part.value.is_null() { visitor.visit_none() } else { visitor.visit_some(part) })
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.read(|part| visitor.visit_newtype_struct(part))
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.read(|part| match part.value {
+            Value::String(variant) => visitor.visit_enum(BorrowedStrDeserializer::new(variant)),
+            Value::Map(map) if map.len() == 1 => visitor.visit_enum(MapAccessDeserializer::new(part.pairs())),
+            _ => Err(Error::mismatch(
+                "expected the name of a variant, or a map with that name as its only key",
+            )),
+        })
+    }
+
+    forward_to_deserialize_any! {
+        <W: Visitor<'a>>
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
+        tuple_struct map struct identifier ignored_any
+    }
+}
+
+impl<'a> IntoDeserializer<'a, Error> for Part<'a> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+/// The key of a map. Numbers and booleans are strings there.
+struct Key<'a>(&'a str);
+
+macro_rules! parsed {
+    ($($method:ident => $visit:ident),+) => {$(
+        fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+            match self.0.parse() {
+                Ok(value) => visitor.$visit(value),
+                Err(_) => self.deserialize_any(visitor),
+            }
+        }
+    )+};
+}
+
+impl<'a> Deserializer<'a> for Key<'a> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_borrowed_str(self.0)
+    }
+
+    parsed!(deserialize_bool => visit_bool, deserialize_f32 => visit_f32, deserialize_f64 => visit_f64);
+    parsed!(deserialize_i8 => visit_i64, deserialize_i16 => visit_i64, deserialize_i32 => visit_i64);
+    parsed!(deserialize_u8 => visit_u64, deserialize_u16 => visit_u64, deserialize_u32 => visit_u64);
+    parsed!(deserialize_i64 => visit_i64, deserialize_i128 => visit_i128);
+    parsed!(deserialize_u64 => visit_u64, deserialize_u128 => visit_u128);
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_enum(BorrowedStrDeserializer::new(self.0))
+    }
+
+    forward_to_deserialize_any! {
+        <W: Visitor<'a>>
+        char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
+}
+
+impl<'a> IntoDeserializer<'a, Error> for Key<'a> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}

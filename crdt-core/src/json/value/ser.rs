@@ -1,0 +1,276 @@
+//! From any value of serde to a [`Value`].
+
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+
+use serde::ser::{self, Serialize, Serializer};
+
+use crate::json::{Error, Number, Value};
+
+impl Value {
+    /// Converts any value that serde can write. Structs, enums and keys get the forms that `serde_json` gives them.
+    ///
+    /// # Errors
+    /// If JSON has no form for a part: infinity, NaN, an integer beyond 64 bits, or a key that is no plain value.
+    pub fn from_serde<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
+        value.serialize(ToValue)
+    }
+}
+
+impl ser::Error for Error {
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        Self::mismatch(message)
+    }
+}
+
+impl Error {
+    pub(in crate::json) fn mismatch(cause: impl fmt::Display) -> Self {
+        Self::Mismatch { at: String::new(), cause: cause.to_string() }
+    }
+
+    /// Puts a step in front of the path of a [`Mismatch`](Self::Mismatch).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn below(mut self, step: impl fmt::Display) -> Self {
+        if let Self::Mismatch { at, .. } = &mut self {
+            *at = alloc::format!("/{}{at}", step.to_string().replace('~', "~0").replace('/', "~1"));
+        }
+        self
+    }
+}
+
+/// Returns the text of a key.
+pub(in crate::json) fn key_text<K: Serialize + ?Sized>(key: &K) -> Result<String, Error> {
+    match Value::from_serde(key)? {
+        Value::String(text) => Ok(text),
+        plain @ (Value::Bool(_) | Value::Number(_)) => Ok(plain.to_string()),
+        _ => Err(Error::mismatch("a key must be a string, a number or a boolean")),
+    }
+}
+
+struct ToValue;
+
+/// A list or a map so far.
+struct Collected<C> {
+    content: C,
+    /// The key of the next value of a map.
+    key: String,
+    /// The name of the variant that contains the value.
+    variant: Option<&'static str>,
+}
+
+type Items = Collected<Vec<Value>>;
+type Fields = Collected<BTreeMap<String, Value>>;
+
+impl<C: Default + Into<Value>> Collected<C> {
+    fn new(variant: Option<&'static str>) -> Self {
+        Self { content: C::default(), key: String::new(), variant }
+    }
+
+    fn convert<T: Serialize + ?Sized>(&self, step: impl fmt::Display, value: &T) -> Result<Value, Error> {
+        Value::from_serde(value).map_err(|error| self.variant.iter().fold(error.below(step), Error::below))
+    }
+
+    fn finish(self) -> Value {
+        match self.variant {
+            Some(variant) => Value::from([(variant, self.content)]),
+            None => self.content.into(),
+        }
+    }
+}
+
+fn integer<N: TryInto<i64> + TryInto<u64> + Copy + fmt::Display>(number: N) -> Result<Value, Error> {
+    let signed = TryInto::<i64>::try_into(number).map(Value::from).ok();
+    let value = signed.or_else(|| TryInto::<u64>::try_into(number).map(Value::from).ok());
+    value.ok_or_else(|| Error::mismatch(format_args!("{number} has more than 64 bits")))
+}
+
+macro_rules! plain {
+    ($($method:ident($type:ty)),+) => {$(
+        fn $method(self, value: $type) -> Result<Value, Error> {
+            Ok(value.into())
+        }
+    )+};
+}
+
+impl Serializer for ToValue {
+    type Ok = Value;
+    type Error = Error;
+    type SerializeSeq = Items;
+    type SerializeTuple = Items;
+    type SerializeTupleStruct = Items;
+    type SerializeTupleVariant = Items;
+    type SerializeMap = Fields;
+    type SerializeStruct = Fields;
+    type SerializeStructVariant = Fields;
+
+    plain!(serialize_bool(bool), serialize_str(&str), serialize_bytes(&[u8]));
+    plain!(serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64));
+    plain!(serialize_u8(u8), serialize_u16(u16), serialize_u32(u32), serialize_u64(u64));
+
+    fn serialize_i128(self, number: i128) -> Result<Value, Error> {
+        integer(number)
+    }
+
+    fn serialize_u128(self, number: u128) -> Result<Value, Error> {
+        integer(number)
+    }
+
+    fn serialize_f32(self, number: f32) -> Result<Value, Error> {
+        // The shortest decimal form, so that 0.1 stays 0.1.
+        self.serialize_f64(number.to_string().parse().unwrap_or(number.into()))
+    }
+
+    fn serialize_f64(self, number: f64) -> Result<Value, Error> {
+        Number::from_f64(number)
+            .map(Value::Number)
+            .ok_or_else(|| Error::mismatch("JSON has no infinity and no NaN"))
+    }
+
+    fn serialize_char(self, character: char) -> Result<Value, Error> {
+        Ok(Value::String(character.into()))
+    }
+
+    fn serialize_none(self) -> Result<Value, Error> {
+        Ok(Value::Null)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<Value, Error> {
+        value.serialize(self)
+    }
+
+    fn serialize_unit(self) -> Result<Value, Error> {
+        Ok(Value::Null)
+    }
+
+    fn serialize_unit_struct(self, _: &'static str) -> Result<Value, Error> {
+        Ok(Value::Null)
+    }
+
+    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result<Value, Error> {
+        Ok(variant.into())
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        value: &T,
+    ) -> Result<Value, Error> {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result<Value, Error> {
+        Ok([(variant, value.serialize(self).map_err(|error| error.below(variant))?)].into())
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Items, Error> {
+        Ok(Items::new(None))
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Items, Error> {
+        Ok(Items::new(None))
+    }
+
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Items, Error> {
+        Ok(Items::new(None))
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Items, Error> {
+        Ok(Items::new(Some(variant)))
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Fields, Error> {
+        Ok(Fields::new(None))
+    }
+
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields, Error> {
+        Ok(Fields::new(None))
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Fields, Error> {
+        Ok(Fields::new(Some(variant)))
+    }
+}
+
+/// Implements a trait of serde that adds items or fields one by one.
+macro_rules! collect {
+    ($($name:ident::$method:ident($($key:ident)?) for $collected:ty;)+) => {$(
+        impl ser::$name for $collected {
+            type Ok = Value;
+            type Error = Error;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($key: &'static str,)? value: &T) -> Result<(), Error> {
+                self.add($($key.to_owned(),)? value)
+            }
+
+            fn end(self) -> Result<Value, Error> {
+                Ok(self.finish())
+            }
+        }
+    )+};
+}
+
+collect! {
+    SerializeSeq::serialize_element() for Items;
+    SerializeTuple::serialize_element() for Items;
+    SerializeTupleStruct::serialize_field() for Items;
+    SerializeTupleVariant::serialize_field() for Items;
+    SerializeStruct::serialize_field(key) for Fields;
+    SerializeStructVariant::serialize_field(key) for Fields;
+}
+
+impl Items {
+    fn add<T: Serialize + ?Sized>(&mut self, item: &T) -> Result<(), Error> {
+        let item = self.convert(self.content.len(), item)?;
+        self.content.push(item);
+        Ok(())
+    }
+}
+
+impl Fields {
+    fn add<T: Serialize + ?Sized>(&mut self, key: String, value: &T) -> Result<(), Error> {
+        let value = self.convert(&key, value)?;
+        self.content.insert(key, value);
+        Ok(())
+    }
+}
+
+impl ser::SerializeMap for Fields {
+    type Ok = Value;
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
+        self.key = key_text(key)?;
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        let key = core::mem::take(&mut self.key);
+        self.add(key, value)
+    }
+
+    fn end(self) -> Result<Value, Error> {
+        Ok(self.finish())
+    }
+}
