@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use serde::Serialize;
 
-use super::node::atom::Atom;
 use super::node::notes::{self, RECEIPT, START};
+use super::node::register::Atom;
 use super::path;
 use super::{Json, Kind, Number, Value};
 use crate::list::List;

@@ -6,8 +6,8 @@
 
 use alloc::vec::Vec;
 
-use super::node::atom::Atom;
 use super::node::notes::{self, Note, Notes, RECEIPT, START};
+use super::node::register::Atom;
 use super::{Error, Json, JsonEditor, Kind};
 use crate::clock::Stamp;
 use crate::counter::PnCounter;

@@ -31,9 +31,8 @@ pub use edit::{JsonEditor, JsonScratch};
 pub use error::Error;
 pub use kinds::Kinds;
 pub use node::parts::{JsonEntry, JsonSlot};
-pub use offers::growth::{Growth, Length};
 pub use offers::pattern::PathPattern;
-pub use offers::size::SizeMeter;
+pub use offers::size::{Growth, Length, SizeMeter};
 pub use offers::writes::{Content, Path, Step, Write};
 pub use value::{Number, Value};
 
@@ -43,8 +42,8 @@ use crate::sort;
 use crate::text::Text;
 use crate::view::Crdt;
 use node::Node;
-use node::atom::Atom;
 use node::child::Child;
+use node::register::Atom;
 
 /// The maximum number of levels below the root. It equals the default of
 /// [`Limits::max_depth`](crate::codec::Limits::max_depth).

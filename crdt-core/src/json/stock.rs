@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::node::atom::Atom;
 use super::node::notes;
+use super::node::register::Atom;
 use super::{Error, Json, JsonEditor, Kind};
 use crate::counter::{BoundedCounter, BoundedCounterEditor};
 

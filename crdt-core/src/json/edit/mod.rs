@@ -3,9 +3,7 @@
 mod access;
 mod diff;
 mod items;
-mod likeness;
 mod pointer;
-mod records;
 mod set;
 pub(super) mod typed;
 pub(super) mod undo;
@@ -16,12 +14,11 @@ use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::fmt;
 
-use super::node::atom::Atom;
 use super::node::child::Child;
-use super::node::held::{Held, HeldEditor};
 use super::node::lazy::{Lazy, LazyEditor};
 use super::node::notes::Notes;
 use super::node::parts;
+use super::node::register::{Atom, Held, HeldEditor};
 use super::{Error, Json, Kind, Kinds, MAX_DEPTH, MAX_KEY_BYTES, Number, Value};
 use crate::clock::Stamp;
 use crate::counter::{BoundedCounter, PnCounter};

@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use crate::doc::Doc;
 use crate::dot::ReplicaId;
-use crate::json::node::atom::Atom;
+use crate::json::node::register::Atom;
 use crate::json::path;
 use crate::json::{Error, Json, JsonEditor, Kind, Value};
 use crate::replica::Replica;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::diff::changes;
 use crate::clock::Stamp;
-use crate::json::node::atom::Atom;
+use crate::json::node::register::Atom;
 use crate::json::{Error, JsonEditor, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};
 use crate::text::TextEditor;
 

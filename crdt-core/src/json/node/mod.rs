@@ -1,11 +1,10 @@
 //! A node as a view: it stores entries, and passes the rule for removed values on to the nodes below it.
 
-pub(super) mod atom;
 pub(super) mod child;
-pub(super) mod held;
 pub(super) mod lazy;
 pub(super) mod notes;
 pub(super) mod parts;
+pub(super) mod register;
 mod routes;
 #[cfg(feature = "codec")]
 mod wire;
@@ -24,10 +23,10 @@ use crate::view::{
     Tx, Vetting,
 };
 use child::Child;
-use held::Held;
 use lazy::Lazy;
 use notes::Notes;
 use parts::Json as Parts;
+use register::Held;
 use routes::Routes;
 
 /// Most nodes are plain values, and take no memory for other parts.

@@ -3,9 +3,9 @@
 use alloc::string::String;
 
 use super::child::Child;
-use super::held::Held;
 use super::lazy::Lazy;
 use super::notes::Notes;
+use super::register::Held;
 use crate::counter::{BoundedCounter, PnCounter};
 use crate::list::List;
 use crate::map::OrMap;

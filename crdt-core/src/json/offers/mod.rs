@@ -1,6 +1,5 @@
 //! Changes that a guest or a request offers: what they write, who may write it, and how much they add.
 
-pub(super) mod growth;
 pub(super) mod pattern;
 pub(super) mod size;
 pub(super) mod vet;

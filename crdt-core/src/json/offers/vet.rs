@@ -1,9 +1,9 @@
 //! The entries that a guest may add to a node, or remove from it.
 
 use crate::dot::Dot;
-use crate::json::node::atom::Atom;
 use crate::json::node::notes::{MARKER, RECEIPT, START};
 use crate::json::node::parts::Json as Parts;
+use crate::json::node::register::Atom;
 use crate::json::{Json, JsonEntry};
 use crate::view::{Crdt, Flaw, Vetting};
 
