@@ -61,7 +61,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 #[doc(alias("escrow", "stock", "non-negative counter"))]
 #[derive(Clone, Default)]
 pub struct BoundedCounter {
-    ledger: Ledger,
+    records: Records,
 }
 
 /// The entry under one dot of a [`BoundedCounter`]: a total of the dot's replica. Totals only grow.
@@ -112,7 +112,7 @@ impl core::error::Error for InsufficientRights {}
 
 /// The live entries, or the new entries of an edit.
 #[derive(Clone, Debug)]
-enum Ledger {
+enum Records {
     Few(Lines),
     Many(Box<OverflowTree>),
 }
@@ -134,7 +134,7 @@ struct OverflowTree {
 /// The new entries of an edit of a [`BoundedCounter`].
 #[derive(Debug, Default)]
 pub struct RightsScratch {
-    ledger: RefCell<Ledger>,
+    records: RefCell<Records>,
     /// If the edit subtracted or tried to: the largest number of missing rights.
     drawn: Cell<Option<u64>>,
     /// Whether the edit transferred rights.
@@ -157,13 +157,13 @@ struct Line {
     to: Option<ReplicaId>,
 }
 
-impl Default for Ledger {
+impl Default for Records {
     fn default() -> Self {
         Self::Few(Lines::default())
     }
 }
 
-impl Ledger {
+impl Records {
     fn add(&mut self, record: Record) {
         match self {
             Self::Few(Lines { records }) if records.len() < MANY => {
@@ -361,30 +361,30 @@ impl BoundedCounter {
     /// The result is never below zero, even if a subtraction arrives before the addition that covers it.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.ledger.read(Lines::value)
+        self.records.read(Lines::value)
     }
 
     /// Returns the known rights of a replica. A replica always knows its own rights.
     #[must_use]
     pub fn rights(&self, of: ReplicaId) -> u128 {
-        self.ledger.read(|lines| lines.net_rights(of))
+        self.records.read(|lines| lines.net_rights(of))
     }
 
     /// Returns the replicas with rights and their number of rights, sorted by id.
     #[must_use]
     pub fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        self.ledger.read(Lines::net_holders)
+        self.records.read(Lines::net_holders)
     }
 
     /// Returns the sum of all additions, and that of all subtractions.
     pub(super) fn totals(&self) -> (u128, u128) {
-        self.ledger.read(Lines::accounts)
+        self.records.read(Lines::accounts)
     }
 
     /// Returns whether nothing was ever added.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.ledger.is_empty()
+        self.records.is_empty()
     }
 }
 
@@ -405,19 +405,19 @@ impl Crdt for BoundedCounter {
     const HAS_STAMPS: bool = false;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: RightsEntry) {
-        self.ledger.add(Record::new(at.ids().id(dot.replica()), dot, entry));
+        self.records.add(Record::new(at.ids().id(dot.replica()), dot, entry));
     }
 
     fn take_out(&mut self, _at: &mut At<'_>, dot: LocalDot, (): ()) {
-        self.ledger.remove(dot);
+        self.records.remove(dot);
     }
 
     fn entry_at(&self, _at: Look<'_>, dot: LocalDot, (): ()) -> RightsEntry {
-        self.ledger.get(dot).expect("a live slot has its entry").entry()
+        self.records.get(dot).expect("a live slot has its entry").entry()
     }
 
     fn siblings(&self, _dot: LocalDot, (): (), each: &mut dyn FnMut(LocalDot)) {
-        self.ledger.read(|lines| lines.records.iter().for_each(|record| each(record.dot)));
+        self.records.read(|lines| lines.records.iter().for_each(|record| each(record.dot)));
     }
 
     fn is_bottom(&self) -> bool {
@@ -425,11 +425,11 @@ impl Crdt for BoundedCounter {
     }
 
     fn is_empty(&self) -> bool {
-        self.ledger.is_empty()
+        self.records.is_empty()
     }
 
     fn heap_bytes(&self) -> usize {
-        self.ledger.heap_bytes()
+        self.records.heap_bytes()
     }
 
     fn stamp(_entry: &RightsEntry) -> Option<Stamp> {
@@ -437,7 +437,7 @@ impl Crdt for BoundedCounter {
     }
 
     fn edit<'a>(base: Option<&'a Self>, scratch: &'a Self::Scratch, tx: &'a Tx<'a>) -> Self::Editor<'a> {
-        BoundedCounterEditor { base: base.map(|base| &base.ledger), scratch, tx }
+        BoundedCounterEditor { base: base.map(|base| &base.records), scratch, tx }
     }
 
     fn reads_empty(editor: &Self::Editor<'_>) -> bool {
@@ -445,8 +445,8 @@ impl Crdt for BoundedCounter {
     }
 
     fn drain(scratch: &mut Self::Scratch, mut out: impl FnMut(u64, RightsEntry)) {
-        let ledger = scratch.ledger.get_mut();
-        ledger.read(|lines| lines.records.iter().for_each(|record| out(record.dot.seq(), record.entry())));
+        let records = scratch.records.get_mut();
+        records.read(|lines| lines.records.iter().for_each(|record| out(record.dot.seq(), record.entry())));
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
@@ -458,7 +458,7 @@ impl Crdt for BoundedCounter {
     }
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(RightsEntry)) {
-        if self.ledger.read(|lines| lines.rights(holder)) > 0 {
+        if self.records.read(|lines| lines.rights(holder)) > 0 {
             each(HERE);
         }
     }
@@ -477,7 +477,7 @@ const HERE: RightsEntry = RightsEntry::Account { made: 0, used: 0 };
 /// Changes a [`BoundedCounter`] within one update.
 #[derive(Clone, Copy)]
 pub struct BoundedCounterEditor<'a> {
-    base: Option<&'a Ledger>,
+    base: Option<&'a Records>,
     scratch: &'a RightsScratch,
     tx: &'a Tx<'a>,
 }
@@ -575,20 +575,20 @@ impl BoundedCounterEditor<'_> {
         let before = seen.totals(line);
         for record in seen.records.iter().filter(|record| record.line == line) {
             self.tx.supersede_total(record.dot);
-            self.scratch.ledger.borrow_mut().remove(record.dot);
+            self.scratch.records.borrow_mut().remove(record.dot);
         }
         let totals = (before.0.saturating_add(by.0), before.1.saturating_add(by.1));
-        self.scratch.ledger.borrow_mut().add(Record { line, totals, dot: self.tx.mint() });
+        self.scratch.records.borrow_mut().add(Record { line, totals, dot: self.tx.mint() });
     }
 
     /// Returns the base without superseded entries, and the entries of the edit.
     ///
     /// This reads all entries, even if the edit may see only an older screen. Totals must not shrink.
     fn seen(&self) -> Lines {
-        let (mut seen, own) = (Lines::default(), self.scratch.ledger.borrow());
+        let (mut seen, own) = (Lines::default(), self.scratch.records.borrow());
         let is_left = |record: &&Record| !self.tx.has_superseded(record.dot);
-        for ledger in self.base.into_iter().chain([&*own]) {
-            ledger.read(|lines| {
+        for records in self.base.into_iter().chain([&*own]) {
+            records.read(|lines| {
                 lines.records.iter().filter(is_left).for_each(|record| seen.records.push(*record));
             });
         }

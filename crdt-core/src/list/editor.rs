@@ -6,7 +6,7 @@ use core::cell::RefCell;
 use core::fmt;
 
 use super::List;
-use super::entry::{ItemRef, Kind, ListEntry, Place};
+use super::entry::{ItemRef, Kind, ListEntry, Position};
 use super::items::Item;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
@@ -53,7 +53,7 @@ impl<V: Crdt> ListScratch<V> {
         let reference = |item: Dot| me.map_or(ItemRef::in_full(item), |me| ItemRef::new(item, me));
         draft.drain_all(|seq, path, is_back, number| {
             let New { item, stamp, is_gone: false } = new[number] else { return };
-            let to = Place { path, is_back };
+            let to = Position { path, is_back };
             out(
                 seq,
                 ListEntry(match stamp {

@@ -11,12 +11,12 @@ pub struct ListEntry<E>(pub(super) Kind<E>);
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Kind<E> {
     /// The item with the id of this entry's dot stands here, unless it was moved.
-    Insertion(Place),
+    Insertion(Position),
     /// An item was moved here.
     Move {
         item: ItemRef,
         stamp: Stamp,
-        to: Place,
+        to: Position,
     },
     Content {
         item: ItemRef,
@@ -25,7 +25,7 @@ pub(super) enum Kind<E> {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Place {
+pub(super) struct Position {
     pub(super) path: Path,
     /// Whether the key is the negative number of the dot.
     pub(super) is_back: bool,
@@ -84,6 +84,6 @@ pub struct ListSlot<S> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part<S> {
     /// The branch times two, plus one if the key is negative.
-    Place(u32),
+    Position(u32),
     Content(S),
 }

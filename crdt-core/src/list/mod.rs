@@ -27,7 +27,7 @@ use crate::view::{
     At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
     Vetting,
 };
-use entry::{ItemRef, Kind, Part, Place};
+use entry::{ItemRef, Kind, Part, Position};
 use items::{Item, Items};
 
 /// A list whose items are replicated types: texts, registers, structs, lists. Items can move.
@@ -194,15 +194,15 @@ impl<V: Crdt> List<V> {
 
     /// Takes in where an item was inserted or moved. The entry holds its branch, whether the item shows there or
     /// not.
-    fn put(&mut self, at: &At<'_>, dot: LocalDot, place: &Place) -> (Spot, u32) {
+    fn put(&mut self, at: &At<'_>, dot: LocalDot, place: &Position) -> (Spot, u32) {
         let writer = Writer { place: dot.replica(), id: at.ids().id(dot.replica()) };
         let branch = self.items.sequence.follow(&place.path, writer);
         let spot = Spot { branch, key: key_of(dot, place.is_back) };
         (spot, branch << 1 | u32::from(place.is_back))
     }
 
-    fn place(&self, branch: u32) -> Place {
-        Place { path: self.items.sequence.nodes().path(branch >> 1), is_back: branch & 1 == 1 }
+    fn place(&self, branch: u32) -> Position {
+        Position { path: self.items.sequence.nodes().path(branch >> 1), is_back: branch & 1 == 1 }
     }
 
     /// Returns the moves of an item, the one that counts last.
@@ -233,14 +233,14 @@ impl<V: Crdt> Crdt for List<V> {
                 let (spot, branch) = self.put(at, dot, &place);
                 let item = self.items.all.head_or_default(own);
                 self.items.all.payload_mut(item).inserted = Some(spot);
-                (item, Part::Place(branch))
+                (item, Part::Position(branch))
             }
             Kind::Move { item, stamp, to } => {
                 let (spot, branch) = self.put(at, dot, &to);
                 let item = self.items.all.head_or_default(item.of(own.replica));
                 self.items.all.payload_mut(item).moves.insert((stamp, own), spot);
                 self.items.moves.insert(own, (item, stamp));
-                (item, Part::Place(branch))
+                (item, Part::Position(branch))
             }
             Kind::Content { item, entry } => {
                 let item = self.items.all.head_or_default(item.of(own.replica));
@@ -253,7 +253,7 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, ListSlot { item, part }: Self::Slot) {
         match part {
-            Part::Place(branch) => {
+            Part::Position(branch) => {
                 let own = at.ids().dot(dot);
                 let places = self.items.all.payload_mut(item);
                 match self.items.moves.remove(&own) {
@@ -283,7 +283,7 @@ impl<V: Crdt> Crdt for List<V> {
             Part::Content(inner) => {
                 Kind::Content { item, entry: value.entry_at(self.look(at, slot), dot, inner) }
             }
-            Part::Place(branch) => match self.items.moves.get(&own) {
+            Part::Position(branch) => match self.items.moves.get(&own) {
                 Some((_, stamp)) => Kind::Move { item, stamp: *stamp, to: self.place(branch) },
                 None => Kind::Insertion(self.place(branch)),
             },
@@ -348,8 +348,8 @@ impl<V: Crdt> Crdt for List<V> {
     fn siblings(&self, dot: LocalDot, ListSlot { item, part }: Self::Slot, each: &mut dyn FnMut(LocalDot)) {
         match part {
             Part::Content(slot) => self.items.all.get(item).1.value.siblings(dot, slot, each),
-            Part::Place(branch) if self.is_move(dot, branch) => self.moves(item).for_each(each),
-            Part::Place(_) => each(dot),
+            Part::Position(branch) if self.is_move(dot, branch) => self.moves(item).for_each(each),
+            Part::Position(_) => each(dot),
         }
     }
 
@@ -394,7 +394,7 @@ impl<V: Crdt> Crdt for List<V> {
     fn contest(&self, dot: LocalDot, ListSlot { item, part }: Self::Slot) -> Option<LocalDot> {
         match part {
             Part::Content(slot) => self.items.all.get(item).1.value.contest(dot, slot),
-            Part::Place(branch) => {
+            Part::Position(branch) => {
                 // Equal writes place a named item twice, which is no conflict.
                 let (id, Item { moves, .. }) = self.items.all.get(item);
                 let is_contested = moves.len() > 1 && !id.is_name() && self.is_move(dot, branch);

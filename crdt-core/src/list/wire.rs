@@ -10,7 +10,7 @@
 use alloc::format;
 
 use super::List;
-use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Place};
+use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Position};
 use crate::clock::Stamp;
 use crate::codec::{
     CONTENT, DecodeError, EncodeError, Group, INSERTION, Leaf, Limits, MOVE, OTHER, Reader, Route, Shape,
@@ -80,8 +80,8 @@ impl<V: Wire> Wire for List<V> {
                 entry: V::decode_part(from)?,
             }));
         }
-        let Some(Leaf::Place(path, is_back, moved)) = from.leaf() else { return from.entry::<Self>() };
-        let to = Place { path: path.clone(), is_back: *is_back };
+        let Some(Leaf::Position(path, is_back, moved)) = from.leaf() else { return from.entry::<Self>() };
+        let to = Position { path: path.clone(), is_back: *is_back };
         Ok(ListEntry(match *moved {
             Some((item, stamp)) => Kind::Move { item: ItemRef::new(item, writer), stamp, to },
             None => Kind::Insertion(to),
@@ -144,7 +144,7 @@ fn decode_head(input: &mut Reader<'_>) -> Result<Head, DecodeError> {
     }
 }
 
-fn decode_place(input: &mut Reader<'_>) -> Result<Place, DecodeError> {
+fn decode_place(input: &mut Reader<'_>) -> Result<Position, DecodeError> {
     let (path, is_back) = decode_path(input)?;
-    Ok(Place { path, is_back })
+    Ok(Position { path, is_back })
 }

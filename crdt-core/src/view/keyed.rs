@@ -10,7 +10,7 @@ use core::iter::successors;
 use super::overflow_trees::OverflowTrees;
 use super::pages::NONE;
 use super::slab::{FEW, Slab};
-use super::table::{Place, Table};
+use super::table::{Table, Vacancy};
 use crate::few::MANY;
 
 /// Marks the link of a cell that is not the first of its key.
@@ -49,15 +49,15 @@ impl<K, P> Cell<K, P> {
 enum Found<'a, K, P> {
     Head(u32),
     /// The key is missing. Contains its position in the table, if there is one.
-    Lacking(&'a mut Slab<Cell<K, P>>, Option<Place<'a>>),
+    Lacking(&'a mut Slab<Cell<K, P>>, Option<Vacancy<'a>>),
 }
 
 /// Inserts the cell of a missing key.
 #[inline]
-fn put_into<T>(slab: &mut Slab<T>, place: Option<Place<'_>>, make: impl FnOnce() -> T) -> u32 {
+fn put_into<T>(slab: &mut Slab<T>, vacancy: Option<Vacancy<'_>>, make: impl FnOnce() -> T) -> u32 {
     let slot = slab.put_with(make);
-    if let Some(place) = place {
-        place.insert(slot);
+    if let Some(vacancy) = vacancy {
+        vacancy.insert(slot);
     }
     slot
 }
@@ -220,7 +220,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     #[inline]
     pub(super) fn add_by(&mut self, key: K, payload: P, before: impl Fn(&P, &P) -> bool) -> u32 {
         let head = match self.look_for(&key) {
-            Found::Lacking(slab, place) => return put_into(slab, place, || Cell::single(key, payload)),
+            Found::Lacking(slab, vacancy) => return put_into(slab, vacancy, || Cell::single(key, payload)),
             Found::Head(head) => head,
         };
         let cell = Cell::single(key, payload);
@@ -235,7 +235,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     #[inline]
     pub fn add_anywhere(&mut self, key: K, payload: P) -> u32 {
         match self.look_for(&key) {
-            Found::Lacking(slab, place) => put_into(slab, place, || Cell::single(key, payload)),
+            Found::Lacking(slab, vacancy) => put_into(slab, vacancy, || Cell::single(key, payload)),
             Found::Head(head) => self.put_behind(head, Cell::single(key, payload)),
         }
     }
@@ -247,7 +247,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         K: Clone,
     {
         match self.look_for(key) {
-            Found::Lacking(slab, place) => put_into(slab, place, || Cell::single(key.clone(), payload)),
+            Found::Lacking(slab, vacancy) => put_into(slab, vacancy, || Cell::single(key.clone(), payload)),
             Found::Head(head) => self.put_behind(head, Cell::single(key.clone(), payload)),
         }
     }
@@ -271,7 +271,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         P: Default,
     {
         match self.look_for(&key) {
-            Found::Lacking(slab, place) => put_into(slab, place, || Cell::single(key, P::default())),
+            Found::Lacking(slab, vacancy) => put_into(slab, vacancy, || Cell::single(key, P::default())),
             Found::Head(head) => head,
         }
     }
@@ -284,7 +284,9 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         P: Default,
     {
         match self.look_for(key) {
-            Found::Lacking(slab, place) => put_into(slab, place, || Cell::single(key.clone(), P::default())),
+            Found::Lacking(slab, vacancy) => {
+                put_into(slab, vacancy, || Cell::single(key.clone(), P::default()))
+            }
             Found::Head(head) => head,
         }
     }
@@ -298,9 +300,9 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
             let head = slab.position(|cell| cell.link & FOLLOWER == 0 && cell.key == *key);
             return head.map_or(Found::Lacking(slab, None), Found::Head);
         };
-        match table.find_or_place(table.hash(key), |slot| slab.get(slot).key == *key) {
+        match table.find_or_vacancy(table.hash(key), |slot| slab.get(slot).key == *key) {
             Ok(head) => Found::Head(head),
-            Err(place) => Found::Lacking(slab, Some(place)),
+            Err(vacancy) => Found::Lacking(slab, Some(vacancy)),
         }
     }
 

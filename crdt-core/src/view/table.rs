@@ -26,7 +26,7 @@ pub(super) struct Table {
 }
 
 /// A free position in the table.
-pub(super) struct Place<'a> {
+pub(super) struct Vacancy<'a> {
     cell: VacantEntry<'a, u32>,
     mark: u32,
 }
@@ -78,12 +78,16 @@ impl Table {
     /// Returns the slot with this hash for which `is_it` holds, or a free position. The caller has made sure
     /// that there is room.
     #[inline]
-    pub(super) fn find_or_place(&mut self, hash: u64, is_it: impl Fn(u32) -> bool) -> Result<u32, Place<'_>> {
+    pub(super) fn find_or_vacancy(
+        &mut self,
+        hash: u64,
+        is_it: impl Fn(u32) -> bool,
+    ) -> Result<u32, Vacancy<'_>> {
         let (mark, slots) = (self.mark(hash), self.slots);
         let is_cell = |cell: &u32| has_mark(*cell, mark, slots) && is_it(cell ^ mark);
         match self.cells.entry(hash, is_cell, no_room) {
             Entry::Occupied(cell) => Ok(cell.get() ^ mark),
-            Entry::Vacant(cell) => Err(Place { cell, mark }),
+            Entry::Vacant(cell) => Err(Vacancy { cell, mark }),
         }
     }
 
@@ -122,7 +126,7 @@ fn has_mark(cell: u32, mark: u32, slots: u32) -> bool {
     cell ^ mark <= slots
 }
 
-impl Place<'_> {
+impl Vacancy<'_> {
     #[inline]
     pub(super) fn insert(self, slot: u32) {
         self.cell.insert(slot | self.mark);

@@ -270,7 +270,7 @@ impl<'a, 'b> Parser<'a, 'b> {
                 pieces.push((writer, path, piece));
             } else {
                 let moved = self.moved(has_names)?;
-                self.emit((writer, key.unsigned_abs()), &Leaf::Place(path, key < 0, moved))?;
+                self.emit((writer, key.unsigned_abs()), &Leaf::Position(path, key < 0, moved))?;
             }
         }
         let mut rest = if kind == TEXT { decode_text(&mut self.input, characters)? } else { "" };

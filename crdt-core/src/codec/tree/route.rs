@@ -41,7 +41,7 @@ pub(crate) enum Leaf<'a> {
     Entry(&'a [u8]),
     Characters(Path, bool, Characters),
     /// With the item and the stamp of a move.
-    Place(Path, bool, Option<(Dot, Stamp)>),
+    Position(Path, bool, Option<(Dot, Stamp)>),
 }
 
 impl fmt::Debug for Route<'_> {
@@ -124,7 +124,7 @@ impl<'a> Route<'a> {
                 encode_path(path, *is_back, &mut out);
                 out.raw(characters.as_str(&mut [0; 4]).as_bytes());
             }
-            Leaf::Place(path, is_back, moved) => {
+            Leaf::Position(path, is_back, moved) => {
                 if let Some((item, stamp)) = moved {
                     encode_item(MOVE, other(item), item.seq, &mut out);
                     out.raw(&stamp.to_bits().to_be_bytes());

@@ -49,7 +49,7 @@ impl BoundedCounterEditor<'_> {
     pub(crate) fn discard(&self) {
         for record in self.seen().records {
             self.tx.supersede(record.dot);
-            self.scratch.ledger.borrow_mut().remove(record.dot);
+            self.scratch.records.borrow_mut().remove(record.dot);
         }
     }
 
@@ -75,7 +75,7 @@ impl BoundedCounterEditor<'_> {
         // Totals only grow, so a line with an earlier transfer cannot be a mark.
         open.retain(|id| seen.totals(line(*id)) == (0, 0));
         let Some(id) = open.pop() else { return false };
-        self.scratch.ledger.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });
+        self.scratch.records.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });
         !open.is_empty()
     }
 }

@@ -46,7 +46,7 @@ enum Leaf {
     /// A character whose path contains a list item.
     TextInList(TextSlot),
     /// The place of a list item.
-    Place {
+    Position {
         item: u32,
         branch: u32,
     },
@@ -167,8 +167,8 @@ impl Routes {
             JsonSlot::Notes((topic, ())) => return here(Leaf::Note(topic)),
             JsonSlot::Stocks((id, ())) => return here(Leaf::Stock(id)),
             JsonSlot::Unknown => return here(Leaf::Unknown),
-            JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) }) => {
-                return here(Leaf::Place { item, branch });
+            JsonSlot::List(ListSlot { item, part: ListPart::Position(branch) }) => {
+                return here(Leaf::Position { item, branch });
             }
             JsonSlot::List(ListSlot { item, part: ListPart::Content(slot) }) => (Step::Item(item), slot),
             JsonSlot::Map((key, slot)) => (Step::Key(key), slot),
@@ -191,8 +191,8 @@ impl Routes {
                 Leaf::Stock(id) => JsonSlot::Stocks((id, ())),
                 Leaf::Unknown => JsonSlot::Unknown,
                 Leaf::Text(slot) | Leaf::TextInList(slot) => JsonSlot::Text(slot),
-                Leaf::Place { item, branch } => {
-                    JsonSlot::List(ListSlot { item, part: ListPart::Place(branch) })
+                Leaf::Position { item, branch } => {
+                    JsonSlot::List(ListSlot { item, part: ListPart::Position(branch) })
                 }
             };
         }

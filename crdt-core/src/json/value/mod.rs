@@ -12,7 +12,6 @@ use core::fmt::{self, Write};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-
 /// A JSON value.
 ///
 /// It reads and writes any format of serde. [`from_serde`](Value::from_serde) and [`to_serde`](Value::to_serde) convert your

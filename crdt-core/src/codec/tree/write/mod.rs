@@ -82,7 +82,7 @@ enum Content {
     /// The characters in the order of their dots.
     Text(Range<usize>),
     /// The item and the stamp of a move, or `None` for an insertion.
-    Place(Option<(Dot, Stamp)>),
+    Position(Option<(Dot, Stamp)>),
 }
 
 impl fmt::Debug for Tree {
@@ -219,7 +219,7 @@ impl Tree {
             return;
         }
         let (piece, elements) = self.element(PLACES, place, 1);
-        elements.pieces.push((piece, Content::Place(moved)));
+        elements.pieces.push((piece, Content::Position(moved)));
         self.named.extend(moved.filter(|(item, _)| !item.is_name()).map(|(item, _)| item.replica));
         self.copied += self.route_bytes;
     }

@@ -129,7 +129,7 @@ impl<'a> Output<'a> {
                 Label::Sequence(kind) => {
                     let stem = self.stem.take_if(|(at, _)| *at == *first as usize).unwrap_or_default().1;
                     let elements = &tree.sequences[*first as usize];
-                    let is_named = |(_, content): &(_, _)| matches!(content, Content::Place(Some((item, _))) if item.is_name());
+                    let is_named = |(_, content): &(_, _)| matches!(content, Content::Position(Some((item, _))) if item.is_name());
                     let has_names = elements.pieces.iter().any(is_named);
                     self.out.number(head(u128::from(!stem.is_empty()) + 2 * u128::from(has_names), *kind));
                     self.sequence(elements, &stem, has_names);
@@ -180,9 +180,11 @@ impl<'a> Output<'a> {
             encode_start(nodes, piece, &mut way, &mut self.writers, &mut self.out);
             characters += piece.len as usize;
             match content {
-                Content::Text(_) | Content::Place(None) => self.out.number(piece.len - 1),
-                Content::Place(Some((item, stamp))) if item.is_name() => self.name(item.seq, stamp.to_bits()),
-                Content::Place(Some((item, stamp))) => {
+                Content::Text(_) | Content::Position(None) => self.out.number(piece.len - 1),
+                Content::Position(Some((item, stamp))) if item.is_name() => {
+                    self.name(item.seq, stamp.to_bits())
+                }
+                Content::Position(Some((item, stamp))) => {
                     self.dot(*item, &|number| (number + 1) << u8::from(has_names));
                     self.out.raw(&stamp.to_bits().to_be_bytes());
                 }
