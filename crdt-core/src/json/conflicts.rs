@@ -70,7 +70,7 @@ impl Json {
         if let Some(map) = self.as_map() {
             let children = map.iter().chain(map.leftovers()).filter(|(_, child)| may_have(&child.json));
             for (key, child) in sort::map_of(children) {
-                child.json.find_conflicts(&format!("{at}/{}", path::escaped(key)), found);
+                child.json.find_conflicts(&format!("{at}/{}", path::escape_key(key)), found);
             }
         } else if let Some(list) = self.as_list() {
             for (index, child) in list.iter().enumerate().filter(|(_, child)| may_have(&child.json)) {

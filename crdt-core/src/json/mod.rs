@@ -34,6 +34,8 @@ pub use node::parts::{JsonEntry, JsonSlot};
 pub use offers::pattern::PathPattern;
 pub use offers::size::{Growth, Length, SizeMeter};
 pub use offers::writes::{Content, Path, Step, Write};
+#[doc(hidden)]
+pub use path::{escape_key, index as step_index, steps as pointer_steps, unescape_step};
 pub use value::{Number, Value};
 
 use crate::list::List;

@@ -7,15 +7,17 @@ use alloc::vec::Vec;
 use super::{Error, Value};
 
 /// Returns the steps of a path.
-pub(super) fn steps(pointer: &str) -> Result<Vec<String>, Error> {
+#[doc(hidden)]
+pub fn steps(pointer: &str) -> Result<Vec<String>, Error> {
     if pointer.is_empty() {
         return Ok(Vec::new());
     }
-    pointer.strip_prefix('/').ok_or(Error::Pointer)?.split('/').map(key).collect()
+    pointer.strip_prefix('/').ok_or(Error::Pointer)?.split('/').map(unescape_step).collect()
 }
 
 /// Returns the key that a step stands for.
-fn key(step: &str) -> Result<String, Error> {
+#[doc(hidden)]
+pub fn unescape_step(step: &str) -> Result<String, Error> {
     let mut parts = step.split('~');
     let mut key = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -31,19 +33,23 @@ fn key(step: &str) -> Result<String, Error> {
 }
 
 /// Returns the index that a step stands for, if it is one. An index has no leading zero.
-pub(super) fn index(step: &str) -> Option<usize> {
+#[doc(hidden)]
+#[must_use]
+pub fn index(step: &str) -> Option<usize> {
     let is_index = step.bytes().all(|byte| byte.is_ascii_digit()) && (step == "0" || !step.starts_with('0'));
     if is_index { step.parse().ok() } else { None }
 }
 
 /// Returns the step for a key.
-pub(super) fn escaped(key: &str) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn escape_key(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 
 /// Returns the pointer with these steps.
 pub(super) fn pointer(steps: &[String]) -> String {
-    steps.iter().fold(String::new(), |pointer, step| pointer + "/" + &escaped(step))
+    steps.iter().fold(String::new(), |pointer, step| pointer + "/" + &escape_key(step))
 }
 
 /// Returns the index that a step stands for in a list: a number, or `FIELD=VALUE` for the first item with this field.

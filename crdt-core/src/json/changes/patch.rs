@@ -182,7 +182,7 @@ impl Touched {
         let mut writes = Vec::new();
         for (step, node) in &self.children {
             let Step::Key(key) = step else { continue };
-            let at = format!("{at}/{}", path::escaped(key));
+            let at = format!("{at}/{}", path::escape_key(key));
             match (&node.before, json.get(key)) {
                 (Some(_), Some(json)) => node.compare(json, &at, &mut writes),
                 (Some(_), None) => patches.push(Patch::Remove { at }),

@@ -158,7 +158,7 @@ impl<'a> Path<'a> {
 impl fmt::Display for Path<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|step| match step {
-            Step::Key(key) => write!(f, "/{}", path::escaped(key)),
+            Step::Key(key) => write!(f, "/{}", path::escape_key(key)),
             Step::Item(item) => write!(f, "/{item}"),
         })
     }

@@ -8,7 +8,7 @@ use core::fmt;
 
 use serde::ser::{self, Serialize, Serializer};
 
-use crate::json::{Error, Number, Value};
+use crate::json::{Error, Number, Value, escape_key};
 
 impl Value {
     /// Converts any value that serde can write. Structs, enums and keys get the forms that `serde_json` gives them.
@@ -36,7 +36,7 @@ impl Error {
     #[must_use]
     pub fn below(mut self, step: impl fmt::Display) -> Self {
         if let Self::Mismatch { at, .. } = &mut self {
-            *at = alloc::format!("/{}{at}", step.to_string().replace('~', "~0").replace('/', "~1"));
+            *at = alloc::format!("/{}{at}", escape_key(&step.to_string()));
         }
         self
     }
