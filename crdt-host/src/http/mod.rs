@@ -2,46 +2,16 @@
 //!
 //! Each file has the routes of one topic. [`App`] is the state that they share.
 
-mod admin;
-mod backup;
-mod batch;
-mod body;
-mod call;
-mod change;
-mod changes;
-mod checks;
-mod compression;
-mod conditions;
-mod connections;
-mod deletion;
-mod description;
-mod document;
-mod events;
-mod feed;
-mod files;
-mod followers;
-mod growth;
-mod guard;
-mod heavy;
-mod http2;
-mod json_patch;
-mod listing;
-mod media;
-mod monitoring;
-mod numbers;
-mod operation;
-mod patch;
-mod problem;
-mod quotas;
-mod rate;
-mod replica;
-mod routing;
-mod seen;
-mod session;
-mod site;
-mod traffic;
-mod usage;
+mod auth;
+mod event_source;
+mod limits;
+mod message;
+mod request;
+mod request_metrics;
+mod routes;
+mod server;
 mod users;
+mod write;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -57,14 +27,14 @@ use axum::routing::{any, get, post};
 use crdt_sync::Config;
 use tokio::sync::watch;
 
-pub use admin::revoked_in;
-pub use backup::Backups;
-pub use checks::Guests;
-pub use connections::serve;
-pub use guard::Caller;
-pub use problem::Problem;
-pub use quotas::{Quotas, UserLimits};
-pub use site::parse_origin;
+pub use auth::caller::Caller;
+pub use auth::origin::parse_origin;
+pub use auth::page_checks::Guests;
+pub use limits::quotas::{Quotas, UserLimits};
+pub use message::problem::Problem;
+pub use routes::admin::revoked_in;
+pub use routes::backup::Backups;
+pub use server::connections::serve;
 pub use users::Users;
 
 use crate::documents::Documents;
@@ -72,8 +42,13 @@ use crate::figures::Figures;
 use crate::jwt::Verifier;
 use crate::placement::PlacementFile;
 use crate::rules::Rules;
-use followers::Followers;
-use rate::Rates;
+use auth::origin;
+use limits::followers::Followers;
+use limits::rate::Rates;
+use message::compression;
+use routes::{
+    admin, backup, batch, description, document, events, feed, files, listing, monitoring, replica,
+};
 
 /// The limits of the HTTP interface. Requests beyond them are refused with a text that names the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +138,7 @@ pub struct App {
     placement: Option<RwLock<PlacementFile>>,
     limits: Limits,
     metrics: Figures,
-    traffic: traffic::Handles,
+    traffic: request_metrics::Handles,
     rates: Rates,
     /// Limits the warnings about refused pages, because any web site can cause them.
     refused_sites: Rates,
@@ -175,7 +150,7 @@ pub struct App {
     commands: tokio::sync::Mutex<()>,
     /// The errors of the last reload, by the kind of file.
     reload_errors: Mutex<BTreeMap<&'static str, String>>,
-    feeds: feed::Feeds,
+    feeds: event_source::Feeds,
     /// Signals that the tokens or the placement were read again.
     reloads: watch::Sender<()>,
     /// Becomes true when the host stops.
@@ -194,7 +169,7 @@ impl App {
         limits: Limits,
         metrics: Figures,
     ) -> Self {
-        traffic::register(&metrics, documents.host().name());
+        request_metrics::register(&metrics, documents.host().name());
         let followers = Followers::new(limits.followers, matches!(users, Users::File { .. }));
         Self {
             documents,
@@ -208,7 +183,7 @@ impl App {
             backups,
             limits,
             metrics,
-            traffic: traffic::Handles::default(),
+            traffic: request_metrics::Handles::default(),
             rates: Rates::new(limits.rate),
             refused_sites: Rates::new(1),
             options: Options::default(),
@@ -216,7 +191,7 @@ impl App {
             connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
             reload_errors: Mutex::default(),
-            feeds: feed::Feeds::default(),
+            feeds: event_source::Feeds::default(),
             reloads: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
         }
@@ -323,14 +298,14 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/admin/cut", post(admin::cut))
         .route("/admin/cut/{name}", post(admin::cut))
         .route("/admin/heal", post(admin::heal))
-        .route("/changes/absent", post(changes::absent))
+        .route("/changes/absent", post(feed::absent))
         // Each layer applies to the routes above it.
         .route_layer(from_fn(description::without_parameters))
         .route("/replicas/{*name}", get(replica::attach))
         .route("/documents", get(listing::list))
         .route("/documents/", any(description::no_name))
         .route("/batch", post(batch::perform))
-        .route("/changes", get(changes::list))
+        .route("/changes", get(feed::list))
         .route("/events/{*name}", get(events::follow))
         .route("/openapi.json", get(description::openapi))
         .route_layer(from_fn(compression::compress))
@@ -345,5 +320,5 @@ pub fn router(app: Arc<App>) -> Router {
 /// Checks and counts each request. One layer does both, because a layer costs several allocations.
 async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    traffic::observe(&app, (&method, &uri), pin!(site::check(&app, request, next))).await
+    request_metrics::observe(&app, (&method, &uri), pin!(origin::check(&app, request, next))).await
 }

@@ -39,7 +39,7 @@ impl Users {
     }
 
     /// Reads the token file again. Keeps the old tokens if that fails.
-    pub(super) fn reload(&self) -> Result<(), String> {
+    pub(crate) fn reload(&self) -> Result<(), String> {
         if let Self::File { path, tokens } = self
             && !path.as_os_str().is_empty()
         {
@@ -83,7 +83,7 @@ fn read(tokens: &RwLock<Tokens>) -> RwLockReadGuard<'_, Tokens> {
 
 impl App {
     /// Returns the user of a token. The error is `None` for a token that is neither in the file nor has the form of a JWT.
-    pub(super) async fn authenticate(&self, token: Option<&str>) -> Result<Arc<User>, Option<Rejection>> {
+    pub(crate) async fn authenticate(&self, token: Option<&str>) -> Result<Arc<User>, Option<Rejection>> {
         if let Some(user) = self.users.find(token) {
             return Ok(user);
         }
@@ -101,7 +101,7 @@ impl App {
 
     /// Waits until the token of a user ends or gives another right to a document, or until the document moves to other hosts.
     /// Rights above `most` are equal. Returns the reason.
-    pub(super) async fn access_ends(&self, user: &User, document: &str, most: Right) -> &'static str {
+    pub(crate) async fn access_ends(&self, user: &User, document: &str, most: Right) -> &'static str {
         let right_changes = async {
             let mut reloads = self.reloads.subscribe();
             while self.users.right(user, document).min(most) == user.right(document).min(most) {
@@ -120,7 +120,7 @@ impl App {
     }
 
     /// Waits until the token of a user ends, or lets the user read other documents.
-    pub(super) async fn reading_ends(&self, user: &User) {
+    pub(crate) async fn reading_ends(&self, user: &User) {
         let rights_change = async {
             let mut reloads = self.reloads.subscribe();
             while self.users.reads_the_same(user) {

@@ -1,0 +1,74 @@
+//! The user of a request.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+
+use crate::access::{Right, User};
+use crate::http::App;
+use crate::http::message::problem::Problem;
+use crate::jwt::Rejection;
+
+/// The user of the request. As an argument of a route, it refuses requests without a valid token, and those
+/// beyond the rate of the user.
+///
+/// The token is in the header `Authorization: Bearer …`. Browsers cannot set this header for event streams, so the
+/// query parameter `token` is possible too.
+#[derive(Clone, Debug)]
+pub struct Caller(pub Arc<User>);
+
+impl Caller {
+    /// Checks the right to a document. Without the right to read, the document looks absent.
+    ///
+    /// # Errors
+    /// If the user lacks the right.
+    pub fn check(&self, document: &str, needed: Right) -> Result<(), Problem> {
+        match self.0.right(document) {
+            right if right >= needed => Ok(()),
+            Right::None => Err(Problem::absent()),
+            _ => Err(Problem::new(StatusCode::FORBIDDEN, "you may only read this document")),
+        }
+    }
+
+    pub(crate) fn check_operator(&self) -> Result<(), Problem> {
+        let text = "this page needs a token with the right `operator`";
+        if self.0.is_operator() { Ok(()) } else { Err(Problem::new(StatusCode::FORBIDDEN, text)) }
+    }
+}
+
+impl FromRequestParts<Arc<App>> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let token = bearer(&parts.headers).or_else(|| in_query(&parts.uri));
+        let user = app.authenticate(token).await.map_err(|rejection| match rejection {
+            Some(rejection @ Rejection::NoKeys) => {
+                Problem::new(StatusCode::SERVICE_UNAVAILABLE, rejection.to_string())
+            }
+            Some(rejection) => Problem::new(StatusCode::UNAUTHORIZED, rejection.to_string()),
+            None => {
+                let text = "send a valid token in the header `Authorization: Bearer TOKEN`";
+                Problem::new(StatusCode::UNAUTHORIZED, text)
+            }
+        })?;
+        if app.rates.admits(&user.name, Instant::now()) {
+            return Ok(Self(user));
+        }
+        let text =
+            format!("you may send {} requests per second (--max-rate); try again later", app.limits.rate);
+        Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, text))
+    }
+}
+
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// Tokens consist of hexadecimal digits, or of base64url and dots, so they need no decoding.
+fn in_query(uri: &Uri) -> Option<&str> {
+    uri.query()?.split('&').find_map(|pair| pair.strip_prefix("token="))
+}

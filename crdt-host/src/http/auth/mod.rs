@@ -1,0 +1,3 @@
+pub(super) mod caller;
+pub(super) mod origin;
+pub(super) mod page_checks;

@@ -1,0 +1,209 @@
+//! Checks where a request comes from: a proxy, or a page of a web site.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{FromRequestParts, Request, WebSocketUpgrade};
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use crdt_web::server::{Refusal, refuse};
+
+use crate::http::App;
+use crate::http::message::problem::Problem;
+use crate::http::users::Users;
+
+/// Returns a web site as browsers name it in the header `Origin`, for [`App::origins`]. `*` stands for all sites, and
+/// has an effect only with tokens.
+///
+/// # Errors
+/// If no browser can send such an origin.
+pub fn parse_origin(text: &str) -> Result<String, String> {
+    if text == "*" || text == "null" {
+        return Ok(text.to_owned());
+    }
+    let invalid = || {
+        "a web site is a scheme and a host without a path, such as https://app.example.org, or *".to_owned()
+    };
+    let text = text.to_ascii_lowercase();
+    let (scheme, site) = text.split_once("://").ok_or_else(invalid)?;
+    let site = site.strip_suffix('/').unwrap_or(site);
+    if scheme.is_empty() || site.contains(['*', '@']) || site.parse::<Authority>().is_err() {
+        return Err(invalid());
+    }
+    let without_default_port = match scheme {
+        "http" => site.strip_suffix(":80"),
+        "https" => site.strip_suffix(":443"),
+        _ => None,
+    };
+    Ok(format!("{scheme}://{}", without_default_port.unwrap_or(site)))
+}
+
+/// Refuses requests from pages of other web sites, unless the host allows the site. Otherwise every page that a
+/// user visits could use a host on the same machine. Without tokens, it also refuses requests from other machines.
+pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let allowed = match allowed_origin(app, &parts) {
+        Ok(allowed) => allowed,
+        Err(text) => return forbidden(app, &mut parts, text).await,
+    };
+    // A page would take the HTTP error for an outage, and wait.
+    if parts.uri.path().strip_prefix("/replicas/").is_none_or(str::is_empty)
+        && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await
+    {
+        return refuse(upgrade, Refusal::new(4400, "the address of a document ends with /replicas/NAME"));
+    }
+    let request = Request::from_parts(parts, body);
+    let Some(origin) = allowed else { return next.run(request).await };
+    let is_preflight = request.method() == Method::OPTIONS;
+    let mut response =
+        if is_preflight { StatusCode::NO_CONTENT.into_response() } else { next.run(request).await };
+    allow(response.headers_mut(), origin);
+    response
+}
+
+/// Answers a refused request. A page cannot read the answer to a refused WebSocket, so it gets the reason in a close frame.
+async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Response {
+    if parts.headers.contains_key(header::ORIGIN) {
+        if app.refused_sites.admits(&Arc::from(""), Instant::now()) {
+            tracing::warn!(origin = ?text(parts, "origin"), reason, "page refused");
+        }
+        if parts.uri.path().starts_with("/replicas/")
+            && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(parts, &()).await
+        {
+            return refuse(upgrade, Refusal::new(4403, reason));
+        }
+    }
+    Problem::new(StatusCode::FORBIDDEN, reason).into_response()
+}
+
+/// Returns the site that may read the answer, if the request names one, or the reason for a refusal.
+fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'static str> {
+    let host = host(parts);
+    let has_tokens = matches!(app.users, Users::File { .. });
+    // Load balancers send their probes with any name, and often with HTTP/1.0.
+    let is_probe = matches!(parts.uri.path(), "/ready" | "/live");
+    if !is_probe && is_unchecked_proxy(app, parts) {
+        return Err(
+            "without tokens, this host answers only to localhost, and to no proxy or HTTP/1.0 client; start it \
+                    with --tokens FILE",
+        );
+    }
+    let Some(origin) = parts.headers.get(header::ORIGIN) else { return Ok(None) };
+    let site = text(parts, "origin");
+    let is_listed = app.origins.iter().any(|allowed| allowed == site || allowed == "*" && has_tokens);
+    let site = site.split_once("://").map_or(site, |(_, site)| site);
+    // A page cannot set `Sec-Fetch-Site`, and a proxy passes it on.
+    let relation = text(parts, "sec-fetch-site");
+    if is_listed || site == host || relation == "same-origin" {
+        return Ok(Some(origin.clone()));
+    }
+    // Browsers send no `Sec-Fetch-Site` over plain HTTP, and some none for a WebSocket. If a proxy has replaced the name
+    // of the site or dropped its port, the request can be from an own page. It still needs a token, and without the
+    // headers of `allow`, a foreign page cannot read the answer.
+    let may_be_proxied = is_proxied(parts) || parts.headers.contains_key(header::UPGRADE);
+    let lacks_site =
+        is_internal(host) || without_port(site) == host || site == text(parts, "x-forwarded-host");
+    if has_tokens && relation.is_empty() && may_be_proxied && lacks_site {
+        return Ok(None);
+    }
+    Err("this host does not allow pages of your web site; start it with --origin to allow them")
+}
+
+/// Returns whether a host without tokens must assume that the request is from another machine. A foreign domain name
+/// can lead to this machine, too.
+pub(crate) fn is_unchecked_proxy(app: &App, parts: &Parts) -> bool {
+    matches!(app.users, Users::Local(_))
+        && (!is_local(host(parts)) || is_proxied(parts) && !app.options.trusts_proxy)
+}
+
+/// Returns whether a request shows signs of a proxy. By default, nginx adds no header but uses HTTP/1.0.
+fn is_proxied(parts: &Parts) -> bool {
+    let is_sign = |name: &HeaderName| {
+        let name = name.as_str();
+        name.starts_with("x-forwarded-")
+            || ["forwarded", "via", "x-real-ip", "cf-connecting-ip"].contains(&name)
+    };
+    parts.version == Version::HTTP_10 || parts.headers.keys().any(is_sign)
+}
+
+/// Returns the name under which the client addresses this host. HTTP/2 has it in the target, and needs no header `Host`.
+fn host(parts: &Parts) -> &str {
+    match parts.uri.authority() {
+        Some(authority) if parts.version == Version::HTTP_2 => authority.as_str(),
+        _ => text(parts, "host"),
+    }
+}
+
+fn text<'a>(parts: &'a Parts, name: &str) -> &'a str {
+    parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Lets the browser pass the answer to a page of this site.
+fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers.append(header::VARY, HeaderValue::from_static("origin"));
+    let texts: [(HeaderName, &str); 4] = [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE"),
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, crdt-session, \
+             idempotency-key, if-match, if-none-match, last-event-id",
+        ),
+        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "crdt-seen, crdt-session, etag, link"),
+        (header::ACCESS_CONTROL_MAX_AGE, "600"),
+    ];
+    for (name, text) in texts {
+        headers.insert(name, HeaderValue::from_static(text));
+    }
+}
+
+/// Returns whether a `Host` header names this machine itself.
+fn is_local(host: &str) -> bool {
+    let name = without_port(host);
+    name.eq_ignore_ascii_case("localhost")
+        || name == "[::1]"
+        || name.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback())
+}
+
+/// Returns whether a `Host` header has an address or a name without a domain, as a proxy uses for its servers.
+fn is_internal(host: &str) -> bool {
+    let name = without_port(host);
+    !name.contains('.') || name.parse::<IpAddr>().is_ok()
+}
+
+fn without_port(host: &str) -> &str {
+    host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_machine_is_local() {
+        for host in ["localhost", "localhost:8080", "127.0.0.1:1", "127.9.9.9", "[::1]:80", "LOCALHOST"] {
+            assert!(is_local(host), "{host}");
+        }
+        for host in
+            ["", "example.org", "localhost.example.org:80", "127.0.0.1.example.org", "10.0.0.1", "[::2]"]
+        {
+            assert!(!is_local(host), "{host}");
+        }
+    }
+
+    #[test]
+    fn an_origin_gets_the_form_that_browsers_send() {
+        for text in ["https://app.example.org/", "HTTPS://App.Example.org", "https://app.example.org:443/"] {
+            assert_eq!(parse_origin(text).as_deref(), Ok("https://app.example.org"));
+        }
+        assert_eq!(parse_origin("http://localhost:8080").as_deref(), Ok("http://localhost:8080"));
+        for text in ["app.example.org", "https://a.org/app", "https://*.a.org", "https://", "https://a.org?x"]
+        {
+            assert!(parse_origin(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The checks for the changes of pages.
+
+use std::sync::Arc;
+
+use crdt_core::{Json, Objection};
+use crdt_sync::Checks;
+
+use crate::access::User;
+use crate::http::App;
+
+/// The trust in pages that may write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Guests {
+    /// A page writes like a host. A modified one can damage its document on all hosts, and no rule applies to it.
+    Open,
+    /// The host checks each change. Pages of version 0.1.1 can only read.
+    Checked,
+}
+
+/// Returns the checks for a page of this user and document, or `None` if the host is open.
+pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Option<Checks<Json>> {
+    if app.options.guests == Guests::Open {
+        return None;
+    }
+    let quota = if user.is_unlimited() { u64::MAX } else { app.options.guest_quota };
+    let (app, user, document) = (app.clone(), user.clone(), document.to_owned());
+    Some(Checks::new().quota(quota).rule(move |change, doc| {
+        app.rules.check(&document, &user, change, doc)?;
+        // A smaller value fits at the limit, and still counts as a change.
+        let growth = || usize::try_from(change.growth(doc).bytes).unwrap_or(0).max(1);
+        let bytes = if change.only_removes() { 0 } else { growth() };
+        app.quotas.admit_change(&user, &document, bytes).map_err(Objection::Later)
+    }))
+}

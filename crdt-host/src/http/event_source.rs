@@ -1,0 +1,277 @@
+//! The events of a document, computed once for all its followers.
+//!
+//! A feed has a copy of the document. It merges the difference into the copy, and gets patches from that merge. So an
+//! event costs about the size of the change, and the document is locked only for the difference.
+//!
+//! The id of an event is `HASH` or, in a stream of changes, `HASH.PLACE.VERSION`. The hash of the value is equal on all
+//! hosts. The rest names a position in one feed of one process.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use crdt_core::{Doc, Json};
+use crdt_sync::{Node, NodeError};
+use ring::digest::{SHA256, digest};
+use tokio::sync::Semaphore;
+
+use super::limits::heavy;
+
+/// A place keeps this many bytes of earlier patches. A follower that is further behind gets the whole value.
+const RECENT_BYTES: usize = 256 << 10;
+/// The id of a change has a hash only if the value has at most about this size. Hashing costs the size of the value.
+const HASHED_BYTES: usize = 16 << 10;
+/// A feed stays for this time after a follower of changes has left, so that it can continue.
+const LINGER: Duration = Duration::from_secs(60);
+/// The number of followers for which feeds stay. Each can keep a copy of a document.
+const LINGERING: usize = 256;
+
+/// The feeds of all documents with followers.
+#[derive(Debug)]
+pub(crate) struct Feeds {
+    by_name: Mutex<HashMap<String, Weak<tokio::sync::Mutex<Feed>>>>,
+    lingering: Arc<Semaphore>,
+}
+
+#[derive(Debug, Default)]
+struct Feed {
+    /// `None` until the host has the document.
+    copy: Option<Doc<Json>>,
+    /// By JSON Pointer.
+    places: HashMap<String, Place>,
+}
+
+#[derive(Debug)]
+struct Place {
+    /// A random number. It tells the versions of this place from those of other places and processes.
+    id: u64,
+    followers: Weak<()>,
+    /// The number of changes so far.
+    version: u64,
+    /// The patches of the last changes, as JSON without the brackets of the list.
+    recent: VecDeque<String>,
+    recent_bytes: usize,
+    /// The present value as JSON and its hash, once a follower has needed them.
+    value: Option<(Arc<str>, u128)>,
+    /// The size of the last value that a follower has needed, and of all patches since.
+    value_bytes: usize,
+}
+
+/// The position of one follower in a feed.
+pub(crate) struct Cursor {
+    feed: Arc<tokio::sync::Mutex<Feed>>,
+    lingering: Arc<Semaphore>,
+    at: String,
+    wants_changes: bool,
+    /// The last event that the client got on an earlier connection.
+    last_id: Option<String>,
+    /// Keeps the place in the feed.
+    follower: Option<Arc<()>>,
+    version: Option<u64>,
+    /// The hash of the last whole value.
+    hash: Option<u128>,
+}
+
+/// One event.
+pub(crate) struct News {
+    pub(crate) id: String,
+    pub(crate) name: &'static str,
+    pub(crate) data: Arc<str>,
+}
+
+impl Default for Feeds {
+    fn default() -> Self {
+        Self { by_name: Mutex::default(), lingering: Arc::new(Semaphore::new(LINGERING)) }
+    }
+}
+
+impl Feeds {
+    pub(crate) fn follow(
+        &self,
+        name: &str,
+        at: String,
+        wants_changes: bool,
+        last_id: Option<String>,
+    ) -> Cursor {
+        let mut feeds = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        let feed = feeds.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let feed = Arc::default();
+            feeds.retain(|_, feed| feed.strong_count() > 0);
+            feeds.insert(name.to_owned(), Arc::downgrade(&feed));
+            feed
+        });
+        let lingering = self.lingering.clone();
+        Cursor { feed, lingering, at, wants_changes, last_id, follower: None, version: None, hash: None }
+    }
+}
+
+impl Cursor {
+    /// Returns an event if the value has changed.
+    ///
+    /// # Errors
+    /// If the node has stopped.
+    pub(crate) async fn next(&mut self, node: Option<&Node<Json>>) -> Result<Option<News>, NodeError> {
+        let feed = self.feed.clone();
+        let mut feed = feed.lock().await;
+        match node {
+            Some(node) => feed.refresh(node)?,
+            None => feed.replace(None),
+        }
+        let Feed { copy, places } = &mut *feed;
+        if self.follower.is_none() {
+            places.retain(|_, place| place.followers.strong_count() > 0);
+        }
+        let place = places.entry(self.at.clone()).or_insert_with(Place::new);
+        place.followers = Arc::downgrade(self.follower.insert(place.followers.upgrade().unwrap_or_default()));
+        if let Some(id) = self.last_id.take() {
+            self.resume(&id, place, copy.as_ref());
+        }
+        Ok(self.advance(place, copy.as_ref()))
+    }
+
+    /// Continues after the event with this id. After an unknown id, the follower begins with the whole value.
+    fn resume(&mut self, id: &str, place: &mut Place, doc: Option<&Doc<Json>>) {
+        let (hash, position) = id.split_once('.').unwrap_or((id, ""));
+        let version = position.strip_prefix(&format!("{:x}.", place.id)).and_then(|rest| rest.parse().ok());
+        self.hash = u128::from_str_radix(hash, 16).ok();
+        if self.hash.is_some_and(|hash| hash == place.value(doc, &self.at).1) {
+            self.version = Some(place.version);
+        } else {
+            self.version = version.filter(|version| self.wants_changes && *version <= place.version);
+        }
+    }
+
+    fn advance(&mut self, place: &mut Place, doc: Option<&Doc<Json>>) -> Option<News> {
+        let behind = self.version.replace(place.version).map(|last| (place.version - last) as usize);
+        let (name, data) = match behind {
+            Some(0) => return None,
+            Some(behind) if self.wants_changes => {
+                let patches = match place.recent.len().checked_sub(behind) {
+                    Some(from) => place.recent.make_contiguous()[from..].join(","),
+                    None => format!(r#"{{"op":"set","at":"","value":{}}}"#, place.value(doc, &self.at).0),
+                };
+                ("changes", format!("[{patches}]").into())
+            }
+            _ => {
+                let (value, hash) = place.value(doc, &self.at);
+                if self.hash.replace(hash) == Some(hash) {
+                    return None;
+                }
+                ("value", value)
+            }
+        };
+        let mut id = String::new();
+        if place.value.is_some() || place.value_bytes <= HASHED_BYTES {
+            id = format!("{:032x}", place.value(doc, &self.at).1);
+        }
+        if self.wants_changes {
+            id = format!("{id}.{:x}.{}", place.id, place.version);
+        }
+        Some(News { id, name, data })
+    }
+}
+
+impl Drop for Cursor {
+    fn drop(&mut self) {
+        if self.wants_changes
+            && let Ok(permit) = self.lingering.clone().try_acquire_owned()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let kept = (permit, self.feed.clone(), self.follower.take());
+            runtime.spawn(async move {
+                let _kept = kept;
+                tokio::time::sleep(LINGER).await;
+            });
+        }
+    }
+}
+
+impl Feed {
+    /// Brings the copy up to date, and records the patches.
+    fn refresh(&mut self, node: &Node<Json>) -> Result<(), NodeError> {
+        // After a deletion, the name can belong to a new document, which does not continue the copy.
+        let news = |copy: &Doc<Json>| {
+            node.read(|doc| doc.context().is_superset(&copy.context()).then(|| doc.difference(copy)))
+        };
+        let delta = self.copy.as_ref().map(news).transpose()?.flatten();
+        let (Some(copy), Some(delta)) = (&mut self.copy, delta) else {
+            self.replace(Some(heavy::run(true, || node.read(Doc::clone))?));
+            return Ok(());
+        };
+        if delta.is_empty() {
+            return Ok(());
+        }
+        self.places.retain(|_, place| place.followers.strong_count() > 0);
+        let (pointers, places): (Vec<_>, Vec<_>) =
+            self.places.iter_mut().map(|(at, place)| (at.as_str(), place)).unzip();
+        heavy::run(delta.context().len() > heavy::ENTRIES as u64 / 16, || {
+            let all = copy.merge_with_patches(delta, &pointers).into_iter().zip(places);
+            all.filter(|(patches, _)| !patches.is_empty())
+                .for_each(|(patches, place)| place.push(&one_line(&patches)));
+        });
+        Ok(())
+    }
+
+    /// Takes another document, or none.
+    fn replace(&mut self, new: Option<Doc<Json>>) {
+        let old = std::mem::replace(&mut self.copy, new);
+        // A draft has no value yet.
+        if old.iter().chain(&self.copy).any(|doc| doc.kind().is_some()) {
+            self.places.values_mut().for_each(Place::replace);
+        }
+    }
+}
+
+impl Place {
+    fn new() -> Self {
+        Self {
+            id: RandomState::new().hash_one(()),
+            followers: Weak::new(),
+            version: 0,
+            recent: VecDeque::new(),
+            recent_bytes: 0,
+            value: None,
+            value_bytes: 0,
+        }
+    }
+
+    /// Notes a change without patches.
+    fn replace(&mut self) {
+        *self =
+            Self { id: self.id, followers: self.followers.clone(), version: self.version + 1, ..Self::new() };
+    }
+
+    fn push(&mut self, list: &str) {
+        while self.recent_bytes > RECENT_BYTES {
+            self.recent_bytes -= self.recent.pop_front().map_or(0, |patches| patches.len());
+        }
+        let patches = &list[1..list.len() - 1];
+        self.recent.push_back(patches.to_owned());
+        self.recent_bytes += patches.len();
+        self.value_bytes = self.value_bytes.saturating_add(patches.len());
+        (self.version, self.value) = (self.version + 1, None);
+    }
+
+    fn value(&mut self, doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {
+        let is_heavy = doc.is_some_and(|doc| doc.live_len() > heavy::ENTRIES);
+        let value = || {
+            let json = match doc.and_then(|doc| doc.pointer(at)) {
+                Some(json) => one_line(json),
+                None => one_line(&doc.and_then(|doc| doc.value_at(at))),
+            };
+            let hash =
+                *digest(&SHA256, json.as_bytes()).as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+            (json.into(), u128::from_be_bytes(hash))
+        };
+        let (json, hash) = self.value.get_or_insert_with(|| heavy::run(is_heavy, value)).clone();
+        self.value_bytes = json.len();
+        (json, hash)
+    }
+}
+
+/// Returns JSON without the characters that some clients take for the end of a line.
+fn one_line(value: &impl serde::Serialize) -> String {
+    let json = serde_json::to_string(value).expect("JSON values have string keys and finite numbers");
+    json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
+}

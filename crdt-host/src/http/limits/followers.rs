@@ -1,0 +1,159 @@
+//! The places for event streams and pages.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// A user gets at most this many places for each place that stays free. So one user leaves a ninth of the places to
+/// others, and the next user leaves a ninth of those.
+const SHARE: usize = 8;
+
+/// This many documents of one user on one socket take one place.
+const DOCUMENTS: usize = 100;
+
+/// The kind of a follower.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    Stream,
+    Page,
+}
+
+/// The reason why a user gets no place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NoPlace {
+    /// The host has none, or keeps the rest for other users.
+    Host(String),
+    /// The user has reached the limit for each user.
+    User(String),
+}
+
+/// Counts the followers of each user.
+#[derive(Debug)]
+pub(crate) struct Followers {
+    limit: usize,
+    /// A host without tokens has one user, who can take all places.
+    has_users: bool,
+    taken: Mutex<Taken>,
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    by_user: HashMap<Arc<str>, usize>,
+    by_kind: [usize; 2],
+}
+
+/// One place. It becomes free when this value is dropped.
+pub(crate) struct Permit {
+    followers: Arc<Followers>,
+    user: Arc<str>,
+    kind: Kind,
+}
+
+impl Followers {
+    pub(crate) fn new(limit: usize, has_users: bool) -> Self {
+        Self { limit, has_users, taken: Mutex::default() }
+    }
+
+    /// Takes a place for a user who may have `most` of them.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        user: &Arc<str>,
+        most: Option<usize>,
+        kind: Kind,
+    ) -> Result<Permit, NoPlace> {
+        let mut taken = self.taken();
+        let own = taken.by_user.get(user).copied().unwrap_or(0);
+        if let Some(most) = most.filter(|most| own >= *most) {
+            let text =
+                format!("you have reached your limit of {most} event streams and pages (--max-user-sockets)");
+            return Err(NoPlace::User(text));
+        }
+        let Some(stay_free) = self.limit.checked_sub(taken.by_kind.iter().sum::<usize>() + 1) else {
+            let text = format!("this host has {} event streams and pages, which is its limit", self.limit);
+            return Err(NoPlace::Host(text));
+        };
+        if self.has_users && own > 0 && own >= stay_free.saturating_mul(SHARE) {
+            let text =
+                format!("you have {own} event streams and pages; the remaining places are for other users");
+            return Err(NoPlace::Host(text));
+        }
+        taken.by_user.insert(user.clone(), own + 1);
+        taken.by_kind[kind as usize] += 1;
+        Ok(Permit { followers: self.clone(), user: user.clone(), kind })
+    }
+
+    pub(crate) fn count(&self, kind: Kind) -> usize {
+        self.taken().by_kind[kind as usize]
+    }
+
+    fn taken(&self) -> MutexGuard<'_, Taken> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The places of one socket. Each document holds a reference to its place.
+#[derive(Default)]
+pub(crate) struct SocketPlaces(Mutex<Vec<Weak<Permit>>>);
+
+impl SocketPlaces {
+    /// Returns the place for a further document, or the reason for the refusal.
+    pub(crate) fn admit(
+        &self,
+        followers: &Arc<Followers>,
+        user: &Arc<str>,
+        most: Option<usize>,
+    ) -> Result<Arc<Permit>, NoPlace> {
+        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        places.retain(|place| place.strong_count() > 0);
+        let with_room = places.iter().filter(|place| place.strong_count() < DOCUMENTS);
+        if let Some(place) = with_room.filter_map(Weak::upgrade).find(|place| place.user == *user) {
+            return Ok(place);
+        }
+        let place = Arc::new(followers.admit(user, most, Kind::Page)?);
+        places.push(Arc::downgrade(&place));
+        Ok(place)
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut taken = self.followers.taken();
+        taken.by_kind[self.kind as usize] -= 1;
+        match taken.by_user.get_mut(&self.user) {
+            Some(own @ 2..) => *own -= 1,
+            _ => drop(taken.by_user.remove(&self.user)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hundred_documents_of_one_user_on_a_socket_take_one_place() {
+        let (followers, socket) = (Arc::new(Followers::new(3, false)), SocketPlaces::default());
+        let take_all = |user: &str| -> Vec<_> {
+            std::iter::from_fn(|| socket.admit(&followers, &user.into(), None).ok()).collect()
+        };
+        let other = socket.admit(&followers, &"bob".into(), None);
+        assert_eq!(take_all("ann").len(), 200);
+        assert_eq!(followers.count(Kind::Page), 1);
+        drop(other);
+        assert_eq!(take_all("ann").len(), 300);
+    }
+
+    #[test]
+    fn one_user_leaves_places_to_others() {
+        let take_all = |followers: &Arc<Followers>, user: &str| -> Vec<Permit> {
+            std::iter::from_fn(|| followers.admit(&user.into(), None, Kind::Page).ok()).collect()
+        };
+        let followers = Arc::new(Followers::new(1024, true));
+        let taken = ["a", "b", "c", "d", "e", "f"].map(|user| take_all(&followers, user));
+        assert_eq!(taken.each_ref().map(Vec::len), [910, 101, 11, 1, 1, 0]);
+        drop(taken);
+        assert!(followers.taken().by_user.is_empty());
+        assert_eq!(take_all(&followers, "a").len(), 910);
+        assert_eq!(take_all(&Arc::new(Followers::new(2, true)), "a").len(), 1);
+        assert_eq!(take_all(&Arc::new(Followers::new(20, false)), "local").len(), 20);
+    }
+}

@@ -1,0 +1,47 @@
+//! Large requests: they must not stall others, nor take all memory.
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// From this size on, a body or a document takes about a millisecond.
+pub(crate) const BYTES: usize = 16 << 10;
+pub(crate) const ENTRIES: usize = 16 << 10;
+
+/// Runs `work`. If it is heavy, another thread takes over the tasks of this one first.
+pub(crate) fn run<R>(is_heavy: bool, work: impl FnOnce() -> R) -> R {
+    if is_heavy && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
+    }
+}
+
+/// A change may copy this many bytes for each byte of the limit of a request.
+pub(crate) const COPIES: usize = 1 << 10;
+
+/// Returns about how many bytes a change with this JSON takes while it is made. Each value gets a copy of the keys and
+/// levels above it.
+pub(crate) fn copied_bytes(json: &[u8]) -> usize {
+    const LEVEL: usize = 128;
+    let (mut levels, mut route, mut sum) = (Vec::new(), 0, 0usize);
+    let (mut string, mut in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        if in_string {
+            string += 1;
+            in_string = is_escaped || *byte != b'"';
+            is_escaped = !is_escaped && *byte == b'\\';
+            continue;
+        }
+        match byte {
+            b'"' => (in_string, string) = (true, 0),
+            b':' => route = levels.last().map_or(0, |outer| outer + LEVEL + string),
+            b'[' | b'{' => {
+                levels.push(route);
+                route += LEVEL;
+            }
+            b',' => sum = sum.saturating_add(route),
+            b']' | b'}' => sum = sum.saturating_add(std::mem::replace(&mut route, levels.pop().unwrap_or(0))),
+            _ => {}
+        }
+    }
+    sum
+}

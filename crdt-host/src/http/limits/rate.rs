@@ -1,0 +1,98 @@
+//! The limit for the requests of one user.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+/// A user can save up the requests of this many seconds.
+const BURST: f64 = 10.0;
+
+/// A table with fewer users is not cleaned.
+const FEW: usize = 1024;
+
+/// Counts the requests of each user.
+#[derive(Debug)]
+pub(crate) struct Rates {
+    per_second: f64,
+    table: Mutex<Table>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    /// The requests that each user has left, and the time of the count. A user without a line has the full reserve.
+    left: HashMap<Arc<str>, (f64, Instant)>,
+    /// The number of lines after the last cleaning.
+    kept: usize,
+}
+
+impl Rates {
+    pub(crate) fn new(per_second: u32) -> Self {
+        Self { per_second: per_second.into(), table: Mutex::default() }
+    }
+
+    /// Counts a request. Returns whether the user may send it.
+    pub(crate) fn admits(&self, user: &Arc<str>, now: Instant) -> bool {
+        self.admits_share(user, 1.0, now)
+    }
+
+    /// Like [`admits`](Self::admits), for work that counts as a share of a request.
+    pub(crate) fn admits_share(&self, user: &Arc<str>, share: f64, now: Instant) -> bool {
+        self.with_count(user, now, |count| {
+            let admits = *count >= share;
+            if admits {
+                *count -= share;
+            }
+            admits
+        })
+    }
+
+    /// Counts work that is done already. The user can get into debt.
+    pub(crate) fn spend(&self, user: &Arc<str>, share: f64, now: Instant) {
+        self.with_count(user, now, |count| *count -= share);
+    }
+
+    fn with_count<R>(&self, user: &Arc<str>, now: Instant, update: impl FnOnce(&mut f64) -> R) -> R {
+        let most = self.per_second * BURST;
+        let present = |(count, last): (f64, Instant)| {
+            (count + now.saturating_duration_since(last).as_secs_f64() * self.per_second).min(most)
+        };
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        if table.left.len() >= FEW.max(2 * table.kept) {
+            table.left.retain(|_, line| present(*line) < most);
+            table.kept = table.left.len();
+        }
+        let line = table.left.entry(user.clone()).or_insert((most, now));
+        *line = (present(*line), now.max(line.1));
+        update(&mut line.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_user_has_a_reserve_and_then_a_rate_and_others_have_their_own() {
+        let (rates, start) = (Rates::new(2), Instant::now());
+        let [alice, bob]: [Arc<str>; 2] = ["alice".into(), "bob".into()];
+        let admitted = |user, at| (0..100).filter(|_| rates.admits(user, at)).count();
+        assert_eq!(admitted(&alice, start), 20);
+        assert_eq!(admitted(&alice, start + Duration::from_secs(3)), 6);
+        assert_eq!(admitted(&bob, start), 20);
+        assert_eq!(admitted(&alice, start + Duration::from_secs(3600)), 20);
+    }
+
+    #[test]
+    fn the_table_forgets_users_with_a_full_reserve_and_no_others() {
+        let (rates, start) = (Rates::new(1), Instant::now());
+        let debtor: Arc<str> = "debtor".into();
+        rates.spend(&debtor, 1000.0, start);
+        for number in 0..10_000 {
+            assert!(rates.admits(&number.to_string().into(), start + Duration::from_millis(10 * number)));
+        }
+        assert!(rates.table.lock().unwrap().left.len() <= FEW);
+        assert!(!rates.admits(&debtor, start + Duration::from_secs(100)));
+    }
+}

@@ -1,0 +1,277 @@
+//! The documents and bytes that count for each user. It has no I/O and calls no host.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+/// A document remembers the bytes of this many users. A further one replaces the user with the fewest bytes.
+const WRITERS: usize = 256;
+/// After this time, the size of a document is in doubt, because other hosts can have removed values.
+const STALE: Duration = Duration::from_secs(60);
+
+type Name = Arc<str>;
+
+/// The table of usage. It has rows only for documents that the host has or that are open, and for their users.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    documents: HashMap<Name, Row>,
+    /// The sums of the rows by user.
+    accounts: HashMap<Name, Account>,
+    /// The number of holds so far.
+    turns: u64,
+    is_unsaved: bool,
+}
+
+/// A row in the file.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Stored {
+    document: String,
+    creator: Option<String>,
+    bytes: HashMap<String, u64>,
+}
+
+#[derive(Debug, Default)]
+struct Charges {
+    creator: Option<Name>,
+    bytes: HashMap<Name, u64>,
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    charges: Charges,
+    /// The number of running requests and of pages that can write.
+    holds: usize,
+    /// The turn of the last hold.
+    turn: u64,
+    /// The bytes of running requests. They are charged, but the document may not have them yet.
+    pending: u64,
+    /// The time of the last measurement, unless a change has followed.
+    measured: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Account {
+    documents: usize,
+    bytes: u64,
+    /// The rows that name the user.
+    rows: HashSet<Name>,
+}
+
+impl Usage {
+    pub(crate) fn restore(stored: Vec<Stored>) -> Self {
+        let mut usage = Self::default();
+        for Stored { document, creator, bytes } in stored {
+            let name = Name::from(document);
+            usage.documents.entry(name.clone()).or_default();
+            usage.set_creator(&name, creator.map(Name::from));
+            for (user, bytes) in bytes {
+                usage.set_bytes(&name, &user.into(), bytes);
+            }
+        }
+        Self { is_unsaved: false, ..usage }
+    }
+
+    /// Returns the rows to store, if they have changed since the last call.
+    pub(crate) fn take_unsaved(&mut self) -> Option<Vec<Stored>> {
+        let stored = |(name, Row { charges, .. }): (&Name, &Row)| Stored {
+            document: name.to_string(),
+            creator: charges.creator.as_deref().map(str::to_owned),
+            bytes: charges.bytes.iter().map(|(user, bytes)| (user.to_string(), *bytes)).collect(),
+        };
+        let rows = self.documents.iter().filter(|(_, row)| !row.charges.is_empty());
+        std::mem::take(&mut self.is_unsaved).then(|| rows.map(stored).collect())
+    }
+
+    pub(crate) fn mark_unsaved(&mut self) {
+        self.is_unsaved = true;
+    }
+
+    /// Keeps the row of a document until [`unhold`](Self::unhold).
+    pub(crate) fn hold(&mut self, name: &Name) {
+        self.turns += 1;
+        let row = self.documents.entry(name.clone()).or_default();
+        row.holds += 1;
+        row.turn = self.turns;
+    }
+
+    pub(crate) fn unhold(&mut self, name: &str, pending: u64) {
+        if let Some(row) = self.documents.get_mut(name) {
+            row.holds -= 1;
+            row.pending -= pending;
+            row.measured = None;
+        }
+    }
+
+    /// Makes a user the creator of a held document, unless it has one. Returns false if the user has `most` documents.
+    pub(crate) fn create(&mut self, name: &Name, user: &Name, most: usize) -> bool {
+        if self.documents.get(name).is_some_and(|row| row.charges.creator.is_some()) {
+            return true;
+        }
+        let has_room = self.accounts.get(user).map_or(0, |account| account.documents) < most;
+        if has_room {
+            self.set_creator(name, Some(user.clone()));
+        }
+        has_room
+    }
+
+    /// Adds bytes of a user to a document. If they are `pending`, the caller passes them to `unhold` later.
+    pub(crate) fn charge(&mut self, name: &Name, user: &Name, bytes: u64, is_pending: bool) {
+        let row = self.documents.entry(name.clone()).or_default();
+        row.measured = None;
+        if is_pending {
+            row.pending += bytes;
+        }
+        if bytes == 0 {
+            return;
+        }
+        let writers = &row.charges.bytes;
+        let own = writers.get(user).copied();
+        if own.is_none()
+            && writers.len() >= WRITERS
+            && let Some(least) = writers.iter().min_by_key(|(_, bytes)| **bytes).map(|(user, _)| user.clone())
+        {
+            self.set_bytes(name, &least, 0);
+        }
+        self.set_bytes(name, user, own.unwrap_or(0).saturating_add(bytes));
+    }
+
+    /// Lowers the bytes of each user to the size of a document.
+    pub(crate) fn measure(&mut self, name: &Name, size: u64, now: Instant) {
+        let Some(row) = self.documents.get_mut(name) else { return };
+        row.measured = Some(now);
+        let most = size.saturating_add(row.pending);
+        let above = row.charges.bytes.iter().filter(|(_, bytes)| **bytes > most);
+        for user in above.map(|(user, _)| user.clone()).collect::<Vec<_>>() {
+            self.set_bytes(name, &user, most);
+        }
+    }
+
+    /// Frees the place of a document without a value, and the bytes of one that is gone. The caller has looked at the host
+    /// after [`idle_turn`](Self::idle_turn). If a hold came in between, that look is outdated.
+    pub(crate) fn release(&mut self, name: &Name, turn: u64, is_listed: bool, exists: bool) {
+        if self.idle_turn(name) != Some(turn) {
+            return;
+        }
+        if !is_listed {
+            self.set_creator(name, None);
+        }
+        if !exists {
+            self.measure(name, 0, Instant::now());
+        }
+        if self.documents.get(name).is_some_and(|row| row.charges.is_empty()) {
+            self.documents.remove(name);
+        }
+    }
+
+    /// Returns the turn of a row without holds.
+    pub(crate) fn idle_turn(&self, name: &str) -> Option<u64> {
+        self.documents.get(name).filter(|row| row.holds == 0).map(|row| row.turn)
+    }
+
+    pub(crate) fn bytes(&self, user: &str) -> u64 {
+        self.accounts.get(user).map_or(0, |account| account.bytes)
+    }
+
+    pub(crate) fn bytes_in(&self, name: &str, user: &str) -> u64 {
+        self.documents.get(name).and_then(|row| row.charges.bytes.get(user)).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn names(&self) -> Vec<Name> {
+        self.documents.keys().cloned().collect()
+    }
+
+    pub(crate) fn names_of(&self, user: &str) -> Vec<Name> {
+        self.accounts.get(user).map_or_else(Vec::new, |account| account.rows.iter().cloned().collect())
+    }
+
+    /// Returns the documents whose measurement can free bytes of a user: changed ones first, and of those the largest.
+    pub(crate) fn unmeasured(&self, user: &str, now: Instant) -> Vec<Name> {
+        let measured = |name: &Name| self.documents.get(name).and_then(|row| row.measured);
+        let mut names = self.names_of(user);
+        names.retain(|name| {
+            self.bytes_in(name, user) > 0 && measured(name).is_none_or(|at| at + STALE <= now)
+        });
+        names.sort_by_cached_key(|name| (measured(name), std::cmp::Reverse(self.bytes_in(name, user))));
+        names
+    }
+
+    fn set_creator(&mut self, name: &Name, creator: Option<Name>) {
+        let Some(row) = self.documents.get_mut(name) else { return };
+        if let Some(old) = std::mem::replace(&mut row.charges.creator, creator.clone()) {
+            self.update_account(name, &old, |account| account.documents -= 1);
+        }
+        if let Some(new) = creator {
+            self.update_account(name, &new, |account| account.documents += 1);
+        }
+    }
+
+    fn set_bytes(&mut self, name: &Name, user: &Name, bytes: u64) {
+        let Some(row) = self.documents.get_mut(name) else { return };
+        let writers = &mut row.charges.bytes;
+        let old = if bytes == 0 { writers.remove(user) } else { writers.insert(user.clone(), bytes) };
+        self.update_account(name, user, |account| {
+            account.bytes = account.bytes.saturating_sub(old.unwrap_or(0)).saturating_add(bytes);
+        });
+    }
+
+    /// Makes an account follow the change of a row.
+    fn update_account(&mut self, name: &Name, user: &Name, update: impl FnOnce(&mut Account)) {
+        self.is_unsaved = true;
+        let account = self.accounts.entry(user.clone()).or_default();
+        update(account);
+        if self.documents.get(name).is_some_and(|row| row.charges.names(user)) {
+            account.rows.insert(name.clone());
+            return;
+        }
+        account.rows.remove(name);
+        if account.rows.is_empty() {
+            self.accounts.remove(user);
+        }
+    }
+}
+
+impl Charges {
+    fn is_empty(&self) -> bool {
+        self.creator.is_none() && self.bytes.is_empty()
+    }
+
+    fn names(&self, user: &Name) -> bool {
+        self.creator.as_ref() == Some(user) || self.bytes.contains_key(user)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tables_do_not_grow_with_the_number_of_users_and_a_deletion_empties_them() {
+        let (mut usage, name) = (Usage::default(), Name::from("wall"));
+        usage.hold(&name);
+        assert!(usage.create(&name, &"large".into(), 1));
+        usage.charge(&name, &"large".into(), 1000, false);
+        for user in 0..3 * WRITERS {
+            usage.charge(&name, &user.to_string().into(), 10, false);
+        }
+        assert_eq!((usage.accounts.len(), usage.bytes("large")), (WRITERS, 1000));
+        usage.unhold(&name, 0);
+        usage.release(&name, usage.idle_turn(&name).unwrap(), false, false);
+        assert!(usage.accounts.is_empty() && usage.documents.is_empty());
+    }
+
+    #[test]
+    fn neither_a_measurement_nor_an_outdated_look_frees_a_running_request() {
+        let (mut usage, name, ann) = (Usage::default(), Name::from("a"), Name::from("ann"));
+        usage.charge(&name, &ann, 500, false);
+        let turn = usage.idle_turn(&name).unwrap();
+        usage.hold(&name);
+        usage.charge(&name, &ann, 100, true);
+        usage.measure(&name, 7, Instant::now());
+        assert_eq!(usage.bytes("ann"), 107);
+        usage.unhold(&name, 100);
+        usage.release(&name, turn, false, false);
+        assert_eq!(usage.bytes("ann"), 107);
+    }
+}

@@ -1,0 +1,99 @@
+//! `ETag`, `If-Match` and `If-None-Match` (RFC 9110).
+
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use crdt_core::Json;
+use ring::digest::SHA256;
+
+use super::problem::Problem;
+
+/// A hash of a JSON value. It is equal on all hosts.
+pub(crate) type Digest = [u8; 15];
+
+pub(crate) fn digest(bytes: &[u8]) -> Digest {
+    *ring::digest::digest(&SHA256, bytes).as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+pub(crate) fn json_of(value: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("JSON values have string keys and finite numbers")
+}
+
+/// Returns the value at a pointer as JSON, if there is one.
+pub(crate) fn json_at(doc: &Json, at: &str) -> Option<Vec<u8>> {
+    match doc.pointer(at) {
+        // An item without content shows as `null`.
+        Some(json) => (json.kind().is_some() || !at.is_empty()).then(|| json_of(json)),
+        None => doc.value_at(at).as_ref().map(json_of),
+    }
+}
+
+pub(crate) fn etag(digest: &Digest) -> String {
+    format!("\"{}\"", BASE64.encode(digest))
+}
+
+/// The conditions of a request. Each is a list of tags with their quotes, or of `*`.
+#[derive(Debug)]
+pub(crate) struct Conditions {
+    if_match: Option<Vec<String>>,
+    if_none_match: Option<Vec<String>>,
+}
+
+impl Conditions {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
+        if headers.contains_key(header::IF_UNMODIFIED_SINCE) {
+            let text = "a document has no time of change; use If-Match with its ETag";
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+        }
+        Ok(Self {
+            if_match: tags(headers, &header::IF_MATCH)?,
+            if_none_match: tags(headers, &header::IF_NONE_MATCH)?,
+        })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.if_match.is_none() && self.if_none_match.is_none()
+    }
+
+    /// Checks `If-Match`, and returns whether `If-None-Match` names the present value.
+    pub(crate) fn is_known(&self, present: Option<&Digest>) -> Result<bool, Problem> {
+        let present = present.map(etag);
+        let matches = |tags: &Vec<String>| {
+            present.as_ref().is_some_and(|etag| tags.iter().any(|tag| tag == "*" || tag == etag))
+        };
+        if self.if_match.as_ref().is_some_and(|tags| !matches(tags)) {
+            let text = "nothing was written: If-Match does not name the present value; read it again";
+            return Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
+        }
+        Ok(self.if_none_match.as_ref().is_some_and(matches))
+    }
+
+    /// Checks both conditions for a change of the value at `at`.
+    pub(crate) fn check(&self, doc: Option<&Json>, at: &str) -> Result<(), Problem> {
+        if self.is_empty()
+            || !self.is_known(doc.and_then(|doc| json_at(doc, at)).map(|json| digest(&json)).as_ref())?
+        {
+            return Ok(());
+        }
+        Err(Problem::new(
+            StatusCode::PRECONDITION_FAILED,
+            "nothing was written: If-None-Match names the present value",
+        ))
+    }
+}
+
+fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {
+    let mut tags = Vec::new();
+    for value in headers.get_all(name) {
+        for tag in String::from_utf8_lossy(value.as_bytes()).split(',').map(str::trim) {
+            // A proxy that compresses an answer marks its tag as weak. The tag still stands for the JSON value.
+            let tag = tag.strip_prefix("W/").unwrap_or(tag);
+            if tag != "*" && !(tag.len() > 1 && tag.starts_with('"') && tag.ends_with('"')) {
+                let text = format!("{name} needs `*`, or the ETag of an earlier answer with its quotes");
+                return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+            }
+            tags.push(tag.to_owned());
+        }
+    }
+    Ok((!tags.is_empty()).then_some(tags))
+}

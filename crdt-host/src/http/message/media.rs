@@ -1,0 +1,92 @@
+//! The media type, the compression and the character encoding of a body.
+
+use std::io::Read;
+
+use axum::body::Bytes;
+use axum::http::{HeaderMap, StatusCode, header};
+use flate2::read::MultiGzDecoder;
+
+use super::problem::Problem;
+
+pub(crate) const JSON_PATCH: &str = "application/json-patch+json";
+pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
+
+/// Returns the media type in lower case and without parameters.
+///
+/// # Errors
+/// If it is no type of JSON.
+pub(crate) fn json_type(headers: &HeaderMap) -> Result<String, Problem> {
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
+    if kind == "application/json" || kind.contains('/') && kind.ends_with("+json") {
+        return Ok(kind);
+    }
+    Err(unsupported(format!(
+        "send JSON with the header `Content-Type: application/json`, or a JSON Patch with `{JSON_PATCH}`"
+    )))
+}
+
+/// Returns whether the body is compressed with gzip.
+///
+/// # Errors
+/// If it has another coding, or several.
+pub(crate) fn is_gzip(headers: &HeaderMap) -> Result<bool, Problem> {
+    let lines = headers.get_all(header::CONTENT_ENCODING).iter();
+    let codings = lines.flat_map(|line| line.to_str().unwrap_or("?").split(','));
+    let codings = codings.map(|coding| coding.trim().to_ascii_lowercase());
+    let codings: Vec<String> = codings.filter(|coding| !coding.is_empty() && coding != "identity").collect();
+    match codings.join(", ").as_str() {
+        "" => Ok(false),
+        "gzip" | "x-gzip" => Ok(true),
+        other => Err(unsupported(format!(
+            "the host cannot read `Content-Encoding: {other:.40}`; send the body with gzip or without compression"
+        ))),
+    }
+}
+
+/// Returns the first `most` bytes of a compressed body.
+pub(crate) fn gunzip(bytes: &[u8], most: usize) -> Result<Bytes, Problem> {
+    let mut plain = Vec::new();
+    let read = MultiGzDecoder::new(bytes).take(most as u64).read_to_end(&mut plain);
+    read.map_err(|error| invalid(format!("`Content-Encoding` names gzip, but unpacking failed: {error}")))?;
+    Ok(plain.into())
+}
+
+/// Returns JSON as UTF-8 without a byte order mark. JSON begins with an ASCII character, so its first bytes show the
+/// encoding. The parameter `charset` has no effect on JSON (RFC 8259, section 11).
+pub(crate) fn utf8(bytes: Bytes) -> Result<Bytes, Problem> {
+    let plain = match &bytes[..] {
+        [0x1f, 0x8b, ..] => {
+            return Err(invalid("a body with gzip needs the header `Content-Encoding: gzip`"));
+        }
+        [0, 0, ..] | [_, 0, 0, 0, ..] | [0xff, 0xfe, 0, 0, ..] => {
+            return Err(unsupported("the body looks like UTF-32; send UTF-8 or UTF-16".to_owned()));
+        }
+        [0xff, 0xfe, rest @ ..] | rest @ [_, 0, ..] => return utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] | rest @ [0, _, ..] => return utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, ..] => bytes.slice(3..),
+        _ => bytes,
+    };
+    match std::str::from_utf8(&plain) {
+        Ok(_) => Ok(plain),
+        Err(error) => {
+            Err(invalid(format!("byte {} is not UTF-8; send UTF-8 or UTF-16", error.valid_up_to())))
+        }
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Bytes, Problem> {
+    let (units, rest) = bytes.as_chunks();
+    match char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>() {
+        Ok(text) if rest.is_empty() => Ok(text.into()),
+        _ => Err(invalid("the text begins like UTF-16, but has an incomplete character")),
+    }
+}
+
+pub(crate) fn invalid(reason: impl AsRef<str>) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, format!("the body is not valid: {}", reason.as_ref()))
+}
+
+pub(crate) fn unsupported(text: String) -> Problem {
+    Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text)
+}

@@ -1,0 +1,39 @@
+//! Finds numbers that a document cannot hold.
+
+/// Returns the first number in valid JSON that would come back as another one.
+///
+/// A fraction stands for its nearest double, as in every language. So only two kinds change: an integer beyond 64 bits
+/// that is no double, and a number that is too small for a double.
+pub(crate) fn first_inexact(json: &[u8]) -> Option<&str> {
+    let mut at = 0;
+    while let Some(byte) = json.get(at) {
+        let start = at;
+        at += 1;
+        if *byte == b'"' {
+            while *json.get(at)? != b'"' {
+                at += if json[at] == b'\\' { 2 } else { 1 };
+            }
+            at += 1;
+        } else if matches!(byte, b'-' | b'0'..=b'9') {
+            at += json[at..].iter().take_while(|byte| b"0123456789+-.eE".contains(byte)).count();
+            let number = std::str::from_utf8(&json[start..at]).ok()?;
+            if !is_exact(number) {
+                return Some(number);
+            }
+        }
+    }
+    None
+}
+
+fn is_exact(number: &str) -> bool {
+    if number.parse::<i64>().is_ok() || number.parse::<u64>().is_ok() {
+        return true;
+    }
+    let Ok(double) = number.parse::<f64>() else { return false };
+    if number.contains(['.', 'e', 'E']) {
+        let mut digits = number.chars().take_while(|c| !matches!(c, 'e' | 'E'));
+        return double != 0.0 || digits.all(|c| !matches!(c, '1'..='9'));
+    }
+    // JavaScript prints the shortest digits of a large double, and other languages print all of them.
+    format!("{double}") == number || format!("{double:.0}") == number
+}

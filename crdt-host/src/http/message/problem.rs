@@ -1,0 +1,122 @@
+//! Refusals.
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use crdt_core::codec::InitialError;
+use crdt_core::json;
+use crdt_sync::{NodeError, OpenError, TryError};
+use serde_json::json;
+
+use crate::documents::Refused;
+
+/// The answer to a request that the host refuses: a status, and a JSON object with the text in `error`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// The status of the answer.
+    pub status: StatusCode,
+    /// The cause and the next action.
+    pub text: String,
+}
+
+impl Problem {
+    /// Creates a refusal.
+    pub fn new(status: StatusCode, text: impl Into<String>) -> Self {
+        Self { status, text: text.into() }
+    }
+
+    pub(crate) fn absent() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "there is no such document or value, or you may not see it")
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let mut response = json_response(self.status, &json!({ "error": self.text }));
+        let headers = response.headers_mut();
+        if self.status == StatusCode::UNAUTHORIZED {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        if self.status == StatusCode::TOO_MANY_REQUESTS {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        response
+    }
+}
+
+/// Returns a JSON answer. A browser never interprets it as a page.
+pub(crate) fn json_response(status: StatusCode, value: &impl serde::Serialize) -> Response {
+    match serde_json::to_vec(value) {
+        Ok(body) => json_bytes(status, body),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+/// Does the same for a value that is JSON already.
+pub(crate) fn json_bytes(status: StatusCode, mut body: Vec<u8>) -> Response {
+    body.push(b'\n');
+    let headers = [(header::CONTENT_TYPE, "application/json"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    (status, headers, body).into_response()
+}
+
+impl From<Refused> for Problem {
+    fn from(error: Refused) -> Self {
+        let status = match error {
+            Refused::Name | Refused::Host(OpenError::Name { .. }) => StatusCode::BAD_REQUEST,
+            Refused::Full(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Refused::Host(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+impl From<json::Error> for Problem {
+    fn from(error: json::Error) -> Self {
+        let status = match error {
+            json::Error::Absent { .. } => StatusCode::NOT_FOUND,
+            json::Error::Kind { .. }
+            | json::Error::Index { .. }
+            | json::Error::Stock { .. }
+            | json::Error::SoldOut { .. } => StatusCode::CONFLICT,
+            json::Error::Declared { .. } | json::Error::OtherItem { .. } | json::Error::KeyReused => {
+                StatusCode::UNPROCESSABLE_ENTITY
+            }
+            json::Error::Rights { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            json::Error::Pointer => StatusCode::BAD_REQUEST,
+            _ => StatusCode::PAYLOAD_TOO_LARGE,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+impl From<InitialError> for Problem {
+    fn from(error: InitialError) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
+    }
+}
+
+impl From<NodeError> for Problem {
+    fn from(error: NodeError) -> Self {
+        let status = match error {
+            NodeError::Update(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        let error = error
+            .to_string()
+            .replace("; nothing was written", "")
+            .replace("`max_update_bytes`", "`--max-update-bytes`");
+        Self::new(
+            status,
+            format!("nothing was written: {}", error.replace("`store_format`", "`--store-format`")),
+        )
+    }
+}
+
+impl From<TryError<Problem>> for Problem {
+    fn from(error: TryError<Self>) -> Self {
+        match error {
+            TryError::Closure(problem) => problem,
+            TryError::Node(error) => error.into(),
+            _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, "nothing was written"),
+        }
+    }
+}

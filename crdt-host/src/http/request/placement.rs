@@ -1,0 +1,151 @@
+//! Sends requests and pages to a host that holds their document.
+
+use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
+
+use axum::extract::ws::close_code;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use crdt_web::server::Refusal;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::access::Right;
+use crate::http::App;
+use crate::http::auth::caller::Caller;
+use crate::http::message::problem::{Problem, json_response};
+use crate::http::write::acknowledgement::Reply;
+use crate::placement::PlacementFile;
+
+/// The time that a request waits for a document from its former holders.
+const ARRIVAL: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(10);
+
+/// The reason why this host does not serve a name.
+pub(crate) enum Detour {
+    /// The public URL of a holder.
+    To(String),
+    Later(&'static str),
+}
+
+impl App {
+    /// Sends requests for the documents of other hosts there. Start the host with the same placement.
+    #[must_use]
+    pub fn with_placement(self, file: Option<PlacementFile>) -> Self {
+        Self { placement: file.map(RwLock::new), ..self }
+    }
+
+    /// Reads the placement again. Streams and pages of documents that have moved end. Keeps the old one if that fails.
+    ///
+    /// # Errors
+    /// As [`PlacementFile::load`].
+    pub fn reload_placement(&self) -> Result<(), String> {
+        let Some(file) = &self.placement else { return Ok(()) };
+        let path = file.read().unwrap_or_else(PoisonError::into_inner).path.clone();
+        let new = PlacementFile::load(&path)?;
+        let mut file = file.write().unwrap_or_else(PoisonError::into_inner);
+        self.documents.host().place(new.placement.clone()).map_err(|error| error.to_string())?;
+        *file = new;
+        self.reloads.send_replace(());
+        Ok(())
+    }
+
+    /// Checks that this host serves a name. Call it only for a user who may read the document.
+    pub(crate) async fn route(&self, name: &str) -> Result<(), Detour> {
+        let host = self.documents.host();
+        let arrived = async {
+            while host.is_arriving(name) {
+                sleep(POLL).await;
+            }
+        };
+        let late = "the placement has changed, and this host waits for the former holders of the document";
+        timeout(ARRIVAL, arrived).await.map_err(|_| Detour::Later(late))?;
+        self.detour(name).map_or(Ok(()), Err)
+    }
+
+    /// Checks, as for one name, that this host serves a prefix whose names all have the same holders.
+    pub(crate) async fn route_list(&self, prefix: &str, caller: &Caller) -> Option<Detour> {
+        let is_split = {
+            let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
+            file.placement.rules().any(|(rule, _)| rule != prefix && rule.starts_with(prefix))
+        };
+        if is_split || caller.0.right(prefix) < Right::Read { None } else { self.route(prefix).await.err() }
+    }
+
+    /// Refuses a wait for more copies than the other holders can have.
+    pub(crate) fn check_copies(&self, name: &str, copies: usize) -> Result<(), Problem> {
+        let Some(file) = &self.placement else { return Ok(()) };
+        let holders =
+            file.read().unwrap_or_else(PoisonError::into_inner).placement.holders(name).map(<[_]>::len);
+        let Some(holders) = holders.filter(|holders| copies >= *holders) else { return Ok(()) };
+        let text =
+            format!("nothing was written: the placement allows at most copies={} for this name", holders - 1);
+        Err(Problem::new(StatusCode::BAD_REQUEST, text))
+    }
+
+    fn detour(&self, name: &str) -> Option<Detour> {
+        let host = self.documents.host();
+        let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
+        if host.holds(name) {
+            return None;
+        }
+        let url = host.other_holders(name).iter().find_map(|holder| file.urls.get(holder).cloned());
+        Some(url.map_or(Detour::Later("the hosts have different placements for this name"), Detour::To))
+    }
+}
+
+impl Detour {
+    /// Returns the answer to one change of a batch. Its `location` is the route for batches of a holder.
+    pub(crate) fn reply(self) -> Reply {
+        let url = match self {
+            Self::To(url) => url,
+            Self::Later(reason) => return later(reason).into(),
+        };
+        let text = "nothing was written: another host holds this name; send the change to `location`";
+        Reply::new(
+            StatusCode::MISDIRECTED_REQUEST,
+            &json!({ "error": text, "location": format!("{url}/batch") }),
+        )
+    }
+
+    /// Returns the answer to a request.
+    pub(crate) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
+        let url = match self {
+            Self::To(url) => url,
+            Self::Later(reason) => return ([(header::RETRY_AFTER, "1")], later(reason)).into_response(),
+        };
+        let location = format!("{url}{}", uri.path_and_query().map_or("/", |target| target.as_str()));
+        let text = "another host holds this name; send the request to `location`, with the same headers";
+        let status = if can_follow(headers) {
+            StatusCode::TEMPORARY_REDIRECT
+        } else {
+            StatusCode::MISDIRECTED_REQUEST
+        };
+        let mut response = json_response(status, &json!({ "error": text, "location": location }));
+        let headers = response.headers_mut();
+        headers.extend(HeaderValue::try_from(location).ok().map(|location| (header::LOCATION, location)));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response
+    }
+}
+
+fn later(reason: &str) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("nothing was read or written: {reason}; try again"))
+}
+
+impl From<Detour> for Refusal {
+    fn from(detour: Detour) -> Self {
+        match detour {
+            Detour::To(url) => Self::moved(&url),
+            Detour::Later(reason) => Self::new(close_code::AGAIN, reason),
+        }
+    }
+}
+
+/// Returns `false` for a browser that would follow a redirect without its token, or with `Origin: null`. Its script could read
+/// neither the redirect nor the refusal after it. Only browsers send `Sec-Fetch-Site`.
+fn can_follow(headers: &HeaderMap) -> bool {
+    let loses_origin = |site| site != "same-origin" && headers.contains_key(header::ORIGIN);
+    let site = headers.get("sec-fetch-site");
+    site.is_none_or(|site| !headers.contains_key(header::AUTHORIZATION) && !loses_origin(site))
+}

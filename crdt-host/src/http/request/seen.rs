@@ -1,0 +1,228 @@
+//! The header `crdt-seen`: a change affects nothing that its client has not read, or it is refused.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use axum::http::{HeaderMap, StatusCode};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use crdt_core::clock::CausalContext;
+use crdt_core::json::Value;
+use crdt_core::{Doc, Dot, Json, JsonEditor, Observed};
+
+use super::session::{After, number};
+use crate::http::message::conditions::{Digest, digest, json_at, json_of};
+use crate::http::message::problem::Problem;
+
+pub(crate) const SEEN: &str = "crdt-seen";
+/// The largest header in the form of version 0.1.1. It grows with the number of processes that ever wrote.
+const MAX_OLD_BYTES: usize = 4 << 10;
+/// The header lists the writers with live entries up to this number. So it has less than 512 characters.
+const MAX_WRITERS: usize = 20;
+
+/// The state that a client has read.
+pub(crate) enum Seen {
+    /// The form of version 0.1.1: all dots, and nothing about the value.
+    Dots(Observed),
+    Read(Read),
+}
+
+pub(crate) struct Read {
+    pub(crate) session: After,
+    /// The length of the pointer that was read, and the beginning of its hash.
+    at: (usize, [u8; 4]),
+    /// A hash of the list items on the way there. An index alone can lead to another item with an equal value.
+    items: [u8; 4],
+    value: Digest,
+    /// The beginning of each writer's id, and its last dot. Empty if there were too many.
+    writers: Vec<([u8; 5], u64)>,
+}
+
+/// How much a request depends on the value that its client has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Dependence {
+    /// It only adds to counters and appends.
+    Nothing,
+    /// It names each field that it changes, and uses no index.
+    Fields,
+    /// It can contain values that the client has only read, or indices.
+    Everything,
+}
+
+/// Returns the header for a read of the value at `at`.
+pub(crate) fn encode(
+    session: &str,
+    at: &str,
+    (items, value): ([u8; 4], &Digest),
+    observed: &Observed,
+) -> String {
+    let mut bytes =
+        [&(at.len() as u32).to_be_bytes()[..], &digest(at.as_bytes())[..4], &items, value].concat();
+    let dots = observed.dots();
+    for (id, _) in dots.iter().filter(|_| dots.replicas() <= MAX_WRITERS) {
+        bytes.extend(id.as_bytes()[..5].iter().chain(&dots.max(id).to_be_bytes()[3..]));
+    }
+    format!("{session}.{}", BASE64.encode(bytes))
+}
+
+/// Returns the header that version 0.1.1 reads, unless it is too long.
+pub(crate) fn encode_old(observed: &Observed) -> Option<String> {
+    serde_json::to_string(observed).ok().filter(|seen| seen.len() <= MAX_OLD_BYTES)
+}
+
+impl Seen {
+    pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
+        let Some(header) = headers.get(SEEN) else { return Ok(None) };
+        let header = header.to_str().ok().filter(|header| header.len() <= MAX_OLD_BYTES).unwrap_or_default();
+        let seen = Read::parse(header, name)
+            .map(Self::Read)
+            .or_else(|| serde_json::from_str(header).ok().map(Self::Dots));
+        let text = || format!("the header {SEEN} must be the one of an earlier answer about this document");
+        seen.map(Some).ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, text()))
+    }
+}
+
+impl Read {
+    fn parse(header: &str, name: &str) -> Option<Self> {
+        let (session, rest) = header.split_once('.')?;
+        let bytes = BASE64.decode(rest).ok()?;
+        let (len, rest) = bytes.split_first_chunk()?;
+        let (at, rest) = rest.split_first_chunk()?;
+        let (items, rest) = rest.split_first_chunk()?;
+        let (value, rest) = rest.split_first_chunk()?;
+        let (writers, []) = rest.as_chunks::<10>() else { return None };
+        let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, number(&bytes[5..])?));
+        Some(Self {
+            session: After::parse(session.as_bytes(), name).ok()?,
+            at: (u32::from_be_bytes(*len) as usize, *at),
+            items: *items,
+            value: *value,
+            writers: writers.iter().map(writer).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Returns the pointer that was read, if the place of the change is at or below it.
+    fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
+        let (scope, rest) = at.split_at_checked(self.at.0)?;
+        (digest(scope.as_bytes())[..4] == self.at.1 && (rest.is_empty() || rest.starts_with('/')))
+            .then_some(scope)
+    }
+
+    /// Returns the dots that the client has read, unless the header does not list them.
+    pub(crate) fn observed(&self, doc: &Doc<Json>) -> Option<Observed> {
+        let (last, mut dots): (BTreeMap<_, _>, _) =
+            (self.writers.iter().copied().collect(), CausalContext::default());
+        for (id, _) in doc.observe_live().dots().iter() {
+            if let Some(last) = id.as_bytes().first_chunk().and_then(|start: &[u8; 5]| last.get(start)) {
+                dots.insert_range(id, 1, *last);
+            }
+        }
+        (!last.is_empty()).then(|| dots.into())
+    }
+
+    /// Returns whether the value that was read is still the present one.
+    pub(crate) fn is_current(&self, doc: Option<&Json>, at: &str) -> bool {
+        let Some((doc, scope)) = doc.zip(self.scope(at)) else { return false };
+        items_at(doc, scope) == self.items
+            && json_at(doc, scope).is_some_and(|json| digest(&json) == self.value)
+    }
+
+    /// Returns whether the observed part of the document is all that was read. Others have then only added.
+    pub(crate) fn is_intact(&self, (json, observed): (JsonEditor<'_>, &Value), at: &str) -> bool {
+        let Some(scope) = self.scope(at) else { return false };
+        // The value exists, so `at` creates nothing.
+        observed.pointer(scope).is_some_and(|value| digest(&json_of(value)) == self.value)
+            && hash_items(scope, &|list, index| json.at(list).ok()?.id(index)) == self.items
+    }
+}
+
+/// Returns a hash of the list items that the indices of a pointer lead to.
+pub(crate) fn items_at(doc: &Json, at: &str) -> [u8; 4] {
+    hash_items(at, &|list, index| doc.pointer(list)?.id(index))
+}
+
+fn hash_items(at: &str, id: &dyn Fn(&str, usize) -> Option<Dot>) -> [u8; 4] {
+    let item = |(end, _)| id(&at[..end], at[end + 1..].split('/').next()?.parse().ok()?);
+    let ids: Vec<Dot> = at.match_indices('/').filter_map(item).collect();
+    *digest(&json_of(&ids)).first_chunk().expect("a digest is longer")
+}
+
+pub(crate) fn present(json: JsonEditor<'_>) -> Value {
+    json.before().map(Json::value).unwrap_or_default()
+}
+
+pub(crate) fn refusal() -> Problem {
+    let text = format!(
+        "nothing was written: the document has changed since the read of {SEEN}, and this request could undo that; \
+         read it again"
+    );
+    Problem::new(StatusCode::CONFLICT, text)
+}
+
+/// Returns whether a change from `read` to `new` leaves the additions of others that led from `read` to `present`.
+pub(crate) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new: Option<&Value>) -> bool {
+    if read == present || read == new || present == new {
+        return true;
+    }
+    match (read, present, new) {
+        (None | Some(Value::Map(_)), Some(Value::Map(present)), Some(new @ Value::Map(_))) => {
+            present.iter().all(|(key, value)| {
+                keeps_additions(read.and_then(|read| read.get(key)), Some(value), new.get(key))
+            })
+        }
+        (None, Some(Value::List(present)), Some(Value::List(new))) => keeps_items(&[], present, new),
+        (Some(Value::List(read)), Some(Value::List(present)), Some(Value::List(new))) => {
+            keeps_items(read, present, new)
+        }
+        // Texts and counters keep the changes of both.
+        (Some(Value::String(_)), Some(Value::String(_)), Some(Value::String(_))) => true,
+        (Some(Value::Number(_)), Some(Value::Number(_)), Some(Value::Number(new))) => {
+            new.as_integer().is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Does the same for lists. An item that others have added to must stay as it was read, unless an id or its index identifies it.
+fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
+    fn by_id(items: &[Value]) -> HashMap<Vec<u8>, &Value> {
+        items.iter().filter_map(|item| Some((json_of(item.get("id")?), item))).collect()
+    }
+    let (read_ids, new_ids) = (by_id(read), by_id(new));
+    let keeps_id = |(id, item): (&Vec<u8>, &&Value)| {
+        keeps_additions(read_ids.get(id).copied(), Some(item), new_ids.get(id).copied())
+    };
+    let [in_present, in_new] = [present, new].map(|items| items.iter().map(json_of).collect::<HashSet<_>>());
+    let is_aligned = read.len() == present.len() && read.len() == new.len();
+    let keeps_item = |(at, item): (usize, &Value)| {
+        let json = json_of(item);
+        item.get("id").is_some()
+            || in_present.contains(&json)
+            || in_new.contains(&json)
+            || is_aligned && keeps_additions(Some(item), present.get(at), new.get(at))
+    };
+    by_id(present).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
+}
+
+/// Returns whether a change from `present` to `new` replaces and removes only values that were read. `observed` is the part of
+/// `present` that was read.
+pub(crate) fn changes_only_read(
+    observed: Option<&Value>,
+    present: Option<&Value>,
+    new: Option<&Value>,
+) -> bool {
+    match (present, new) {
+        _ if present == new => true,
+        (Some(Value::Map(present)), Some(Value::Map(new))) => present.keys().chain(new.keys()).all(|key| {
+            changes_only_read(observed.and_then(|observed| observed.get(key)), present.get(key), new.get(key))
+        }),
+        // Somebody may have removed this object since, or items of this list.
+        (None, Some(Value::Map(_))) | (Some(Value::List(_)), Some(_)) => false,
+        _ => observed == present,
+    }
+}
+
+/// Returns whether a change adds an object under a key. Somebody may have removed that object since the read.
+pub(crate) fn creates_object(present: Option<&Value>, new: &Value) -> bool {
+    let Value::Map(new) = new else { return false };
+    present.is_none_or(|present| new.iter().any(|(key, value)| creates_object(present.get(key), value)))
+}

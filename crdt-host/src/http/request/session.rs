@@ -1,0 +1,218 @@
+//! Session tokens: a client reads its own writes on any host.
+//!
+//! A token names the updates that a host had. It lists only the writers above the *floor*, which is a version vector in the
+//! document itself. A host has the state of a token if it has these updates, and then those of its floor.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use crdt_core::clock::CausalContext;
+use crdt_core::{Json, ReplicaId};
+use crdt_sync::{DeletionMark, Node, NodeError, Token, WaitError};
+use tokio::time::{Instant, sleep};
+
+use super::call::Call;
+use crate::http::App;
+use crate::http::message::conditions::digest;
+use crate::http::message::problem::Problem;
+
+/// The header of an answer.
+pub(crate) const SESSION: &str = "crdt-session";
+/// The header of a request. The name of the answer's header works too, so that a client can send it back unchanged.
+pub(crate) const AFTER: &str = "crdt-after";
+/// The token that stands for the updates of all members.
+const ALL: &str = "all";
+
+/// A token lists at most this many writers, and so has less than 200 characters.
+const MAX_WRITERS: usize = 5;
+const MAX_TOKENS: usize = 32;
+/// The time that a request waits for the state of its token.
+const LIMIT: Duration = Duration::from_secs(10);
+/// The interval in which a request checks whether a peer has brought its document.
+const POLL: Duration = Duration::from_millis(5);
+
+/// The state that a request waits for.
+#[derive(Clone, Debug)]
+pub(crate) enum After {
+    All,
+    State {
+        /// `None` if the host knew no deletion of the name.
+        deletions: Option<DeletionMark>,
+        /// The last update of each writer above the floor.
+        writers: Vec<(ReplicaId, u64)>,
+    },
+}
+
+impl After {
+    pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
+        let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
+        // A client without a token can send an empty header.
+        let tokens =
+            values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+        let tokens = tokens.filter(|token| !token.is_empty()).take(MAX_TOKENS + 1);
+        let states = tokens.map(|token| Self::parse(token, name)).collect::<Result<Vec<_>, _>>()?;
+        if states.len() > MAX_TOKENS {
+            return Err(Problem::new(
+                StatusCode::BAD_REQUEST,
+                format!("{AFTER} has up to {MAX_TOKENS} tokens"),
+            ));
+        }
+        Ok(states)
+    }
+
+    /// Reads a token: four bytes for the name, the mark of deletions with its length, and the writers.
+    pub(crate) fn parse(token: &[u8], name: &str) -> Result<Self, Problem> {
+        if token == ALL.as_bytes() {
+            return Ok(Self::All);
+        }
+        let read = |bytes: &[u8]| {
+            let (deletions, rest) = match bytes.strip_prefix(&digest(name.as_bytes())[..4])?.split_first()? {
+                (0, rest) => (None, rest),
+                (12, rest) => rest
+                    .split_first_chunk()
+                    .map(|(mark, rest)| (Some(DeletionMark::from_bytes(*mark)), rest))?,
+                _ => return None,
+            };
+            let (writers, []) = rest.as_chunks::<22>() else { return None };
+            let writer = |bytes: &[u8; 22]| {
+                Some((ReplicaId::from_bytes(*bytes.first_chunk()?), number(&bytes[16..])?))
+            };
+            Some(Self::State { deletions, writers: writers.iter().map(writer).collect::<Option<_>>()? })
+        };
+        BASE64.decode(token).ok().and_then(|bytes| read(&bytes)).ok_or_else(|| {
+            let text = format!(
+                "{AFTER} must be `all`, or the header {SESSION} of an earlier answer about this document"
+            );
+            Problem::new(StatusCode::BAD_REQUEST, text)
+        })
+    }
+
+    pub(crate) fn encode(&self, name: &str) -> String {
+        let Self::State { deletions, writers } = self else { return ALL.to_owned() };
+        let mark = deletions.map(|mark| mark.to_bytes().to_vec()).unwrap_or_default();
+        let mut bytes = [&digest(name.as_bytes())[..4], &[mark.len() as u8], &mark].concat();
+        for (id, last) in writers {
+            bytes.extend(id.as_bytes().iter().chain(&last.to_be_bytes()[2..]));
+        }
+        BASE64.encode(bytes)
+    }
+
+    /// Returns the present state of a document on this host. `known` is a node that the name had during the request.
+    pub(crate) async fn now(app: &App, name: &str, known: Option<Node<Json>>) -> Self {
+        let deletions = Some(app.documents.host().deletion_mark(name)).filter(|mark| mark.has_deletion());
+        // After a deletion, the name can have another document.
+        let node = match known.filter(|node| deletions.is_none() && !node.is_deleted()) {
+            Some(node) => Ok(Some(node)),
+            None => app.documents.find(name).await,
+        };
+        let writers = match node {
+            Ok(Some(node)) if !node.is_deleted() => writers_above_floor(&node).ok(),
+            Ok(_) => Some(Vec::new()),
+            Err(_) => None,
+        };
+        writers.map_or(Self::All, |writers| Self::State { deletions, writers })
+    }
+
+    /// Waits until this host has the state.
+    pub(crate) async fn wait(&self, app: &App, name: &str) -> Result<(), Problem> {
+        let (host, end) = (app.documents.host(), Instant::now() + LIMIT);
+        let Self::State { deletions, writers } = self else {
+            return if host.catch_up(name, LIMIT).await {
+                Ok(())
+            } else {
+                Err(late("a member has not answered"))
+            };
+        };
+        while Instant::now() < end {
+            let is_deleted = match deletions {
+                Some(mark) => match host.wait_for_deletions(name, *mark, end - Instant::now()).await {
+                    order if order.is_lt() => break,
+                    order => order.is_gt(),
+                },
+                None => host.deletion_mark(name).has_deletion(),
+            };
+            if is_deleted || writers.is_empty() {
+                return Ok(());
+            }
+            match app.documents.find(name).await? {
+                Some(node) if wait_with_floor(&node, writers.clone(), end).await.is_ok() => return Ok(()),
+                _ => sleep(POLL).await,
+            }
+        }
+        Err(late("this host lacks changes that your session has seen"))
+    }
+}
+
+/// Returns a big-endian number, unless it is 0.
+pub(crate) fn number(bytes: &[u8]) -> Option<u64> {
+    Some(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))).filter(|number| *number > 0)
+}
+
+fn late(cause: &str) -> Problem {
+    let text =
+        format!("nothing was read or written: {cause}; try again, use another host, or leave out {AFTER}");
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+}
+
+/// Returns the writers of a token. Raises the floor if there are too many.
+fn writers_above_floor(node: &Node<Json>) -> Result<Vec<(ReplicaId, u64)>, NodeError> {
+    loop {
+        // The vector is read second, so it has the updates that wrote this floor.
+        let floor: HashMap<ReplicaId, u64> = node.read(|doc| doc.floor())?.into_iter().collect();
+        let token = node.token()?;
+        // Updates behind a gap are left out, because the missing one may never arrive.
+        let without_gaps =
+            token.updates().iter().filter_map(|(id, numbers)| match numbers.iter().next()? {
+                (1, last) => Some((id, last)),
+                _ => None,
+            });
+        let above: Vec<_> = without_gaps.filter(|(id, last)| floor.get(id) < Some(last)).collect();
+        if above.len() <= MAX_WRITERS {
+            return Ok(above);
+        }
+        node.update(|json| above.iter().take(4096).for_each(|(id, last)| json.raise_floor(*id, *last)))?;
+    }
+}
+
+async fn wait_with_floor(
+    node: &Node<Json>,
+    mut writers: Vec<(ReplicaId, u64)>,
+    end: Instant,
+) -> Result<(), WaitError> {
+    let mut is_floor = false;
+    loop {
+        let mut updates = CausalContext::default();
+        writers
+            .iter()
+            .filter(|(_, last)| *last > 0)
+            .for_each(|(id, last)| _ = updates.insert_range(*id, 1, *last));
+        if is_floor && node.token()?.updates().is_superset(&updates) {
+            return Ok(());
+        }
+        // The awaited updates can raise the floor.
+        node.wait_for(&Token::new(updates), end.saturating_duration_since(Instant::now())).await?;
+        (writers, is_floor) = (node.read(|doc| doc.floor())?, true);
+    }
+}
+
+/// Waits until this host has the states that a request names.
+pub(crate) async fn wait_for_request(call: &Call) -> Result<(), Problem> {
+    for state in &call.after {
+        state.wait(&call.app, &call.name).await?;
+    }
+    Ok(())
+}
+
+/// Adds a token to an answer, also to a refusal that depends on the document. The request must have waited for its own tokens.
+pub(crate) async fn attach(call: &Call, answer: Result<Response, Problem>) -> Response {
+    with_token(answer.into_response(), &After::now(&call.app, &call.name, None).await.encode(&call.name))
+}
+
+pub(crate) fn with_token(mut answer: Response, token: &str) -> Response {
+    answer.headers_mut().insert(SESSION, HeaderValue::try_from(token).expect("Base64 is valid in a header"));
+    answer
+}

@@ -1,0 +1,155 @@
+//! Commands that change the cluster.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, Path};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::Response;
+use crdt_sync::{GoneForGood, Host};
+use serde_json::json;
+use tokio::task::spawn_blocking;
+
+use crate::http::App;
+use crate::http::auth::caller::Caller;
+use crate::http::message::problem::{Problem, json_response};
+
+/// Returns the names in [`Options::revoked_file`](crate::http::Options::revoked_file), one from each line. A missing file has
+/// none. Pass them to the builder of the host.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn revoked_in(file: &std::path::Path) -> Result<BTreeSet<String>, String> {
+    match std::fs::read_to_string(file) {
+        Ok(text) => Ok(text.trim_start_matches('\u{feff}').split_whitespace().map(str::to_owned).collect()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+    }
+}
+
+/// A request of a user with the right `admin`.
+pub(crate) struct Command {
+    app: Arc<App>,
+    caller: Caller,
+}
+
+impl FromRequestParts<Arc<App>> for Command {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let caller = Caller::from_request_parts(parts, app).await?;
+        if !caller.0.is_admin() {
+            return Err(Problem::new(
+                StatusCode::FORBIDDEN,
+                "this command needs a token with the right `admin`",
+            ));
+        }
+        Ok(Self { app: app.clone(), caller })
+    }
+}
+
+impl Command {
+    fn host(&self) -> &Host {
+        self.app.documents.host()
+    }
+
+    /// Logs the result with the user, and returns it as the answer.
+    fn done(&self, result: &str) -> Response {
+        tracing::info!(user = &*self.caller.0.name, result, "command done");
+        json_response(StatusCode::OK, &json!({ "result": result }))
+    }
+
+    /// Notes for the next start whether a name is revoked.
+    async fn keep(&self, name: &str, is_revoked: bool) -> Result<(), Problem> {
+        let Some(file) = self.app.options.revoked_file.clone() else { return Ok(()) };
+        let name = name.to_owned();
+        let kept = spawn_blocking(move || {
+            let mut names = revoked_in(&file)?;
+            if is_revoked {
+                names.insert(name);
+            } else {
+                names.remove(&name);
+            }
+            let text: String = names.into_iter().map(|name| name + "\n").collect();
+            replace(&file, &text).map_err(|error| format!("cannot write {}: {error}", file.display()))
+        });
+        kept.await.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
+            Problem::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("the change lasts only until the next start: {error}"),
+            )
+        })
+    }
+}
+
+pub(crate) async fn retire(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
+    let retired = command.host().retire(&name, GoneForGood);
+    retired.map_err(|error| Problem::new(StatusCode::CONFLICT, error.to_string()))?;
+    Ok(command.done(&format!(
+        "{name} is retired; each other host refuses it after its next link to a host that knows this"
+    )))
+}
+
+pub(crate) async fn revoke(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
+    if name.len() > 128 || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+        return Err(Problem::new(
+            StatusCode::BAD_REQUEST,
+            "the name of a host has up to 128 letters, digits, `-`, `_` and `.`",
+        ));
+    }
+    let _alone = command.app.commands.lock().await;
+    command.host().revoke(&name);
+    command.keep(&name, true).await?;
+    let is_known = command.host().members().iter().any(|member| member.name == name);
+    let note = if is_known { "" } else { ", although it knows no such member" };
+    Ok(command.done(&format!("this host refuses {name}{note}; repeat the command on each other host")))
+}
+
+pub(crate) async fn reinstate(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
+    let _alone = command.app.commands.lock().await;
+    if !command.host().reinstate(&name) {
+        return Err(Problem::new(StatusCode::NOT_FOUND, format!("{name:?} is not revoked on this host")));
+    }
+    command.keep(&name, false).await?;
+    Ok(command.done(&format!("this host accepts {name} again")))
+}
+
+pub(crate) async fn add_peer(command: Command, Path(address): Path<String>) -> Result<Response, Problem> {
+    let added = command.host().add_peer(&address);
+    added.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    Ok(command.done(&format!("this host dials {address} until its next start")))
+}
+
+pub(crate) async fn remove_peer(command: Command, Path(address): Path<String>) -> Result<Response, Problem> {
+    if !command.host().remove_peer(&address) {
+        return Err(Problem::new(StatusCode::NOT_FOUND, format!("this host does not dial {address:?}")));
+    }
+    Ok(command.done(&format!("this host does not dial {address} until its next start")))
+}
+
+pub(crate) async fn cut(command: Command, name: Option<Path<String>>) -> Result<Response, Problem> {
+    let name = name.map(|Path(name)| name);
+    if let Some(name) = &name
+        && !command.host().members().iter().any(|member| member.name == *name)
+    {
+        return Err(Problem::new(StatusCode::NOT_FOUND, format!("this host knows no member {name:?}")));
+    }
+    command.host().cut(name.as_deref());
+    Ok(command.done(&format!("the links to {} are cut until `heal`", name.as_deref().unwrap_or("all hosts"))))
+}
+
+pub(crate) async fn heal(command: Command) -> Response {
+    command.host().heal();
+    command.done("no link is cut")
+}
+
+/// Replaces a file, so that a crash leaves the old or the new text.
+fn replace(file: &std::path::Path, text: &str) -> io::Result<()> {
+    let next = file.with_extension("new");
+    let mut written = std::fs::File::create(&next)?;
+    written.write_all(text.as_bytes())?;
+    written.sync_all()?;
+    std::fs::rename(next, file)
+}

@@ -1,0 +1,89 @@
+//! Copies of all documents, while the host runs.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::poll_fn;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::http::App;
+use crate::http::auth::caller::Caller;
+use crate::http::message::problem::Problem;
+
+/// The parts of a backup that wait for the client.
+const PARTS: usize = 4;
+/// The wait for the end of another backup. Its client can have the last byte before its thread ends.
+const HANDOVER: Duration = Duration::from_secs(2);
+
+/// Admits one backup at a time, because each keeps old pages of the store from being reused.
+#[derive(Debug)]
+pub struct Backups {
+    permit: Arc<Semaphore>,
+}
+
+impl Backups {
+    /// Takes the data directory. Backups are streamed, so they write nothing to it.
+    #[must_use]
+    pub fn new(_dir: &Path) -> Self {
+        Self { permit: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// Passes bytes to the body of the answer, and waits while the client is behind.
+struct Parts(mpsc::Sender<io::Result<Bytes>>);
+
+impl Write for Parts {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        sent.map(|()| bytes.len())
+            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client is gone"))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Streams the live data of the store. After a failure, the body is shorter than its announced length.
+pub(crate) async fn send(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
+    caller.check_operator()?;
+    if !caller.0.reads_all() {
+        let text = "a backup has all documents, so it needs a token with the right `*=read`";
+        return Err(Problem::new(StatusCode::FORBIDDEN, text));
+    }
+    let busy = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later");
+    let permit = timeout(HANDOVER, app.backups.permit.clone().acquire_owned()).await;
+    let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
+    let backup = app.documents.host().begin_backup().await.map_err(failed)?;
+    let measured = spawn_blocking(move || backup.size().map(|size| (backup, size, permit))).await;
+    let (backup, size, permit) = measured.map_err(failed)?.map_err(failed)?;
+    let (sender, mut parts) = mpsc::channel(PARTS);
+    spawn_blocking(move || {
+        let _permit = permit;
+        match backup.write_to(Parts(sender), |_| {}) {
+            Ok(bytes) => tracing::info!(user = &*caller.0.name, bytes, "backup sent"),
+            Err(error) => drop(failed(error)),
+        }
+    });
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_LENGTH, size.to_string()),
+        (header::CONTENT_DISPOSITION, "attachment; filename=\"documents.redb\"".to_owned()),
+    ];
+    Ok((headers, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
+}
+
+/// Logs a failure, and returns its answer.
+fn failed(error: impl ToString) -> Problem {
+    let error = error.to_string();
+    tracing::error!(error, "backup failed");
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("there is no backup: {error}"))
+}

@@ -1,0 +1,336 @@
+//! Many changes in one request.
+//!
+//! Each change takes the path of a request of its own. They run in their order, and then wait together for one commit.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::Response;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tokio::time::{Instant, timeout};
+
+use super::document;
+use crate::access::Right;
+use crate::http::auth::caller::Caller;
+use crate::http::limits::heavy;
+use crate::http::message::body;
+use crate::http::message::conditions::{self, Digest};
+use crate::http::message::media::invalid;
+use crate::http::message::problem::{Problem, json_response};
+use crate::http::request::call::{Call, Parameters};
+use crate::http::request::seen;
+use crate::http::request::session::{self, AFTER, SESSION};
+use crate::http::write::acknowledgement::{Pending, Reply};
+use crate::http::write::change;
+use crate::http::write::change::{KEY, KINDS};
+use crate::http::write::deletion::Expires;
+use crate::http::{App, Commit};
+
+const MAX_CHANGES: usize = 1_000;
+/// The share of a request that each change after the first counts for the rate of the user.
+const SHARE: f64 = 0.1;
+/// The longest wait for other hosts before the changes, and the time after which no further change begins.
+const LIMIT: Duration = Duration::from_secs(10);
+/// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
+const HEADERS: [&str; 8] =
+    [AFTER, SESSION, KEY, KINDS, seen::SEEN, "if-match", "if-none-match", "if-unmodified-since"];
+
+/// The parameters of a batch. They apply to all its changes.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Shared {
+    copies: usize,
+    commit: Option<Commit>,
+    /// See [`Caller`].
+    #[serde(rename = "token")]
+    _token: Option<String>,
+}
+
+/// One change, with the parts of its own request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `method`, `name` and `body`")]
+struct Item<'a> {
+    method: Verb,
+    name: String,
+    #[serde(default)]
+    at: String,
+    expires: Option<serde_json::Value>,
+    #[serde(default)]
+    initial: bool,
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+    /// `null` is a value.
+    #[serde(borrow, default, deserialize_with = "present")]
+    body: Option<&'a RawValue>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum Verb {
+    Put,
+    Patch,
+    Post,
+    Delete,
+}
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    results: Vec<Outcome<'a>>,
+}
+
+#[derive(Serialize)]
+struct Outcome<'a> {
+    status: u16,
+    headers: Headers<'a>,
+    body: &'a RawValue,
+}
+
+#[derive(Serialize)]
+struct Headers<'a> {
+    #[serde(rename = "crdt-session", skip_serializing_if = "Option::is_none")]
+    session: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    etag: Option<&'a str>,
+    #[serde(rename = "retry-after", skip_serializing_if = "Option::is_none")]
+    retry_after: Option<&'a str>,
+}
+
+struct Batch {
+    app: Arc<App>,
+    caller: Caller,
+    shared: Shared,
+    /// Those of [`HEADERS`].
+    headers: HeaderMap,
+    /// For a batch with a key, hashes of the key and of the body.
+    key: Option<(Digest, Digest)>,
+}
+
+/// Makes each change that is possible.
+pub(crate) async fn perform(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let shared = Query::try_from_uri(request.uri());
+    let Query(shared) = shared.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
+    let own = request.headers().iter().filter(|(name, _)| HEADERS.contains(&name.as_str()));
+    let headers: HeaderMap = own.map(|(name, value)| (name.clone(), value.clone())).collect();
+    change::check_headers(&headers)?;
+    let bytes = body::decoded(request, app.limits.request_bytes).await?;
+    let key = headers.get(KEY).map(|key| (conditions::digest(key.as_bytes()), conditions::digest(&bytes)));
+    let batch = Batch { app, caller, shared, headers, key };
+    let mut changes = heavy::run(bytes.len() > 4 * heavy::BYTES, || batch.read(&bytes))?;
+    let further = changes.len().saturating_sub(1) as f64;
+    batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
+
+    let refusals = prepare_all(&mut changes).await;
+    let pending = begin_all(changes.into_iter().zip(refusals).collect()).await;
+    Ok(summarize(&reply_to_all(pending, batch.shared.copies).await))
+}
+
+impl Batch {
+    /// Returns the request of each change. A mistake in the form of one change refuses all.
+    fn read(&self, bytes: &Bytes) -> Result<Vec<(Call, Request)>, Problem> {
+        let items: Vec<&RawValue> = serde_json::from_slice(bytes)
+            .map_err(|error| invalid(format!("send a list of changes: {error}")))?;
+        if items.len() > MAX_CHANGES {
+            let text = format!("a batch has up to {MAX_CHANGES} changes, and this one has {}", items.len());
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        let read = |(index, item): (usize, &RawValue)| {
+            let item = serde_json::from_str(item.get()).map_err(|error| refusal(error.to_string()));
+            item.and_then(|item| self.request(item, bytes)).map_err(|problem| {
+                Problem::new(problem.status, format!("nothing was written; index {index}: {}", problem.text))
+            })
+        };
+        let mut changes: Vec<_> = items.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
+        self.relate(&mut changes)?;
+        Ok(changes)
+    }
+
+    /// Relates the changes of each document to each other.
+    fn relate(&self, changes: &mut [(Call, Request)]) -> Result<(), Problem> {
+        let mut last = HashMap::with_capacity(changes.len());
+        let earlier: Vec<_> =
+            changes.iter().enumerate().map(|(index, (call, _))| last.insert(&*call.name, index)).collect();
+        for (index, earlier) in earlier.into_iter().enumerate() {
+            let Some(earlier) = earlier else { continue };
+            let (call, request) = &mut changes[earlier];
+            // A deletion has a commit of its own, and removes the keys that make a repeat safe.
+            if request.method() == Method::DELETE && call.parameters.at.is_empty() {
+                let text = "no change of a document can follow its deletion; PUT alone replaces it";
+                return Err(refusal(format!("nothing was written; index {index}: {text}")));
+            }
+            call.is_followed = true;
+            // The first change keeps the key of the batch, so that any other request with this key is refused.
+            let (call, request) = &mut changes[index];
+            let own = |(key, _)| format!("{} {index}", conditions::etag(&key)).try_into().ok();
+            if let Some(key) = self.key.filter(|_| call.batch.is_some()).and_then(own) {
+                request.headers_mut().insert(KEY, key);
+            }
+        }
+        Ok(())
+    }
+
+    fn request(&self, item: Item<'_>, bytes: &Bytes) -> Result<(Call, Request), Problem> {
+        let (method, body) = match (item.method, item.body) {
+            (Verb::Delete, None) => (Method::DELETE, ""),
+            (Verb::Delete, Some(_)) => return Err(refusal("DELETE has no `body`".to_owned())),
+            (_, None) => return Err(refusal("missing field `body`".to_owned())),
+            (Verb::Put, Some(body)) => (Method::PUT, body.get()),
+            (Verb::Patch, Some(body)) => (Method::PATCH, body.get()),
+            (Verb::Post, Some(body)) => (Method::POST, body.get()),
+        };
+        let expires = item.expires.map(|time| time.as_str().map_or_else(|| time.to_string(), str::to_owned));
+        let expires = expires.map(Expires::try_from).transpose();
+        let parameters = Parameters {
+            at: item.at,
+            copies: self.shared.copies,
+            commit: self.shared.commit,
+            expires: expires.map_err(|error| refusal(format!("`expires`: {error}")))?,
+            initial: item.initial,
+            ..Parameters::default()
+        };
+        let mut request = Request::new(Body::from(bytes.slice_ref(body.as_bytes())));
+        let headers = request.headers_mut();
+        for (name, value) in item.headers {
+            let (name, value) = parse_header(&name, &value)?;
+            headers.append(name, value);
+        }
+        let key = self.key.filter(|_| !headers.contains_key(KEY));
+        let inherited: Vec<_> =
+            self.headers.iter().filter(|(name, _)| !headers.contains_key(*name)).collect();
+        for (name, value) in inherited {
+            headers.append(name, value.clone());
+        }
+        headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
+        let call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, headers))?;
+        *request.method_mut() = method;
+        Ok((Call { batch: key.map(|(_, body)| body), ..call }, request))
+    }
+}
+
+fn present<'a, D: serde::Deserializer<'a>>(field: D) -> Result<Option<&'a RawValue>, D::Error> {
+    Deserialize::deserialize(field).map(Some)
+}
+
+fn refusal(text: String) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, text)
+}
+
+fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Problem> {
+    let is_known = |name: &HeaderName| name == header::CONTENT_TYPE || HEADERS.contains(&name.as_str());
+    let Some(known) = HeaderName::try_from(name).ok().filter(is_known) else {
+        return Err(refusal(format!("a change cannot have the header `{name:.40}`")));
+    };
+    let value = HeaderValue::from_bytes(value.trim_matches([' ', '\t']).as_bytes());
+    Ok((known, value.map_err(|_| refusal(format!("the header {name} has a control character")))?))
+}
+
+/// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
+async fn prepare_all(changes: &mut [(Call, Request)]) -> Vec<Result<(), Reply>> {
+    let calls: Vec<&mut Call> = changes.iter_mut().map(|(call, _)| call).collect();
+    if calls.iter().all(|call| call.after.is_empty() && call.app.placement.is_none()) {
+        return calls.iter().map(|_| Ok(())).collect();
+    }
+    join_all(calls.into_iter().map(prepare)).await
+}
+
+/// Waits until this host serves the document, and has the state that the client knows.
+async fn prepare(call: &mut Call) -> Result<(), Reply> {
+    if let Some(detour) = call.detour().await? {
+        return Err(detour.reply());
+    }
+    call.caller.check(&call.name, Right::Write)?;
+    let waited = timeout(LIMIT, session::wait_for_request(call)).await;
+    waited.map_err(|_| late("this host lacks changes that your session has seen"))??;
+    call.after.clear();
+    Ok(())
+}
+
+/// Makes the changes in memory. A failure ends those of its document, so that a second attempt keeps their order.
+async fn begin_all(changes: Vec<((Call, Request), Result<(), Reply>)>) -> Vec<Result<Pending, Reply>> {
+    let (mut all, mut failed, begun) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
+    for (index, ((call, request), prepared)) in changes.into_iter().enumerate() {
+        let name = call.is_followed.then(|| call.name.clone());
+        let pending = match (prepared, failed.get(&call.name)) {
+            (Err(refusal), _) => Err(refusal),
+            (Ok(()), Some(first)) => {
+                let text =
+                    format!("nothing was written: the change of this document at index {first} has failed");
+                Err(Problem::new(StatusCode::FAILED_DEPENDENCY, text).into())
+            }
+            (Ok(()), None) if begun.elapsed() > LIMIT => {
+                Err(late("the changes before this one took too long").into())
+            }
+            (Ok(()), None) => document::begin_change(call, request).await.map_err(Reply::from),
+        };
+        if let Some(name) = name.filter(|_| !matches!(pending, Ok(Pending { applied: Ok(_), .. }))) {
+            failed.entry(name).or_insert(index);
+        }
+        all.push(pending);
+        tokio::task::coop::consume_budget().await;
+    }
+    all
+}
+
+fn late(cause: &str) -> Problem {
+    Problem::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!("nothing was written: {cause}; send the change again"),
+    )
+}
+
+/// The first wait for the store starts a commit of all changes. Other hosts need a request for each document.
+async fn reply_to_all(changes: Vec<Result<Pending, Reply>>, copies: usize) -> Vec<Reply> {
+    let (mut replies, begun) = (Vec::with_capacity(changes.len()), Instant::now());
+    let waits = changes.into_iter().map(|change| reply(change, begun));
+    if copies > 0 {
+        return join_all(waits).await;
+    }
+    for wait in waits {
+        replies.push(wait.await);
+    }
+    replies
+}
+
+async fn reply(change: Result<Pending, Reply>, begun: Instant) -> Reply {
+    match change {
+        Ok(pending) => pending.reply(begun).await,
+        Err(refusal) => refusal,
+    }
+}
+
+/// Returns the answer to the batch. It is a success only if each change is one, so that no client overlooks a refusal.
+fn summarize(replies: &[Reply]) -> Response {
+    let mut refused = replies.iter().enumerate().filter(|(_, reply)| !reply.status.is_success());
+    let error = refused.next().map(|(index, reply)| {
+        let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let (count, all, reason) =
+            (1 + refused.count(), replies.len(), body["error"].as_str().unwrap_or_default());
+        format!("{count} of {all} changes failed, and {} are written; index {index}: {reason}", all - count)
+    });
+    let status = match error {
+        Some(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        None if replies.iter().any(|reply| reply.status == StatusCode::ACCEPTED) => StatusCode::ACCEPTED,
+        None => StatusCode::OK,
+    };
+    let results = replies.iter().map(|Reply { status, session, etag, body }| Outcome {
+        status: status.as_u16(),
+        headers: Headers {
+            session: session.as_deref(),
+            etag: etag.as_deref(),
+            retry_after: (*status == StatusCode::TOO_MANY_REQUESTS).then_some("1"),
+        },
+        body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
+    });
+    json_response(status, &Answer { error, results: results.collect() })
+}

@@ -1,0 +1,143 @@
+//! Changes as server-sent events.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use crdt_core::Json;
+use crdt_sync::{Node, Subscription};
+use futures_util::stream::unfold;
+use tokio::time::sleep;
+
+use crate::access::Right;
+use crate::documents::check_name;
+use crate::http::App;
+use crate::http::auth::caller::Caller;
+use crate::http::event_source::{Cursor, News};
+use crate::http::limits::followers::{Kind, NoPlace, Permit};
+use crate::http::message::problem::Problem;
+use crate::http::request::call::Call;
+use crate::http::request::session;
+use crate::http::write::json_patch::check_pointer;
+
+/// The shortest time between two events. Changes in between become one event.
+const PAUSE: Duration = Duration::from_millis(50);
+/// An event takes this share of its follower's time, so that a large document does not keep the host busy.
+const SHARE: u32 = 10;
+/// The time for one byte of an event. A large value is therefore sent less often.
+const BYTE: Duration = Duration::from_micros(1);
+/// The interval of comments that keep a quiet connection open.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+
+/// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
+/// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has.
+pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
+    call.caller.check(&call.name, Right::Read)?;
+    check_name(&call.name)?;
+    session::wait_for_request(&call).await?;
+    let Call { app, caller, name, parameters, .. } = call;
+    check_pointer(&parameters.at)?;
+    let most = app.quotas.sockets(&caller.0, app.limits.followers);
+    let permit =
+        app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
+            NoPlace::Host(text) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, text),
+            NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
+        })?;
+    let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
+    let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
+    let follower = Follower {
+        document,
+        name: name.clone(),
+        cursor: app.feeds.follow(&name, parameters.at, parameters.changes, last_id),
+        pause: Duration::ZERO,
+        end: Box::pin(end(app.clone(), caller, name)),
+        app,
+        _permit: permit,
+    };
+    let events = unfold(follower, async |mut follower| {
+        let event = follower.next().await?;
+        Some((Ok::<_, Infallible>(event), follower))
+    });
+    let events = Sse::new(events).keep_alive(KeepAlive::new().interval(SIGN_OF_LIFE));
+    // Without a charset, `requests` for Python reads Latin-1.
+    let headers = [("content-type", "text/event-stream; charset=utf-8"), ("x-accel-buffering", "no")];
+    Ok((headers, events).into_response())
+}
+
+/// Returns when the host stops, the token ends, or the user may no longer read the document.
+async fn end(app: Arc<App>, caller: Caller, name: String) {
+    tokio::select! {
+        () = app.stopped() => {}
+        _ = app.access_ends(&caller.0, &name, Right::Read) => {}
+    }
+}
+
+/// A client that follows a value. It costs no queue: a slow client gets the newest value when it is ready.
+struct Follower {
+    app: Arc<App>,
+    /// `None` while the host does not have the document.
+    document: Option<(Subscription<Json>, Node<Json>)>,
+    name: String,
+    cursor: Cursor,
+    /// The time until the next event.
+    pause: Duration,
+    end: Pin<Box<dyn Future<Output = ()> + Send>>,
+    _permit: Permit,
+}
+
+impl Follower {
+    /// Returns the next event, or `None` when the stream ends.
+    async fn next(&mut self) -> Option<Event> {
+        loop {
+            let is_first = self.pause.is_zero();
+            if !is_first {
+                self.wait().await?;
+            }
+            let begun = Instant::now();
+            let Ok(news) = self.cursor.next(self.document.as_ref().map(|(_, node)| node)).await else {
+                // The node has stopped. The next round finds out why.
+                self.pause = PAUSE;
+                continue;
+            };
+            let bytes = news.as_ref().map_or(0, |news| news.data.len());
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            self.pause = PAUSE.max(SHARE * begun.elapsed()).max(bytes * BYTE);
+            match news {
+                Some(News { id, name, data }) => return Some(Event::default().id(id).event(name).data(data)),
+                // Some clients and proxies report an open stream only after its first bytes.
+                None if is_first => return Some(Event::default().comment("unchanged")),
+                None => {}
+            }
+        }
+    }
+
+    /// Waits for a change, and then for the pause. Returns `None` when the stream ends.
+    async fn wait(&mut self) -> Option<()> {
+        let changed = async {
+            let documents = &self.app.documents;
+            let node = match &mut self.document {
+                None => Some(documents.wait_for(&self.name).await.ok()?),
+                Some((changes, _)) => {
+                    if changes.changed().await {
+                        return Some(());
+                    }
+                    // The document was deleted, or the host has stopped.
+                    documents.find(&self.name).await.ok()?
+                }
+            };
+            self.document = node.map(|node| (node.subscribe(), node));
+            Some(())
+        };
+        tokio::select! {
+            biased;
+            () = &mut self.end => return None,
+            changed = changed => changed?,
+        }
+        sleep(self.pause).await;
+        Some(())
+    }
+}

@@ -1,0 +1,230 @@
+//! The feed of changed documents.
+
+use std::num::NonZeroUsize;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use crdt_core::{Doc, Json};
+use crdt_sync::{
+    ChangeKind, FeedEntry, FeedError, FeedPage, FeedPosition, Host, MemberState, Reason, WaitError,
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::access::Right;
+use crate::http::App;
+use crate::http::auth::caller::Caller;
+use crate::http::limits::followers::{Kind, NoPlace, Permit};
+use crate::http::limits::heavy;
+use crate::http::message::conditions::{digest, json_at, json_of};
+use crate::http::message::problem::{Problem, json_bytes, json_response};
+use crate::http::message::{body, media};
+
+/// The largest number of names in a page or a question.
+const MAX_NAMES: usize = 1000;
+/// The longest wait in seconds.
+const MAX_WAIT: u64 = 50;
+/// A page ends when its values have this many bytes.
+const PAGE_BYTES: usize = 4 << 20;
+/// A larger value is not part of a page.
+const MAX_VALUE: usize = 64 << 20;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Parameters {
+    prefix: String,
+    after: Option<String>,
+    limit: Option<NonZeroUsize>,
+    /// In seconds.
+    wait: u64,
+    values: bool,
+    /// See [`Caller`].
+    #[serde(rename = "token")]
+    _token: Option<String>,
+}
+
+/// The hash of the prefix and the rights. With others, a position would skip documents.
+type Scope = [u8; 7];
+
+/// Returns the next page of changed documents that the user may read.
+pub(crate) async fn list(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let Query::<Parameters>(asked) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
+    if asked.wait > MAX_WAIT {
+        return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")));
+    }
+    if let Some(detour) = app.route_list(&asked.prefix, &caller).await {
+        return Ok(detour.answer(&uri, &headers));
+    }
+    let hash = digest(&json_of(&(&asked.prefix, caller.0.reading())));
+    let scope: Scope = std::array::from_fn(|place| hash[place]);
+    let after = asked.after.as_deref().map(|text| decode(text, scope)).transpose()?;
+    let host = app.documents.host();
+    let is_behind = |reason: &Reason| matches!(reason, Reason::Joining | Reason::Behind { .. });
+    if after.is_none() && host.readiness().reasons.iter().any(is_behind) {
+        return Err(unavailable("this host still gets the documents of its peers; try again"));
+    }
+    let _place = (asked.wait > 0).then(|| admit(&app, &caller)).transpose()?;
+    let is_readable = |name: &str| caller.0.right(name) >= Right::Read;
+    let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
+    let feed = host.feed(&asked.prefix).filter(&is_readable).after(after).limit(limit);
+    let feed = feed.wait(Duration::from_secs(asked.wait));
+    let page = async {
+        if asked.values {
+            feed.values(reader()).await.map(|page| encode(&page, scope, write_with_value))
+        } else {
+            feed.names()
+                .await
+                .map(|page| encode(&page, scope, |entry, to| write_head(&entry.name, entry.kind, to)))
+        }
+    };
+    let page = tokio::select! {
+        biased;
+        () = app.reading_ends(&caller.0) => return Err(unavailable("your token or your rights have changed; try again")),
+        page = page => page,
+        () = app.stopped() => return Err(unavailable("this host stops; try again")),
+    };
+    let page = page.map_err(|error| match error {
+        FeedError::Restart => Problem::new(StatusCode::GONE, error.to_string()),
+        error => unavailable(&error.to_string()),
+    })?;
+    Ok(([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, page)).into_response())
+}
+
+/// Tells why this host lacks documents, for a client that has started again.
+pub(crate) async fn absent(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let bytes = body::decoded(request, app.limits.request_bytes).await?;
+    let names: Vec<String> =
+        serde_json::from_slice(&bytes).map_err(|error| media::invalid(error.to_string()))?;
+    if names.len() > MAX_NAMES {
+        return Err(invalid(format!("ask for at most {MAX_NAMES} names")));
+    }
+    let host = app.documents.host();
+    let is_complete = is_complete(host);
+    let (mut deleted, mut unknown) = (Vec::new(), Vec::new());
+    for name in &names {
+        if caller.0.right(name) < Right::Read {
+            unknown.push(name);
+        } else if host.holds(name) && !host.is_arriving(name) && !host.contains(name) {
+            let list = if host.deletion_mark(name).has_deletion() { &mut deleted } else { &mut unknown };
+            list.push(name);
+        }
+    }
+    // A crash must not take a reported deletion back.
+    match host.deletions_durable(Duration::from_secs(10)).await {
+        Ok(()) | Err(WaitError::Volatile) => {}
+        Err(error) => return Err(unavailable(&error.to_string())),
+    }
+    Ok(json_response(
+        StatusCode::OK,
+        &json!({ "deleted": deleted, "unknown": unknown, "complete": is_complete }),
+    ))
+}
+
+/// Returns whether no member can have a document that this host should have and lacks.
+fn is_complete(host: &Host) -> bool {
+    let lacks = |reason: &Reason| {
+        matches!(
+            reason,
+            Reason::Joining | Reason::Behind { .. } | Reason::CatchingUp | Reason::Isolated { .. }
+        )
+    };
+    host.members().iter().all(|member| member.state != MemberState::Missed)
+        && !host.readiness().reasons.iter().any(lacks)
+}
+
+/// Counts a waiting request as an event stream.
+fn admit(app: &App, caller: &Caller) -> Result<Permit, Problem> {
+    let most = app.quotas.sockets(&caller.0, app.limits.followers);
+    app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
+        NoPlace::Host(text) => unavailable(&text),
+        NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
+    })
+}
+
+/// The JSON of a document, if it has a value.
+type Value = Option<Vec<u8>>;
+
+fn reader() -> impl FnMut(&Doc<Json>) -> ControlFlow<Value, Value> {
+    let mut bytes = 0;
+    move |doc| {
+        let json = heavy::run(doc.live_len() >= heavy::ENTRIES, || json_at(doc, ""));
+        bytes += json.as_ref().map_or(0, Vec::len);
+        if bytes < PAGE_BYTES { ControlFlow::Continue(json) } else { ControlFlow::Break(json) }
+    }
+}
+
+fn decode(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
+    let bytes = BASE64.decode(text).unwrap_or_default();
+    match bytes.split_first_chunk() {
+        Some((position, rest)) if rest == scope => Ok(FeedPosition::from_bytes(*position)),
+        Some((_, rest)) if rest.len() == scope.len() => Err(Problem::new(
+            StatusCode::GONE,
+            "the position is for another prefix or for other rights; start again without a position",
+        )),
+        _ => Err(invalid("`after` must be the `position` of an earlier answer".to_owned())),
+    }
+}
+
+/// Returns the JSON of a page. `write` adds an entry without its last brace.
+fn encode<R>(page: &FeedPage<R>, scope: Scope, write: impl Fn(&FeedEntry<R>, &mut Vec<u8>)) -> Vec<u8> {
+    let position = BASE64.encode([&page.position.to_bytes()[..], &scope].concat());
+    let mut json = format!(r#"{{"position":"{position}","more":{},"changes":["#, page.has_more).into_bytes();
+    for (place, entry) in page.entries.iter().enumerate() {
+        if place > 0 {
+            json.push(b',');
+        }
+        write(entry, &mut json);
+        json.push(b'}');
+    }
+    json.extend(b"]}");
+    json
+}
+
+fn write_head(name: &str, kind: ChangeKind, to: &mut Vec<u8>) {
+    let kind = match kind {
+        ChangeKind::Deleted => "deleted",
+        ChangeKind::Dropped => "dropped",
+        _ => "changed",
+    };
+    to.extend(format!(r#"{{"name":{},"kind":"{kind}""#, json!(name)).bytes());
+}
+
+fn write_with_value(entry: &FeedEntry<Value>, to: &mut Vec<u8>) {
+    // A document without a value is absent for all other requests too.
+    let kind = if entry.value == Some(None) { ChangeKind::Deleted } else { entry.kind };
+    write_head(&entry.name, kind, to);
+    match &entry.value {
+        Some(Some(json)) if json.len() <= MAX_VALUE => {
+            to.extend(br#","value":"#);
+            to.extend(json);
+        }
+        Some(Some(_)) => to.extend(br#","error":"the value has more than 64 MiB""#),
+        None if kind == ChangeKind::Changed => {
+            to.extend(br#","error":"the document is no JSON, or is damaged""#)
+        }
+        _ => {}
+    }
+}
+
+fn invalid(text: String) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, text)
+}
+
+fn unavailable(text: &str) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+}

@@ -1,0 +1,66 @@
+//! The names of the documents, by prefix and in pages.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::Response;
+use serde::Deserialize;
+
+use crate::access::Right;
+use crate::http::App;
+use crate::http::auth::caller::Caller;
+use crate::http::limits::heavy;
+use crate::http::message::problem::{Problem, json_response};
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Page {
+    prefix: String,
+    /// The page begins after this name. The name need not exist.
+    after: String,
+    limit: Option<NonZeroUsize>,
+    /// See [`Caller`].
+    #[serde(rename = "token")]
+    _token: Option<String>,
+}
+
+/// Lists the documents that the user may read, in the order of their bytes. If more follow, `Link` names the next page.
+pub(crate) async fn list(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let page = Query::<Page>::try_from_uri(&uri);
+    let Query(page) = page.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
+    if let Some(detour) = app.route_list(&page.prefix, &caller).await {
+        return Ok(detour.answer(&uri, &headers));
+    }
+    let host = app.documents.host();
+    Ok(heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(&host.documents(), &caller)))
+}
+
+impl Page {
+    fn of(&self, sorted: &[String], caller: &Caller) -> Response {
+        let start = sorted.partition_point(|name| *name < self.prefix || *name <= self.after);
+        let matching = sorted[start..].iter().take_while(|name| name.starts_with(&self.prefix));
+        let mut readable = matching.filter(|name| caller.0.right(name) >= Right::Read);
+        let names: Vec<_> =
+            readable.by_ref().take(self.limit.map_or(usize::MAX, NonZeroUsize::get)).collect();
+        let mut response = json_response(StatusCode::OK, &names);
+        if let (Some(last), Some(_)) = (names.last(), readable.next()) {
+            let query = form_urlencoded::Serializer::new(String::new())
+                .extend_pairs([
+                    ("prefix", &self.prefix),
+                    ("after", last),
+                    ("limit", &names.len().to_string()),
+                ])
+                .finish();
+            let link = HeaderValue::try_from(format!("</documents?{query}>; rel=\"next\""));
+            response.headers_mut().insert(header::LINK, link.expect("an encoded query is visible ASCII"));
+        }
+        response
+    }
+}

@@ -1,0 +1,11 @@
+pub(super) mod admin;
+pub(super) mod backup;
+pub(super) mod batch;
+pub(super) mod description;
+pub(super) mod document;
+pub(super) mod events;
+pub(super) mod feed;
+pub(super) mod files;
+pub(super) mod listing;
+pub(super) mod monitoring;
+pub(super) mod replica;

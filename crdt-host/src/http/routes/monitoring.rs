@@ -1,0 +1,82 @@
+//! Health, status and metrics.
+
+use std::sync::{Arc, PoisonError};
+
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+
+use crate::health;
+use crate::http::auth::caller::Caller;
+use crate::http::auth::origin;
+use crate::http::limits::followers::Kind;
+use crate::http::message::problem::{Problem, json_response};
+use crate::http::{App, request_metrics};
+
+const KEYS_FAILED: &str = "jwt_keys_failed";
+
+/// Answers a load balancer. Operators also get the reasons.
+pub(crate) async fn ready(State(app): State<Arc<App>>, request: Request) -> Response {
+    let readiness = app.documents.host().readiness();
+    let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let mut text = health::ready(&readiness);
+    if let Some(warning) = keys_warning(&app) {
+        text.push_str(&format!("warning {KEYS_FAILED}: {}\n", health::one_line(&warning)));
+    }
+    let (mut parts, _) = request.into_parts();
+    let is_operator = !origin::is_unchecked_proxy(&app, &parts)
+        && Caller::from_request_parts(&mut parts, &app).await.is_ok_and(|caller| caller.0.is_operator());
+    if !is_operator {
+        text.truncate(text.find('\n').map_or(text.len(), |end| end + 1));
+    }
+    (status, text).into_response()
+}
+
+/// Answers a supervisor: 503 if only a restart helps.
+pub(crate) async fn live(State(app): State<Arc<App>>) -> (StatusCode, &'static str) {
+    if app.documents.host().readiness().needs_restart() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "needs a restart\n");
+    }
+    (StatusCode::OK, "live\n")
+}
+
+pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
+    caller.check_operator()?;
+    let host = app.documents.host();
+    let mut status = health::status(&host.status(), &host.readiness());
+    if let Some(reasons) = status["reasons"].as_array_mut() {
+        reasons.extend(reload_warnings(&app));
+        reasons.extend(
+            keys_warning(&app).map(|text| json!({ "name": KEYS_FAILED, "blocks": false, "text": text })),
+        );
+    }
+    status["version"] = env!("CARGO_PKG_VERSION").into();
+    status["store_file_bytes"] = request_metrics::store_file_bytes(&app).await.into();
+    status["pages"] = app.followers.count(Kind::Page).into();
+    status["event_streams"] = app.followers.count(Kind::Stream).into();
+    status["documents"] = host.document_count().into();
+    status["documents_resting"] = host.resting().into();
+    Ok(json_response(StatusCode::OK, &status))
+}
+
+fn keys_warning(app: &App) -> Option<String> {
+    let error = app.jwt.as_ref()?.error()?;
+    Some(format!("cannot read the keys for signed tokens, so only earlier keys work: {error}"))
+}
+
+fn reload_warnings(app: &App) -> Vec<Value> {
+    let errors = app.reload_errors.lock().unwrap_or_else(PoisonError::into_inner);
+    let warning = |(files, error)| {
+        let text = format!("the host still uses the old {files}: {error}");
+        json!({ "name": "reload_failed", "blocks": false, "text": text })
+    };
+    errors.iter().map(warning).collect()
+}
+
+pub(crate) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
+    caller.check_operator()?;
+    request_metrics::measure(&app).await;
+    let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    Ok((kind, app.metrics.text()).into_response())
+}

@@ -1,0 +1,164 @@
+//! Replicas in browsers, over a WebSocket.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Extension;
+use axum::extract::rejection::PathRejection;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::ws::{WebSocketUpgrade, close_code};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::Response;
+use crdt_core::Json;
+use crdt_web::server::{Admission, Admitted, Guest, Refusal, refuse, serve_checked, serve_many};
+
+use crate::access::{Right, User};
+use crate::documents::check_name;
+use crate::http::App;
+use crate::http::auth::page_checks;
+use crate::http::limits::followers::{NoPlace, SocketPlaces};
+use crate::http::limits::quotas::Hold;
+use crate::http::message::problem::Problem;
+use crate::http::request::session::After;
+use crate::http::server::connections::Allowance;
+use crate::http::users::Users;
+use crate::jwt::Rejection;
+
+/// The bytes that a socket may send before its token is accepted.
+const GREETING_BYTES: usize = 24 << 10;
+
+/// A further document on a socket counts as this share of a request.
+const FURTHER_DOCUMENT: f64 = 0.1;
+
+/// The parameters of the address.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    /// A session token. The page gets the document when the host has this state.
+    after: Option<String>,
+    /// See [`Caller`](crate::http::Caller). Only the token of the first message counts.
+    #[serde(rename = "token")]
+    _token: Option<String>,
+}
+
+/// Connects a page to a document. The page sends its token in its first message, because browsers cannot set headers
+/// for a WebSocket.
+pub(crate) async fn attach(
+    State(app): State<Arc<App>>,
+    name: Result<Path<String>, PathRejection>,
+    uri: Uri,
+    headers: HeaderMap,
+    allowance: Option<Extension<Allowance>>,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Result<Response, Problem> {
+    let upgrade = upgrade.map_err(|error| {
+        let text = format!("this path needs a WebSocket, and a proxy must pass it on: {}", error.body_text());
+        Problem::new(error.status(), text)
+    });
+    let address = name.map_err(|error| error.body_text()).and_then(|Path(name)| {
+        let parameters = Query::<Parameters>::try_from_uri(&uri).map_err(|error| error.body_text())?;
+        Ok((name, parameters.0.after))
+    });
+    let ((name, after), upgrade) = match (address, upgrade) {
+        (Ok(address), upgrade) => (address, upgrade?),
+        // A page cannot read an HTTP error.
+        (Err(text), Ok(upgrade)) if headers.contains_key(header::ORIGIN) => {
+            return Ok(refuse(upgrade, Refusal::new(4400, text)));
+        }
+        (Err(text), _) => return Err(Problem::new(StatusCode::BAD_REQUEST, text)),
+    };
+    if let Some(allowance) = &allowance {
+        allowance.limit(GREETING_BYTES);
+    }
+    // A proxy that checks the users sees only the address of a socket.
+    let is_shared = !(app.options.trusts_proxy && matches!(app.users, Users::Local(_)));
+    let socket =
+        Arc::new(Socket { app, places: SocketPlaces::default(), allowance: allowance.map(|found| found.0) });
+    if !is_shared {
+        return Ok(serve_checked(upgrade, async move |token| admit(&socket, name, &token, after, 1.0).await));
+    }
+    Ok(serve_many(upgrade, name, move |asked: Admission| {
+        let (after, share) =
+            if asked.is_first { (after.clone(), 1.0) } else { (asked.after, FURTHER_DOCUMENT) };
+        let socket = socket.clone();
+        async move { admit(&socket, asked.document, &asked.token, after, share).await }
+    }))
+}
+
+/// The state that the documents of one socket share.
+struct Socket {
+    app: Arc<App>,
+    places: SocketPlaces,
+    allowance: Option<Allowance>,
+}
+
+/// Decides whether a page gets a document. The decision counts as `share` of a request.
+async fn admit(
+    socket: &Socket,
+    name: String,
+    token: &str,
+    after: Option<String>,
+    share: f64,
+) -> Result<Admitted<Json>, Refusal> {
+    let app = socket.app.clone();
+    let user = app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
+        Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
+        Some(rejection) => Refusal::new(4401, rejection.to_string()),
+        None => Refusal::new(4401, "the token is not valid"),
+    })?;
+    if !app.rates.admits_share(&user.name, share, Instant::now()) {
+        return Err(Refusal::new(
+            close_code::AGAIN,
+            format!("you may send {} requests per second (--max-rate)", app.limits.rate),
+        ));
+    }
+    let right = user.right(&name);
+    if right >= Right::Read {
+        app.route(&name).await?;
+    }
+    let most = app.quotas.sockets(&user, app.limits.followers);
+    let permit = socket.places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
+        NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),
+        NoPlace::User(text) => Refusal::new(4429, text),
+    })?;
+    if let Some(after) = after.filter(|_| right >= Right::Read) {
+        let after = After::parse(after.as_bytes(), &name)
+            .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
+        after
+            .wait(&app, &name)
+            .await
+            .map_err(|_| Refusal::new(close_code::AGAIN, "this host lacks changes of the session"))?;
+    }
+    let hold = if right == Right::Write { hold(&app, &user, &name)? } else { None };
+    let node = app.documents.follow(&name, right).await;
+    let node = node.map_err(|error| Refusal::new(4400, error.to_string()))?;
+    let node = node.ok_or_else(|| Refusal::new(4404, "there is no such document"))?;
+    if let Some(allowance) = &socket.allowance {
+        allowance.lift();
+    }
+    let (user_name, checks) = (user.name.to_string(), page_checks::of_page(&app, &user, &name));
+    // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
+    let until = async move {
+        let _places = (permit, hold);
+        let reason = tokio::select! {
+            reason = app.access_ends(&user, &name, Right::Write) => reason,
+            () = app.stopped() => "the host stops",
+        };
+        Refusal::new(close_code::RESTART, reason)
+    };
+    let guest =
+        Guest { node, name: user_name, may_write: right == Right::Write, until: Some(Box::pin(until)) };
+    Ok(match checks {
+        Some(checks) => guest.checked(checks),
+        None => guest.into(),
+    })
+}
+
+/// Counts a document that the page can create for its user.
+fn hold(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
+    check_name(name).map_err(|error| Refusal::new(4400, error.to_string()))?;
+    let Some(hold) = Hold::new(app, name) else { return Ok(None) };
+    hold.admit_document(user).map_err(|exceeded| Refusal::new(4429, exceeded.to_string()))?;
+    Ok(Some(hold))
+}

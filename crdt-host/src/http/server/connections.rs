@@ -1,0 +1,229 @@
+//! Connections, with limits for their number and their patience.
+
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{Sleep, sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use super::http2;
+use crate::http::{App, router};
+use crate::tls::Tls;
+
+/// The time for the head of a request. It also ends idle connections.
+pub(crate) const HEAD: Duration = Duration::from_secs(60);
+/// The time for a TLS handshake.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// A client that takes no byte of an answer for this time is gone.
+pub(crate) const STALLED: Duration = Duration::from_secs(30);
+/// The largest head of a request, and the largest part of an answer that waits for the client.
+pub(crate) const BUFFER: usize = 64 << 10;
+
+/// Serves requests until `stop` ends. Then it waits for the running ones, at most for
+/// [`Options::last_requests`](crate::http::Options::last_requests). With `tls`, it serves HTTPS. Clients choose between
+/// HTTP/1.1 and HTTP/2.
+pub async fn serve(
+    listener: TcpListener,
+    app: Arc<App>,
+    tls: Option<Arc<Tls>>,
+    stop: impl Future<Output = ()>,
+) {
+    let routes = router(app.clone());
+    let places = Arc::new(Semaphore::new(app.limits.connections));
+    let mut stop = pin!(stop);
+    // The set ends its task when this function ends or is cancelled.
+    let mut maintenance = JoinSet::new();
+    maintenance.spawn(app.clone().maintain());
+    loop {
+        let next = async {
+            // Further clients wait in the queue of the operating system.
+            let place = places.clone().acquire_owned().await;
+            (listener.accept().await, place)
+        };
+        let (accepted, place) = tokio::select! {
+            next = next => next,
+            () = &mut stop => break,
+        };
+        match accepted {
+            Ok((stream, _)) => {
+                let stream = Connection {
+                    stream,
+                    stalled: None,
+                    allowance: Allowance::unlimited(),
+                    _place: (place.ok(), app.connections.clone()),
+                };
+                let (routes, acceptor) = (routes.clone(), tls.as_ref().map(|tls| tls.acceptor()));
+                let app = app.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = attend(stream, acceptor, routes, &app).await {
+                        tracing::debug!(%error, "connection ended");
+                    }
+                });
+            }
+            Err(error) => {
+                // No file descriptors, for example. Another attempt at once would fail too.
+                tracing::warn!(%error, "cannot accept connections");
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+    drop(listener);
+    app.stop();
+    let all = u32::try_from(app.limits.connections).unwrap_or(u32::MAX);
+    if timeout(app.options.last_requests, places.acquire_many(all)).await.is_err() {
+        tracing::warn!("some requests did not end in time");
+    }
+    app.save_quotas().await;
+}
+
+/// Finds the protocol of a connection, and answers its requests.
+async fn attend(
+    stream: Connection,
+    acceptor: Option<TlsAcceptor>,
+    routes: Router,
+    app: &App,
+) -> hyper::Result<()> {
+    // Otherwise a small frame waits for the acknowledgement of the one before. A failure shows at the next read.
+    let _ = stream.stream.set_nodelay(true);
+    let allowance = stream.allowance.clone();
+    let Some(acceptor) = acceptor else {
+        let is_http2 = tokio::select! {
+            biased;
+            is_http2 = timeout(HEAD, http2::has_preface(&stream.stream)) => is_http2,
+            () = app.stopped() => return Ok(()),
+        };
+        return match is_http2 {
+            Ok(Ok(true)) => http2::converse(stream, routes, app).await,
+            Ok(Ok(false)) => converse(stream, routes, allowance, app).await,
+            _ => Ok(()),
+        };
+    };
+    match timeout(HANDSHAKE, acceptor.accept(stream)).await {
+        Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
+            return http2::converse(stream, routes, app).await;
+        }
+        Ok(Ok(stream)) => return converse(stream, routes, allowance, app).await,
+        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
+        Err(_) => tracing::debug!("TLS handshake timed out"),
+    }
+    Ok(())
+}
+
+/// Answers the requests of one connection with HTTP/1.1.
+async fn converse(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    routes: Router,
+    allowance: Allowance,
+    app: &App,
+) -> hyper::Result<()> {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(move |mut request: hyper::Request<_>| {
+        request.extensions_mut().insert(allowance.clone());
+        routes.call(request)
+    });
+    let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
+    let mut connection = pin!(connection);
+    tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = app.stopped() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    }
+}
+
+/// The bytes that a client may still send on its connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Allowance(Arc<AtomicUsize>);
+
+impl Allowance {
+    fn unlimited() -> Self {
+        Self(Arc::new(AtomicUsize::new(usize::MAX)))
+    }
+
+    pub(crate) fn limit(&self, bytes: usize) {
+        self.0.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn lift(&self) {
+        self.limit(usize::MAX);
+    }
+
+    /// Counts received bytes. Returns whether the client was allowed to send them.
+    fn take(&self, bytes: usize) -> bool {
+        let rest = |left: usize| if left == usize::MAX { Some(left) } else { left.checked_sub(bytes) };
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rest).is_ok()
+    }
+}
+
+/// A connection that fails if the client exceeds its allowance, or takes no data for [`STALLED`].
+struct Connection {
+    stream: TcpStream,
+    /// Runs while a write waits for the client.
+    stalled: Option<Pin<Box<Sleep>>>,
+    allowance: Allowance,
+    /// The stream owns its place, because a WebSocket outlives the task that accepted it.
+    _place: (Option<OwnedSemaphorePermit>, Arc<()>),
+}
+
+impl Connection {
+    fn check<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if written.is_ready() {
+            self.stalled = None;
+            return written;
+        }
+        let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(STALLED)));
+        ready!(stalled.as_mut().poll(context));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        if self.allowance.take(buffer.filled().len() - before) {
+            return Poll::Ready(Ok(()));
+        }
+        buffer.set_filled(before);
+        Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(context, data);
+        self.check(context, written)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,152 @@
+//! Connections with HTTP/2. They have the same time limits as those with HTTP/1.1.
+//!
+//! The host does not offer WebSockets over HTTP/2 (RFC 8441), so a browser opens a connection with HTTP/1.1 for each.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use futures_util::StreamExt;
+use futures_util::stream::unfold;
+use hyper::server::conn::http2::Builder;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use super::connections::{BUFFER, HEAD, STALLED};
+use crate::http::App;
+
+/// The number of concurrent requests of one connection, with event streams.
+const STREAMS: u32 = 256;
+/// The bytes of request bodies that a connection may send ahead.
+const WINDOW: u32 = 256 << 10;
+/// An answer is passed on in pieces of this size.
+const PIECE: usize = 16 << 10;
+/// A client without TLS begins with these bytes. No method of HTTP/1.1 has this name.
+const PREFACE: [u8; 4] = *b"PRI ";
+
+/// Waits for the first bytes of a connection without TLS, and returns whether they begin HTTP/2.
+pub(crate) async fn has_preface(stream: &TcpStream) -> io::Result<bool> {
+    let mut first = [0; PREFACE.len()];
+    loop {
+        let len = stream.peek(&mut first).await?;
+        if len == 0 || len == first.len() || !PREFACE.starts_with(&first[..len]) {
+            return Ok(first == PREFACE);
+        }
+        // The next `peek` would return the same bytes at once.
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Answers the requests of one connection.
+pub(crate) async fn converse(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    routes: Router,
+    app: &App,
+) -> hyper::Result<()> {
+    let requests = Arc::new(Requests::default());
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(|request| {
+        let running = requests.begin();
+        let response = routes.call(request);
+        async move { Ok::<_, Infallible>(response.await?.map(|body| paced(body, running))) }
+    });
+    let mut http = Builder::new(TokioExecutor::new());
+    http.max_concurrent_streams(STREAMS).max_header_list_size(BUFFER as u32).max_send_buf_size(BUFFER);
+    http.initial_connection_window_size(WINDOW).initial_stream_window_size(WINDOW);
+    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+    let patience = tokio::select! {
+        ended = connection.as_mut() => return ended,
+        () = app.stopped() => app.options.last_requests,
+        () = requests.idle_for(HEAD) => STALLED,
+    };
+    connection.as_mut().graceful_shutdown();
+    // The end needs an answer of the client.
+    timeout(patience, connection).await.unwrap_or(Ok(()))
+}
+
+/// Tracks the running requests of a connection.
+#[derive(Default)]
+struct Requests {
+    /// Each running request has a receiver.
+    running: watch::Sender<()>,
+    begun: Notify,
+}
+
+impl Requests {
+    fn begin(&self) -> watch::Receiver<()> {
+        let running = self.running.subscribe();
+        self.begun.notify_one();
+        running
+    }
+
+    /// Waits until no request has run for this time.
+    async fn idle_for(&self, time: Duration) {
+        loop {
+            self.running.closed().await;
+            if timeout(time, self.begun.notified()).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns a body that fails if the client takes no piece for [`STALLED`]. A client can stop one answer by flow control
+/// while its connection works. The answer would then keep its memory, its place as a follower, or its backup.
+fn paced(body: Body, running: watch::Receiver<()>) -> Body {
+    if body.size_hint().exact().is_some_and(|len| len <= PIECE as u64) {
+        return body;
+    }
+    let (sender, pieces) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let _running = running;
+        tokio::select! {
+            _ = pass_on(body, &sender) => {}
+            () = sender.closed() => {}
+        }
+    });
+    Body::from_stream(unfold(pieces, async |mut pieces| match pieces.recv().await {
+        Some(piece) => Some((Ok(piece?), pieces)),
+        None => Some((Err(io::Error::other("the answer is incomplete")), pieces)),
+    }))
+}
+
+/// Sends the pieces of a body, and then `None`. Returns early if the body fails or the client stalls.
+async fn pass_on(body: Body, sender: &mpsc::Sender<Option<Bytes>>) -> Option<()> {
+    let mut parts = body.into_data_stream();
+    while let Some(part) = parts.next().await {
+        // A slice would keep the memory of the whole part.
+        for piece in part.ok()?.chunks(PIECE) {
+            sender.send_timeout(Some(Bytes::copy_from_slice(piece)), STALLED).await.ok()?;
+        }
+    }
+    sender.send_timeout(None, STALLED).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::to_bytes;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_answer_ends_and_then_its_connection_is_idle() {
+        let requests = Requests::default();
+        let begun = Instant::now();
+        let stalled = paced(Body::from(vec![7; 5 * PIECE]), requests.begin());
+        let taken = paced(Body::from(vec![7; 5 * PIECE + 1]), requests.begin());
+        assert_eq!(to_bytes(taken, usize::MAX).await.unwrap(), vec![7; 5 * PIECE + 1]);
+        requests.idle_for(HEAD).await;
+        assert_eq!(begun.elapsed(), STALLED + HEAD);
+        assert!(to_bytes(stalled, usize::MAX).await.is_err());
+    }
+}

@@ -1,0 +1,2 @@
+pub(super) mod connections;
+pub(super) mod http2;

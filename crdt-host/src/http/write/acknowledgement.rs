@@ -1,0 +1,151 @@
+//! The answer to a change, after the wait for the store and for other hosts.
+
+use std::time::Duration;
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use crdt_core::Json;
+use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::http::Commit;
+use crate::http::message::conditions::{self, Digest};
+use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::request::call::Call;
+use crate::http::request::session::{self, After};
+
+/// The time to wait for the store and for other hosts.
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// A request that has reached its document, and waits for its answer.
+pub(crate) struct Pending {
+    pub(crate) call: Call,
+    /// `None` if the document is absent and stays so.
+    pub(crate) applied: Result<Option<Applied>, Problem>,
+}
+
+/// A change in memory.
+#[derive(Default)]
+pub(crate) struct Applied {
+    pub(crate) update: Option<(Node<Json>, Token)>,
+    /// Whether the change has deleted the document or set its deadline.
+    pub(crate) has_tombstone: bool,
+    /// For initial content, whether it is the first value.
+    pub(crate) created: Option<bool>,
+    pub(crate) is_repeated: bool,
+    /// The hash of the new value, for a request with a condition.
+    pub(crate) digest: Option<Digest>,
+}
+
+/// The body of the answer.
+#[derive(Default, Serialize)]
+struct Receipt {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    commit: Option<&'static str>,
+    copies: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created: Option<bool>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    repeated: bool,
+    stored: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting: Option<String>,
+}
+
+/// The answer to a change.
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) session: Option<String>,
+    pub(crate) etag: Option<String>,
+    /// An object in JSON.
+    pub(crate) body: Vec<u8>,
+}
+
+impl Reply {
+    pub(crate) fn new(status: StatusCode, body: &impl Serialize) -> Self {
+        Self { status, session: None, etag: None, body: conditions::json_of(body) }
+    }
+}
+
+impl From<Problem> for Reply {
+    fn from(problem: Problem) -> Self {
+        Self::new(problem.status, &serde_json::json!({ "error": problem.text }))
+    }
+}
+
+impl IntoResponse for Reply {
+    fn into_response(self) -> Response {
+        let etag = self.etag.map(|etag| [(header::ETAG, etag)]);
+        let answer = (etag, json_bytes(self.status, self.body)).into_response();
+        self.session.iter().fold(answer, |answer, token| session::with_token(answer, token))
+    }
+}
+
+impl Pending {
+    /// Waits for the store and for other hosts. The time for that counts from `begun`.
+    pub(crate) async fn reply(self, begun: Instant) -> Reply {
+        let Self { call, applied } = self;
+        let (reply, update) = match applied {
+            Ok(Some(applied)) => (acknowledge(&call, &applied, begun).await, applied.update),
+            Ok(None) => (Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }), None),
+            Err(problem) => (problem.into(), None),
+        };
+        let state = After::now(&call.app, &call.name, update.map(|(node, _)| node)).await;
+        Reply { session: Some(state.encode(&call.name)), ..reply }
+    }
+}
+
+impl Applied {
+    async fn durable(&self, host: &Host, limit: Duration) -> Result<(), WaitError> {
+        let Some((node, token)) = &self.update else { return host.deletions_durable(limit).await };
+        if needs_tombstone(node.durable(token, limit).await, self.has_tombstone)? {
+            host.deletions_durable(limit).await?;
+        }
+        Ok(())
+    }
+
+    async fn replicated(&self, host: &Host, copies: usize) -> Result<(), WaitError> {
+        let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, LIMIT).await };
+        if needs_tombstone(node.replicated(token, copies, LIMIT).await, self.has_tombstone)? {
+            host.deletions_replicated(copies, LIMIT).await?;
+        }
+        Ok(())
+    }
+}
+
+/// If the document was deleted during the wait for an update, its tombstone takes the place of the update.
+fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result<bool, WaitError> {
+    match waited {
+        Err(WaitError::Node(NodeError::Deleted)) => Ok(true),
+        waited => waited.map(|()| has_tombstone),
+    }
+}
+
+/// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
+/// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
+async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
+    let (host, copies) = (call.app.documents.host(), call.parameters.copies);
+    let mut receipt =
+        Receipt { copies, created: change.created, repeated: change.is_repeated, ..Receipt::default() };
+    match call.parameters.commit.unwrap_or(call.app.options.commit) {
+        Commit::Now => match change.durable(host, LIMIT.saturating_sub(begun.elapsed())).await {
+            Ok(()) => receipt.stored = true,
+            Err(WaitError::Volatile) => {}
+            Err(error) => receipt.waiting = Some(error.to_string()),
+        },
+        Commit::Gathered => {
+            receipt.commit = Some("gathered");
+            let health = host.health();
+            receipt.waiting = (health != Health::Healthy).then(|| health.to_string());
+        }
+    }
+    if copies > 0
+        && let Err(error) = change.replicated(host, copies).await
+    {
+        receipt.copies = if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
+        receipt.waiting.get_or_insert(error.to_string());
+    }
+    let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
+    Reply { etag: change.digest.as_ref().map(conditions::etag), ..Reply::new(status, &receipt) }
+}

@@ -1,0 +1,108 @@
+//! DELETE requests, and the expiry of documents.
+
+use std::time::Duration;
+
+use axum::http::{HeaderMap, StatusCode};
+use crdt_core::Json;
+use crdt_sync::{DeleteError, OpenError};
+use serde::Deserialize;
+
+use super::acknowledgement::{Applied, Pending};
+use super::change::Change;
+use crate::documents::Refused;
+use crate::http::limits::quotas::Hold;
+use crate::http::message::problem::Problem;
+use crate::http::request::call::Call;
+use crate::http::request::seen::{Dependence, Seen};
+
+/// The value of the parameter `expires`. `None` is never.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Expires(Option<Duration>);
+
+impl TryFrom<String> for Expires {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.parse::<u32>() {
+            Ok(seconds @ 1..) => Ok(Self(Some(Duration::from_secs(seconds.into())))),
+            _ if text == "never" => Ok(Self(None)),
+            _ => Err(format!("use 1 to {} seconds, or `never`", u32::MAX)),
+        }
+    }
+}
+
+/// Deletes a document, or removes a part of it.
+pub(crate) async fn remove(call: Call, headers: &HeaderMap) -> Result<Pending, Problem> {
+    let mut change = Change::new(call, headers)?;
+    change.call.hold = Hold::new(&change.call.app, &change.call.name);
+    change.dependence = Dependence::Fields;
+    change.wait().await?;
+    let applied = match delete(&change).await {
+        Ok(None) => change.apply(&|json, at| Ok(json.remove_at(at)?)).await,
+        deleted => deleted,
+    };
+    Ok(Pending { call: change.call, applied })
+}
+
+/// Deletes a document on all hosts. Returns `None` if the request only removes a value: it names a part, a member cannot
+/// delete yet, the name is unknown, or the document has values that the client has not read.
+async fn delete(change: &Change) -> Result<Option<Applied>, Problem> {
+    let Change { call, conditions, seen, .. } = change;
+    if !call.parameters.at.is_empty() {
+        return Ok(None);
+    }
+    if call.parameters.expires.is_some() {
+        let text = "a deleted document cannot expire; leave out the parameter `expires`";
+        return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+    }
+    call.app.rules.check_deletion(&call.name, &call.caller.0)?;
+    let host = call.app.documents.host();
+    let deleted = if conditions.is_empty() && seen.is_none() {
+        host.delete(&call.name).await
+    } else {
+        let Some(node) = call.app.documents.find(&call.name).await? else { return Ok(None) };
+        let is_read = |doc: &Json| {
+            seen.as_ref()
+                .is_none_or(|seen| matches!(seen, Seen::Read(read) if read.is_current(Some(doc), "")))
+        };
+        match node.delete_if(|doc| is_read(doc) && conditions.check(Some(doc), "").is_ok()).await {
+            Ok(false) => return Ok(None),
+            deleted => deleted,
+        }
+    };
+    match deleted {
+        Err(DeleteError::OldMembers { .. }) => return Ok(None),
+        // A repeated request waits for the first deletion.
+        Ok(false) if !host.deletion_mark(&call.name).has_deletion() => return Ok(None),
+        deleted => deleted?,
+    };
+    Ok(Some(Applied { has_tombstone: true, ..Applied::default() }))
+}
+
+/// Refuses the parameter `expires` until all members can delete. Call it before the change.
+pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
+    if call.parameters.expires.is_some() {
+        call.app.documents.host().check_deletion()?;
+    }
+    Ok(())
+}
+
+/// Applies the parameter `expires` after a change. Returns whether the document got a deadline.
+pub(crate) async fn set_expiry(call: &Call) -> Result<bool, Problem> {
+    let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
+    call.app.documents.host().expire(&call.name, after).await.map_err(|error| {
+        let text = format!("the change was written, but not its expiry: {error}");
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    })
+}
+
+impl From<DeleteError> for Problem {
+    fn from(error: DeleteError) -> Self {
+        match error {
+            DeleteError::Open(OpenError::Host(error)) => error.into(),
+            DeleteError::Open(error) => Refused::Host(error).into(),
+            error => Self::new(StatusCode::CONFLICT, format!("nothing was written: {error}")),
+        }
+    }
+}

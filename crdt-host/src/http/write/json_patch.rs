@@ -1,0 +1,388 @@
+//! JSON Patch (RFC 6902).
+//!
+//! Each operation is an edit of the document, so it merges like the operations of POST. Unlike those, it creates no missing
+//! parent.
+
+use axum::http::StatusCode;
+use crdt_core::JsonEditor;
+use crdt_core::json::{self, Kind, Kinds, Number, Value};
+
+use crate::http::limits::heavy;
+use crate::http::message::body::check_paths;
+use crate::http::message::media::invalid;
+use crate::http::message::problem::Problem;
+
+/// An operation in a value of the kind `whole` reads or writes all of it. A patch may do that with this many bytes for each
+/// byte of the limit of a request.
+const WHOLE: usize = 16;
+
+/// A list of valid operations.
+pub(crate) struct JsonPatch(Vec<Operation>);
+
+struct Operation {
+    path: Pointer,
+    action: Action,
+}
+
+enum Action {
+    Add(Value),
+    Remove,
+    Replace(Value),
+    Move(Pointer),
+    Copy(Pointer),
+    Test(Value),
+}
+
+/// A JSON Pointer (RFC 6901).
+struct Pointer {
+    text: String,
+    steps: Vec<String>,
+}
+
+/// The value that a patch changes, and the work so far. A short patch can double a value many times.
+struct Target<'a> {
+    root: JsonEditor<'a>,
+    /// The length of the parameter `at`.
+    at_bytes: usize,
+    /// The limit of a request.
+    most: usize,
+    copied_bytes: usize,
+    whole_bytes: usize,
+    path_bytes: usize,
+}
+
+/// A value that exists.
+enum Found<'a> {
+    Place(JsonEditor<'a>),
+    /// A part of an array or object that is replaced as a whole.
+    Part(Value),
+}
+
+impl JsonPatch {
+    pub(crate) fn parse(body: Value) -> Result<Self, Problem> {
+        let Value::List(items) = body else { return Err(invalid("a JSON Patch is a list of operations")) };
+        let parse = |(number, item)| {
+            Operation::parse(item).map_err(|reason| invalid(format!("operation {number}: {reason}")))
+        };
+        (1..).zip(items).map(parse).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns whether the patch can write more than its own size.
+    pub(crate) fn copies(&self) -> bool {
+        self.0.iter().any(|operation| matches!(operation.action, Action::Copy(_) | Action::Move(_)))
+    }
+
+    /// Performs the operations in their order on the value at `at`. After an error, the caller must cancel the change.
+    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), Problem> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let mut target = Target {
+            root: json.at(at)?,
+            at_bytes: at.len(),
+            most,
+            copied_bytes: 0,
+            whole_bytes: 0,
+            path_bytes: 0,
+        };
+        for (number, operation) in (1..).zip(&self.0) {
+            target.perform(operation).map_err(|Problem { status, text }| {
+                Problem::new(status, format!("nothing was written; operation {number}: {text}"))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl Operation {
+    /// The standard demands that other members are ignored.
+    fn parse(item: Value) -> Result<Self, String> {
+        let Value::Map(mut members) = item else { return Err("an operation is an object".to_owned()) };
+        let value = members.remove("value").ok_or("`value` is missing");
+        let mut text = |name: &str| match members.remove(name) {
+            Some(Value::String(text)) => Ok(text),
+            _ => Err(format!("`{name}` must be a string")),
+        };
+        let action = match text("op")?.as_str() {
+            "add" => Action::Add(value?),
+            "remove" => Action::Remove,
+            "replace" => Action::Replace(value?),
+            "move" => Action::Move(Pointer::parse(text("from")?)?),
+            "copy" => Action::Copy(Pointer::parse(text("from")?)?),
+            "test" => Action::Test(value?),
+            _ => return Err("`op` must be add, remove, replace, move, copy or test".to_owned()),
+        };
+        let path = Pointer::parse(text("path")?)?;
+        match &action {
+            Action::Move(from)
+                if path.steps.len() > from.steps.len() && path.steps.starts_with(&from.steps) =>
+            {
+                Err("a value cannot move into itself".to_owned())
+            }
+            _ => Ok(Self { path, action }),
+        }
+    }
+}
+
+impl Pointer {
+    fn parse(text: String) -> Result<Self, String> {
+        check_pointer(&text).map_err(|error| error.to_string())?;
+        let steps = text.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
+        Ok(Self { text, steps })
+    }
+
+    /// Returns the pointer of the parent, and the last step.
+    fn split(&self) -> Option<(Self, &str)> {
+        let (last, steps) = self.steps.split_last()?;
+        Some((Self { text: self.text.rsplit_once('/')?.0.to_owned(), steps: steps.to_vec() }, last))
+    }
+
+    fn leads_nowhere(&self) -> Problem {
+        Problem::new(StatusCode::CONFLICT, format!("the path \"{:.200}\" does not exist", self.text))
+    }
+}
+
+impl<'a> Target<'a> {
+    fn perform(&mut self, Operation { path, action }: &Operation) -> Result<(), Problem> {
+        match action {
+            Action::Add(value) => self.add(path, value, &Shape::default()),
+            Action::Remove => self.remove(path),
+            Action::Replace(value) => self.replace(path, value),
+            Action::Move(from) if self.move_in_place(from, path)? => Ok(()),
+            Action::Move(from) => self.copy(from, path, true),
+            Action::Copy(from) => self.copy(from, path, false),
+            Action::Test(value) if is_equal(&self.find(path)?.value(), value) => Ok(()),
+            Action::Test(_) => {
+                let text = format!("the test failed: \"{:.200}\" has another value", path.text);
+                Err(Problem::new(StatusCode::CONFLICT, text))
+            }
+        }
+    }
+
+    fn add(&mut self, path: &Pointer, value: &Value, shape: &Shape) -> Result<(), Problem> {
+        self.count(path, value)?;
+        let write = |place: JsonEditor<'_>| {
+            place.set(value.clone())?;
+            Ok(shape.restore(place)?)
+        };
+        let Some((parent, last)) = path.split() else { return write(self.root) };
+        self.edit(&parent, |parent| {
+            write(match parent.kind() {
+                Some(Kind::List) if last == "-" => parent.push()?,
+                Some(Kind::List) => parent.insert(index(last).ok_or_else(|| path.leads_nowhere())?)?,
+                Some(_) => parent.entry(last)?,
+                None => return Err(path.leads_nowhere()),
+            })
+        })
+    }
+
+    fn remove(&mut self, path: &Pointer) -> Result<(), Problem> {
+        self.find(path)?;
+        Ok(self.root.remove_at(&path.text)?)
+    }
+
+    /// An object or array in a list becomes a new item, unless it keeps its `id`. So a concurrent edit of the old item does not
+    /// land on another one.
+    fn replace(&mut self, path: &Pointer, value: &Value) -> Result<(), Problem> {
+        if let Found::Place(old) = self.find(path)?
+            && matches!(old.kind(), Some(Kind::Map | Kind::List))
+            && let Some((parent, _)) = path.split()
+            && matches!(self.find(&parent)?, Found::Place(list) if list.kind() == Some(Kind::List))
+            && old.get("id").is_none_or(|id| Some(&id.value()) != value.get("id"))
+            && old.value() != *value
+        {
+            self.remove(path)?;
+            return self.add(path, value, &Shape::default());
+        }
+        self.count(path, value)?;
+        Ok(self.root.set_at(&path.text, value.clone())?)
+    }
+
+    /// Moves an item within its list, where it keeps concurrent changes. Returns whether the move is done.
+    fn move_in_place(&mut self, from: &Pointer, to: &Pointer) -> Result<bool, Problem> {
+        self.find(from)?;
+        if from.steps == to.steps {
+            return Ok(true);
+        }
+        let (Some((parent, old)), Some((other, new))) = (from.split(), to.split()) else { return Ok(false) };
+        if parent.steps != other.steps {
+            return Ok(false);
+        }
+        self.edit(&parent, |list| {
+            if list.kind() != Some(Kind::List) {
+                return Ok(false);
+            }
+            let new = if new == "-" { list.size().checked_sub(1) } else { index(new) };
+            let (old, new) = index(old).zip(new).ok_or_else(|| to.leads_nowhere())?;
+            list.move_item(old, new)?;
+            Ok(true)
+        })
+    }
+
+    fn copy(&mut self, from: &Pointer, to: &Pointer, is_move: bool) -> Result<(), Problem> {
+        let source = self.find(from)?;
+        let value = source.value();
+        self.copied_bytes += to_json(&value).len();
+        if self.copied_bytes > self.most {
+            return Err(too_much("copies and moves", self.most));
+        }
+        let shape = match source {
+            Found::Place(place) => Shape::of(place, &value)?,
+            Found::Part(_) => Shape::default(),
+        };
+        if is_move {
+            self.remove(from)?;
+        }
+        self.add(to, &value, &shape)
+    }
+
+    /// Counts the paths of a new value.
+    fn count(&mut self, path: &Pointer, value: &Value) -> Result<(), Problem> {
+        let json = to_json(value);
+        let above = (json.len() / 2).saturating_mul(self.at_bytes + path.text.len());
+        self.path_bytes = self.path_bytes.saturating_add(above).saturating_add(heavy::copied_bytes(&json));
+        check_paths(self.path_bytes, self.most)
+    }
+
+    /// Changes a value that exists.
+    fn edit<R>(
+        &mut self,
+        path: &Pointer,
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, Problem>,
+    ) -> Result<R, Problem> {
+        self.find(path)?;
+        self.root.edit_at(&path.text, |json, at| edit(json.at(at)?))
+    }
+
+    /// Follows a path strictly. The pointers of the editor also create maps, and select items by a field.
+    fn find(&mut self, path: &Pointer) -> Result<Found<'a>, Problem> {
+        if self.root.kind().is_none() {
+            return Err(Problem::absent());
+        }
+        let mut place = self.root;
+        let mut steps = path.steps.iter();
+        while place.kind() != Some(Kind::Value) {
+            let Some(step) = steps.next() else { return Ok(Found::Place(place)) };
+            place = child(place, step).ok_or_else(|| path.leads_nowhere())?;
+        }
+        let whole = place.value();
+        if matches!(whole, Value::Map(_) | Value::List(_)) {
+            self.whole_bytes += to_json(&whole).len();
+            if self.whole_bytes / WHOLE > self.most {
+                return Err(too_much(
+                    "rewrites values of the kind `whole` with",
+                    self.most.saturating_mul(WHOLE),
+                ));
+            }
+        }
+        if steps.len() == 0 {
+            return Ok(Found::Place(place));
+        }
+        let part = steps.try_fold(&whole, |value, step| match value {
+            Value::List(items) => items.get(index(step)?),
+            _ => value.get(step),
+        });
+        part.cloned().map(Found::Part).ok_or_else(|| path.leads_nowhere())
+    }
+}
+
+impl Found<'_> {
+    fn value(&self) -> Value {
+        match self {
+            Self::Place(place) => place.value(),
+            Self::Part(value) => value.clone(),
+        }
+    }
+}
+
+/// The kinds in a value that its JSON does not show: texts, counters and whole values. A copy gets the same.
+#[derive(Default)]
+struct Shape {
+    kind: Option<Kind>,
+    below: Vec<(String, Shape)>,
+}
+
+impl Shape {
+    fn of(place: JsonEditor<'_>, value: &Value) -> Result<Self, Problem> {
+        let parts: Vec<(String, &Value)> = match (place.kind(), value) {
+            (Some(Kind::Stock), _) => {
+                let text = "a stock cannot be copied, or moved out of its list; use the operation `add` on two stocks";
+                return Err(Problem::new(StatusCode::CONFLICT, text));
+            }
+            (kind @ Some(Kind::Text | Kind::Counter), _)
+            | (kind @ Some(Kind::Value), Value::Map(_) | Value::List(_)) => {
+                return Ok(Self { kind, below: Vec::new() });
+            }
+            (_, Value::Map(map)) => map.iter().map(|(key, value)| (key.clone(), value)).collect(),
+            (_, Value::List(items)) => (0_usize..).map(|at| at.to_string()).zip(items).collect(),
+            _ => Vec::new(),
+        };
+        let mut below = Vec::new();
+        for (step, value) in parts {
+            let shape = child(place, &step).map_or(Ok(Self::default()), |place| Self::of(place, value))?;
+            if shape.kind.is_some() || !shape.below.is_empty() {
+                below.push((step, shape));
+            }
+        }
+        Ok(Self { kind: None, below })
+    }
+
+    fn restore(&self, copy: JsonEditor<'_>) -> Result<(), json::Error> {
+        if let Some(kind) = self.kind.filter(|kind| copy.kind() != Some(*kind)) {
+            copy.with_kinds(&Kinds::default().with("", kind)?).set(copy.value())?;
+            // The declaration must not bind later operations.
+            let _ = copy.with_kinds(&Kinds::default());
+        }
+        self.below
+            .iter()
+            .try_for_each(|(step, shape)| child(copy, step).map_or(Ok(()), |copy| shape.restore(copy)))
+    }
+}
+
+fn too_much(work: &str, most: usize) -> Problem {
+    let text = format!("a patch {work} up to {most} bytes; `--max-request` raises that");
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+}
+
+pub(crate) fn check_pointer(text: &str) -> Result<(), json::Error> {
+    let has_valid_escapes = text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
+    if has_valid_escapes && (text.is_empty() || text.starts_with('/')) {
+        Ok(())
+    } else {
+        Err(json::Error::Pointer)
+    }
+}
+
+fn child<'a>(place: JsonEditor<'a>, step: &str) -> Option<JsonEditor<'a>> {
+    if place.kind() == Some(Kind::List) { place.item(index(step)?).ok() } else { place.get(step) }
+}
+
+/// An index has no sign and no leading zero.
+fn index(step: &str) -> Option<usize> {
+    step.parse().ok().filter(|index: &usize| index.to_string() == step)
+}
+
+fn to_json(value: &Value) -> Vec<u8> {
+    serde_json::to_vec(value).expect("JSON values have string keys and finite numbers")
+}
+
+/// Compares as section 4.6 of the standard does: `1` equals `1.0`.
+fn is_equal(one: &Value, other: &Value) -> bool {
+    let integer = |number: Number| {
+        let double = number.as_f64();
+        number.as_integer().or((double.fract() == 0.0 && double.abs() < 1e30).then_some(double as i128))
+    };
+    match (one, other) {
+        (Value::Number(one), Value::Number(other)) => {
+            one == other || integer(*one).is_some_and(|one| Some(one) == integer(*other))
+        }
+        (Value::List(one), Value::List(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_equal(one, other))
+        }
+        (Value::Map(one), Value::Map(other)) => {
+            one.keys().eq(other.keys())
+                && one.values().zip(other.values()).all(|(one, other)| is_equal(one, other))
+        }
+        _ => one == other,
+    }
+}
