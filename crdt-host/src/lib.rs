@@ -1,6 +1,23 @@
-//! The parts of the program `crdt-host`, which holds replicated JSON documents and serves them over HTTP.
+//! The inside of the program `crdt-host`, which holds replicated JSON documents and serves them over HTTP.
 //!
-//! Other programs with a node can use [`certificates`], [`figures`], [`health`] and [`signals`] too.
+//! This library gets no new public items. To build an own server, use `crdt-sync` and `crdt-web`. Other programs with
+//! a node can use [`certificates`], [`figures`], [`health`] and [`signals`] too.
+
+// The layers. Each one uses only those above it.
+// - `signals`: signals of the operating system
+// - `figures`: metrics in the format of Prometheus
+// - `health`: the state of a node as text and JSON
+// - `certificates`: the certificates for the links between hosts
+// - `tls`: the certificate for HTTPS
+// - `client`: requests to another server
+// - `placement`: the file that says which hosts hold which names
+// - `access`: access tokens, and the rights that they give
+// - `jwt`: signed tokens
+// - `rules`: the rules of the application, with JSON Schema
+// - `documents`: the documents of a host, by name
+// - `http`: the HTTP interface
+// - `cli`: the options and the commands; it is a part of the program, not of the library
+// - `main`: chooses the command
 
 pub mod access;
 pub mod certificates;

@@ -3,8 +3,12 @@
 //! A use of the clock, a socket or a thread in `proto` would make a run depend on more than its seed and its
 //! inputs. A cycle of modules begins with one convenient `use`. Comments and test modules are not checked.
 
-use std::collections::BTreeSet;
+#[path = "layering/scanner.rs"]
+mod scanner;
+
 use std::path::{Path, PathBuf};
+
+use scanner::{check_layers, code, modules, rust_files, used};
 
 /// Names that would make a run depend on its machine.
 const OUTSIDE: &[&str] = &[
@@ -32,103 +36,10 @@ fn source_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src")
 }
 
-fn rust_files(dir: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(dir).expect("the source directory can be listed");
-    let paths = entries.map(|entry| entry.expect("a directory entry can be read").path());
-    let mut files: Vec<PathBuf> = paths
-        .flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] })
-        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
-        .collect();
-    files.sort();
-    files
-}
-
-/// A source without comments and without the test module at its end.
-fn code(file: &Path) -> String {
-    let text = std::fs::read_to_string(file).expect("a source can be read");
-    let text = text.split("#[cfg(test)]").next().unwrap_or_default();
-    let lines = text.lines().map(|line| line.split("//").next().unwrap_or_default());
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-/// `src/proto/log/mod.rs` is `[proto, log]`, and `src/net/env.rs` is `[net, env]`.
-fn module_path(file: &Path) -> Vec<String> {
-    let below = file.strip_prefix(source_dir()).expect("a source of this crate").with_extension("");
-    let parts = below.iter().map(|part| part.to_string_lossy().into_owned());
-    parts.filter(|part| part != "mod").collect()
-}
-
-/// The sources in a folder that are not tests.
-fn modules(dir: &Path) -> Vec<(Vec<String>, String)> {
-    let modules = rust_files(dir).into_iter().map(|file| (module_path(&file), code(&file)));
-    modules.filter(|(path, _)| path.last().is_some_and(|name| name != "tests")).collect()
-}
-
-/// Adds the paths of the tree at the start of `code`, such as `super::{a::B, c}`. Returns the code after it.
-fn read_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<String>>) -> &'a str {
-    let code = code.trim_start();
-    if let Some(mut rest) = code.strip_prefix('{') {
-        loop {
-            rest = read_tree(rest, path.clone(), found).trim_start();
-            match rest.strip_prefix(',') {
-                Some(more) => rest = more,
-                None => return rest.strip_prefix('}').unwrap_or(rest),
-            }
-        }
-    }
-    let (name, rest) =
-        code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len()));
-    match name {
-        "crate" => path.clear(),
-        "super" => drop(path.pop()),
-        "" | "self" => {}
-        name => path.push(name.to_owned()),
-    }
-    match rest.strip_prefix("::") {
-        Some(rest) => read_tree(rest, path, found),
-        None => {
-            found.insert(path);
-            rest
-        }
-    }
-}
-
-/// The paths in this crate that the source of a module names.
-fn used(module: &[String], mut code: &str) -> BTreeSet<Vec<String>> {
-    let mut found = BTreeSet::new();
-    while let Some(at) = ["crate::", "super::"].iter().filter_map(|start| code.find(start)).min() {
-        code = read_tree(&code[at..], module.to_vec(), &mut found);
-    }
-    found
-}
-
-/// The layers that a `mod.rs` lists in a comment, top first.
-fn layers(file: &Path) -> Vec<String> {
-    let text = std::fs::read_to_string(file).expect("a source can be read");
-    let items = text.lines().filter_map(|line| line.trim_start_matches(['/', '!']).strip_prefix(" - `"));
-    items.filter_map(|item| Some(item.split_once("`:")?.0.to_owned())).collect()
-}
-
 #[test]
 fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
-    let (mut checked, mut wrong) = (BTreeSet::new(), Vec::new());
-    for list in rust_files(&source_dir()).iter().filter(|file| file.ends_with("mod.rs")) {
-        let (folder, layers) = (module_path(list), layers(list));
-        if layers.is_empty() || !matches!(folder[0].as_str(), "net" | "proto") {
-            continue;
-        }
-        let layer = |path: &[String]| {
-            let name = path.strip_prefix(&folder[..])?.first()?;
-            layers.iter().position(|layer| layer == name)
-        };
-        for (module, code) in modules(list.parent().unwrap()).iter().filter(|(path, _)| *path != folder) {
-            assert!(layer(module).is_some(), "{} does not list {module:?}", list.display());
-            let later = used(module, code).into_iter().filter(|path| layer(path) > layer(module));
-            wrong.extend(later.map(|path| format!("{} uses {}", module.join("::"), path.join("::"))));
-        }
-        checked.insert(folder.join("/"));
-    }
-    assert!(wrong.is_empty(), "uses of a later layer: {wrong:#?}");
+    let src = source_dir();
+    let checked = &check_layers(&src, &src.join("net")) | &check_layers(&src, &src.join("proto"));
     for folder in ["net", "net/api", "net/tasks", "net/document", "proto", "proto/multidoc"] {
         assert!(checked.contains(folder), "{folder}/mod.rs lists no layers");
     }
@@ -148,7 +59,7 @@ fn the_scan_sees_every_spelling() {
 
 #[test]
 fn the_protocol_reaches_for_nothing_by_itself() {
-    for (path, code) in modules(&source_dir().join("proto")) {
+    for (path, code) in modules(&source_dir(), &source_dir().join("proto")) {
         for outside in OUTSIDE {
             assert!(!code.contains(outside), "`{}` mentions `{outside}`", path.join("::"));
         }

@@ -37,7 +37,7 @@ fn the_description_has_all_routes_and_each_refuses_an_unknown_parameter() {
     let host = Host::start(&dir.0, &[]);
     let description = host.get("/openapi.json");
     let paths = description["paths"].as_object().unwrap();
-    let routes = include_str!("../../src/http/mod.rs").split(".route(\"").skip(1);
+    let routes = include_str!("../../src/http/router.rs").split(".route(\"").skip(1);
     let routes = routes.map(|rest| rest.split('"').next().unwrap().replace('*', ""));
     let routes: BTreeSet<String> =
         routes.filter(|route| route != "/documents/" && route != "/{file}").collect();

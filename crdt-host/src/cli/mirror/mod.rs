@@ -4,8 +4,8 @@
 //! rows with other numbers are *leftovers*: the host has not named their documents.
 //!
 //! - `failure`: errors, and whether a new attempt can help
-//! - `row`: turns a change into a row that PostgreSQL can store
 //! - `source`: the requests to the host
+//! - `row`: turns a change into a row that PostgreSQL can store
 //! - `database`: the connection to PostgreSQL
 //! - `table`: the statements
 

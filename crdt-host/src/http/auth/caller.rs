@@ -1,5 +1,6 @@
-//! The user of a request.
+//! The user of a request, and the end of that user's access.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -7,8 +8,8 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 
-use crate::access::{Right, User};
-use crate::http::App;
+use crate::access::{Credential, Right, User};
+use crate::http::app::App;
 use crate::http::message::problem::Problem;
 use crate::jwt::Rejection;
 
@@ -71,4 +72,65 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 /// Tokens consist of hexadecimal digits, or of base64url and dots, so they need no decoding.
 fn in_query(uri: &Uri) -> Option<&str> {
     uri.query()?.split('&').find_map(|pair| pair.strip_prefix("token="))
+}
+
+impl App {
+    /// Returns the user of a token. The error is `None` for a token that is neither in the file nor has the form of a JWT.
+    pub(crate) async fn authenticate(&self, token: Option<&str>) -> Result<Arc<User>, Option<Rejection>> {
+        if let Some(user) = self.users.find(token) {
+            return Ok(user);
+        }
+        let (Some(jwt), Some(token)) = (&self.jwt, token.filter(|token| token.contains('.'))) else {
+            return Err(None);
+        };
+        let user = jwt.user(token).await?;
+        // Documents, limits and presence go by the name, and strangers can often choose theirs.
+        if self.users.has_name(&user.name) {
+            let text = "the name in the token belongs to a user of the token file";
+            return Err(Some(Rejection::Invalid(text.to_owned())));
+        }
+        Ok(Arc::new(user))
+    }
+
+    /// Waits until the token of a user ends or gives another right to a document, or until the document moves to other hosts.
+    /// Rights above `most` are equal. Returns the reason.
+    pub(crate) async fn access_ends(&self, user: &User, document: &str, most: Right) -> &'static str {
+        let right_changes = async {
+            let mut reloads = self.reloads.subscribe();
+            while self.users.right(user, document).min(most) == user.right(document).min(most) {
+                if !self.documents.host().holds(document) {
+                    return "the document has moved to other hosts";
+                }
+                // The channel cannot close, because `self` owns the sender.
+                let _ = reloads.changed().await;
+            }
+            "your rights have changed"
+        };
+        tokio::select! {
+            reason = right_changes => reason,
+            reason = self.token_ends(user) => reason,
+        }
+    }
+
+    /// Waits until the token of a user ends, or lets the user read other documents.
+    pub(crate) async fn reading_ends(&self, user: &User) {
+        let rights_change = async {
+            let mut reloads = self.reloads.subscribe();
+            while self.users.reads_the_same(user) {
+                // The channel cannot close, because `self` owns the sender.
+                let _ = reloads.changed().await;
+            }
+        };
+        tokio::select! {
+            () = rights_change => {}
+            _ = self.token_ends(user) => {}
+        }
+    }
+
+    async fn token_ends(&self, user: &User) -> &'static str {
+        match (&self.jwt, user.credential) {
+            (Some(jwt), Credential::Signed { key, ends }) => jwt.ended(key, ends).await,
+            _ => pending().await,
+        }
+    }
 }

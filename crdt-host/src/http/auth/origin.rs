@@ -12,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use crdt_web::server::{Refusal, refuse};
 
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::message::problem::Problem;
 use crate::http::users::Users;
 

@@ -6,17 +6,8 @@ use crdt_core::{Json, Objection};
 use crdt_sync::Checks;
 
 use crate::access::User;
-use crate::http::App;
-
-/// The trust in pages that may write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Guests {
-    /// A page writes like a host. A modified one can damage its document on all hosts, and no rule applies to it.
-    Open,
-    /// The host checks each change. Pages of version 0.1.1 can only read.
-    Checked,
-}
+use crate::http::app::App;
+use crate::http::options::Guests;
 
 /// Returns the checks for a page of this user and document, or `None` if the host is open.
 pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Option<Checks<Json>> {

@@ -8,30 +8,18 @@ use std::fmt;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use crdt_core::{Doc, Json};
-use tokio::time::sleep;
-
-use super::heavy;
 use super::rate::Rates;
 use super::usage::Usage;
 use crate::access::User;
-use crate::http::App;
-use crate::http::message::conditions::json_at;
 
 /// The default limits of a user with a signed token: a share of the host's places, bytes, and changes per second.
 const SHARE: usize = 10;
 const BYTES: usize = 100 << 20;
 const CHANGES: u32 = 100;
-/// The bytes per second that the host measures for one user, and the cost of a measurement and of a look at a name.
+/// The bytes per second that the host measures for one user.
 const EFFORT: u32 = 4 << 20;
-const MEASUREMENT: u64 = 128 << 10;
-const LOOK: f64 = 128.0;
-/// The shortest interval between two writes of the file.
-const TICK: Duration = Duration::from_secs(1);
-/// The ticks between two searches for documents that have expired, or that other hosts have deleted.
-const SWEEP: u64 = 30;
 
 /// The limits for each user. A limit applies to all users without the right `unlimited` or `admin`. If it is `None`, users of
 /// the token file have none, and users with a signed token have its default.
@@ -51,14 +39,14 @@ pub struct UserLimits {
 /// The limits for each user, and the usage so far.
 #[derive(Debug)]
 pub struct Quotas {
-    limits: UserLimits,
+    pub(crate) limits: UserLimits,
     /// The file that keeps the usage for the next start.
     file: Option<PathBuf>,
-    usage: Mutex<Usage>,
+    pub(crate) usage: Mutex<Usage>,
     changes: Rates,
-    effort: Rates,
+    pub(crate) effort: Rates,
     /// The users with a page at the limit of bytes, and the sum below which their change fits.
-    waiting: Mutex<HashMap<Arc<str>, u64>>,
+    pub(crate) waiting: Mutex<HashMap<Arc<str>, u64>>,
     /// One write of the file runs at a time. The value tells whether the last one has failed.
     saving: Mutex<bool>,
 }
@@ -78,13 +66,6 @@ pub(crate) struct Growth {
     pub(crate) bytes: usize,
     /// The most that the request copies inside the document. It counts until the next measurement.
     pub(crate) copied: usize,
-}
-
-/// Keeps the usage of a document while a request or a page can change it.
-pub(crate) struct Hold {
-    app: Arc<App>,
-    name: Arc<str>,
-    pending: u64,
 }
 
 impl Default for Quotas {
@@ -147,8 +128,13 @@ impl Quotas {
         limit(user, self.limits.sockets, all.div_ceil(SHARE))
     }
 
+    /// Returns the number of documents that a user may create, of `all` that the host can have.
+    pub(crate) fn documents(&self, user: &User, all: usize) -> Option<usize> {
+        limit(user, self.limits.documents, all.div_ceil(SHARE))
+    }
+
     /// Checks and charges a change. It `replaces` a value of this size. Returns the charged bytes.
-    fn admit(
+    pub(crate) fn admit(
         &self,
         user: &User,
         name: &Arc<str>,
@@ -179,7 +165,7 @@ impl Quotas {
     }
 
     /// Writes the file if the usage has changed.
-    fn save(&self) {
+    pub(crate) fn save(&self) {
         let mut has_failed = lock(&self.saving);
         let Some(file) = &self.file else { return };
         let Some(rows) = lock(&self.usage).take_unsaved() else { return };
@@ -221,159 +207,6 @@ impl fmt::Display for Exceeded {
     }
 }
 
-impl Hold {
-    /// Holds a document. Returns `None` if no user of the host has a limit.
-    pub(crate) fn new(app: &Arc<App>, name: &str) -> Option<Self> {
-        if app.jwt.is_none() && app.quotas.limits == UserLimits::default() {
-            return None;
-        }
-        let name = Arc::from(name);
-        // The row can belong to a deleted document of the same name.
-        app.settle(&name);
-        lock(&app.quotas.usage).hold(&name);
-        Some(Self { app: app.clone(), name, pending: 0 })
-    }
-
-    /// Counts the document for the user if it is new. It stops counting if it is still absent after the last hold.
-    pub(crate) fn admit_document(&self, user: &User) -> Result<(), Exceeded> {
-        let Self { app, name, .. } = self;
-        let most = limit(user, app.quotas.limits.documents, app.documents.limit().div_ceil(SHARE));
-        let Some(most) = most else { return Ok(()) };
-        let create = || lock(&app.quotas.usage).create(name, &user.name, most);
-        if app.documents.host().is_listed(name) || create() {
-            return Ok(());
-        }
-        app.settle_all_of(&user.name);
-        if create() { Ok(()) } else { Err(Exceeded::Documents(most)) }
-    }
-
-    /// Counts a request, like [`Quotas::admit_change`]. Before a refusal, it looks for bytes that have become free.
-    /// `replaced` is the pointer of the value that the request replaces.
-    pub(crate) async fn admit_request(
-        &mut self,
-        user: &User,
-        growth: Growth,
-        replaced: Option<&str>,
-    ) -> Result<(), Exceeded> {
-        let Self { app, name, .. } = &*self;
-        let admit = |replaces| app.quotas.admit(user, name, growth, replaces, true);
-        let mut admitted = admit(0);
-        if let Err(Exceeded::Bytes(most)) = admitted
-            && growth.bytes <= most
-        {
-            app.recount(&user.name, (most - growth.bytes) as u64).await;
-            admitted = admit(0);
-            if let (Err(Exceeded::Bytes(_)), Some(at)) = (admitted, replaced) {
-                let size = |doc: &Doc<Json>| json_at(doc, at).map_or(0, |json| json.len() as u64);
-                admitted = admit(app.inspect(&user.name, name, size).await.unwrap_or(0));
-            }
-        }
-        self.pending += admitted?;
-        Ok(())
-    }
-}
-
-impl Drop for Hold {
-    fn drop(&mut self) {
-        lock(&self.app.quotas.usage).unhold(&self.name, self.pending);
-        self.app.settle(&self.name);
-    }
-}
-
-impl App {
-    /// Frees usage for pages that wait, and stores it. It never ends.
-    pub(crate) async fn maintain_quotas(self: &Arc<Self>) {
-        let mut pause = TICK;
-        for tick in 1_u64.. {
-            sleep(pause).await;
-            let waiting = std::mem::take(&mut *lock(&self.quotas.waiting));
-            for (user, target) in waiting {
-                self.recount(&user, target).await;
-            }
-            if tick % SWEEP == 0 {
-                let names = lock(&self.quotas.usage).names();
-                heavy::run(names.len() > heavy::ENTRIES / 4, || {
-                    names.iter().for_each(|name| self.settle(name))
-                });
-            }
-            let begun = Instant::now();
-            self.save_quotas().await;
-            // A large file gets a tenth of the time.
-            pause = TICK.max(begun.elapsed() * 10);
-        }
-    }
-
-    pub(crate) async fn save_quotas(self: &Arc<Self>) {
-        let app = self.clone();
-        // The task logs its error.
-        let _ = tokio::task::spawn_blocking(move || app.quotas.save()).await;
-    }
-
-    /// Frees the usage of a document that is deleted or has no value.
-    fn settle(&self, name: &Arc<str>) {
-        let Some(turn) = lock(&self.quotas.usage).idle_turn(name) else { return };
-        let host = self.documents.host();
-        let is_listed = host.is_listed(name);
-        let exists = is_listed || host.contains(name);
-        lock(&self.quotas.usage).release(name, turn, is_listed, exists);
-    }
-
-    /// Settles the documents of a user. Returns false if the user has caused too much work for now.
-    fn settle_all_of(&self, user: &Arc<str>) -> bool {
-        if !self.quotas.effort.admits_share(user, LOOK, Instant::now()) {
-            return false;
-        }
-        let names = lock(&self.quotas.usage).names_of(user);
-        self.quotas.effort.spend(user, LOOK * names.len() as f64, Instant::now());
-        for name in &names {
-            self.settle(name);
-        }
-        true
-    }
-
-    /// Measures the documents of a user until the user has at most `target` bytes.
-    async fn recount(&self, user: &Arc<str>, target: u64) {
-        if !self.settle_all_of(user) {
-            return;
-        }
-        let names = lock(&self.quotas.usage).unmeasured(user, Instant::now());
-        for name in names {
-            if lock(&self.quotas.usage).bytes(user) <= target {
-                return;
-            }
-            // The lock of the document keeps changes from adding bytes between the measurement and its use.
-            let measure = |doc: &Doc<Json>| {
-                let size = size_of_document(doc);
-                lock(&self.quotas.usage).measure(&name, size, Instant::now());
-                size
-            };
-            self.inspect(user, &name, measure).await;
-        }
-    }
-
-    /// Returns a size in a document, unless the user has caused too much work for now.
-    async fn inspect(
-        &self,
-        user: &Arc<str>,
-        name: &str,
-        size: impl FnOnce(&Doc<Json>) -> u64,
-    ) -> Option<u64> {
-        if !self.quotas.effort.admits_share(user, MEASUREMENT as f64, Instant::now()) {
-            return None;
-        }
-        let node = self.documents.find(name).await.ok()??;
-        let size = heavy::run(true, || node.read(size)).ok()?;
-        self.quotas.effort.spend(user, size as f64, Instant::now());
-        Some(size)
-    }
-}
-
-/// Returns the larger of the two sizes. JSON lacks removed and concurrent values, and the encoding can be compressed.
-fn size_of_document(doc: &Doc<Json>) -> u64 {
-    let encoded = doc.encode().map_or(usize::MAX >> 1, |bytes| bytes.len());
-    json_at(doc, "").map_or(0, |json| json.len()).max(encoded) as u64
-}
-
 /// Returns the limit of a user, from the value of its option and its default.
 fn limit<T>(user: &User, option: Option<T>, default: T) -> Option<T> {
     if user.is_unlimited() {
@@ -382,7 +215,7 @@ fn limit<T>(user: &User, option: Option<T>, default: T) -> Option<T> {
     option.or_else(|| user.is_signed_in().then_some(default))
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -5,51 +5,14 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
-use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::conditions::digest;
-use super::media::{self, JSON_PATCH, invalid};
-use super::numbers;
+use super::media::{self, JSON_PATCH};
 use super::problem::Problem;
 use crate::http::limits::heavy;
-use crate::http::write::change::Change;
-use crate::http::write::growth::Form;
 
 /// The time for the body of a request.
 const BODY: Duration = Duration::from_secs(30);
-
-impl Change {
-    /// Reads the JSON body of the request, and counts it for the limits of the user.
-    pub(crate) async fn body<T: DeserializeOwned>(&mut self, request: Request<Body>) -> Result<T, Problem> {
-        let most = self.call.app.limits.request_bytes;
-        let method = request.method().clone();
-        let form = Form::of(&method, media::json_type(request.headers())? == JSON_PATCH);
-        let bytes = decoded(request, most).await?;
-        if self.key.is_some() {
-            let body = self.call.batch.unwrap_or_else(|| digest(&bytes));
-            self.request = [digest(method.as_str().as_bytes()), body].concat();
-        }
-        self.is_heavy = bytes.len() > heavy::BYTES;
-        let parse =
-            || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::copied_bytes(&bytes));
-        let (body, inexact, copied) = heavy::run(self.is_heavy, parse);
-        let body = body.map_err(|error| match error.to_string() {
-            // The parser gives up at twice the permitted depth.
-            text if text.starts_with("recursion limit") => crdt_core::json::Error::TooDeep.into(),
-            text => invalid(text),
-        })?;
-        let values = bytes.len() / 2;
-        check_paths(copied.saturating_add(values.saturating_mul(self.call.parameters.at.len())), most)?;
-        if let Some(number) = inexact {
-            return Err(invalid(format!(
-                "the number {number:.40} would come back changed; send it as a string"
-            )));
-        }
-        self.call.admit_change(form, &bytes).await?;
-        Ok(body)
-    }
-}
 
 /// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that.
 pub(crate) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes, Problem> {

@@ -1,3 +1,13 @@
+//! The parts of requests and answers that need no state of the host.
+
+// The layers. Each one uses only those above it.
+// - `problem`: refusals, and the status of each error
+// - `media`: media types and encodings of a body
+// - `numbers`: numbers that a document cannot hold
+// - `body`: reads a body within its limits
+// - `conditions`: hashes of values, `ETag`, `If-Match` and `If-None-Match`
+// - `compression`: compressed answers
+
 pub(super) mod body;
 pub(super) mod compression;
 pub(super) mod conditions;

@@ -4,10 +4,11 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::codec::InitialError;
 use crdt_core::json;
-use crdt_sync::{NodeError, OpenError, TryError};
+use crdt_sync::{DeleteError, NodeError, OpenError, TryError};
 use serde_json::json;
 
 use crate::documents::Refused;
+use crate::rules::Violation;
 
 /// The answer to a request that the host refuses: a status, and a JSON object with the text in `error`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,5 +119,23 @@ impl From<TryError<Problem>> for Problem {
             TryError::Node(error) => error.into(),
             _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, "nothing was written"),
         }
+    }
+}
+
+impl From<DeleteError> for Problem {
+    fn from(error: DeleteError) -> Self {
+        match error {
+            DeleteError::Open(OpenError::Host(error)) => error.into(),
+            DeleteError::Open(error) => Refused::Host(error).into(),
+            error => Self::new(StatusCode::CONFLICT, format!("nothing was written: {error}")),
+        }
+    }
+}
+
+impl From<Violation> for Problem {
+    fn from(violation: Violation) -> Self {
+        let status =
+            if violation.is_forbidden { StatusCode::FORBIDDEN } else { StatusCode::UNPROCESSABLE_ENTITY };
+        Self::new(status, format!("nothing was written: {}", violation.reason))
     }
 }

@@ -1,6 +1,7 @@
 //! A request about one document.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
@@ -9,14 +10,14 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
 use super::placement::Detour;
-use super::session::After;
+use super::session::{After, with_token};
 use crate::access::Right;
+use crate::http::accounting::Hold;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
-use crate::http::limits::quotas::Hold;
 use crate::http::message::conditions::Digest;
 use crate::http::message::problem::Problem;
-use crate::http::write::deletion::Expires;
-use crate::http::{App, Commit};
+use crate::http::options::Commit;
 
 /// The document that a request names, the user, and the parameters.
 pub(crate) struct Call {
@@ -56,6 +57,23 @@ pub(crate) struct Parameters {
     /// See [`Caller`].
     #[serde(rename = "token")]
     pub(crate) _token: Option<String>,
+}
+
+/// The value of the parameter `expires`. `None` is never.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Expires(pub(crate) Option<Duration>);
+
+impl TryFrom<String> for Expires {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.parse::<u32>() {
+            Ok(seconds @ 1..) => Ok(Self(Some(Duration::from_secs(seconds.into())))),
+            _ if text == "never" => Ok(Self(None)),
+            _ => Err(format!("use 1 to {} seconds, or `never`", u32::MAX)),
+        }
+    }
 }
 
 impl FromRequestParts<Arc<App>> for Call {
@@ -120,5 +138,20 @@ impl Call {
             Ok(()) => self.app.check_copies(&self.name, self.parameters.copies).map(|()| None),
             Err(detour) => Ok(Some(detour)),
         }
+    }
+
+    /// Waits until this host has the states that the request names.
+    pub(crate) async fn wait_for_session(&self) -> Result<(), Problem> {
+        for state in &self.after {
+            state.wait(&self.app, &self.name).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a token to an answer, also to a refusal that depends on the document. The request must have waited for its
+    /// own tokens.
+    pub(crate) async fn with_session(&self, answer: Result<Response, Problem>) -> Response {
+        let token = After::now(&self.app, &self.name, None).await.encode(&self.name);
+        with_token(answer.into_response(), &token)
     }
 }

@@ -1,3 +1,11 @@
+//! A request about one document, be it a read or a change.
+
+// The layers. Each one uses only those above it.
+// - `session`: session tokens, with which a client reads its own writes
+// - `seen`: the header `crdt-seen`
+// - `placement`: redirects to a host that holds the document
+// - `call`: the name, the user and the parameters
+
 pub(super) mod call;
 pub(super) mod placement;
 pub(super) mod seen;

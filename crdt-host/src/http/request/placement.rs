@@ -1,6 +1,6 @@
 //! Sends requests and pages to a host that holds their document.
 
-use std::sync::{PoisonError, RwLock};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use axum::extract::ws::close_code;
@@ -11,11 +11,9 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::access::Right;
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
-use crate::http::write::acknowledgement::Reply;
-use crate::placement::PlacementFile;
 
 /// The time that a request waits for a document from its former holders.
 const ARRIVAL: Duration = Duration::from_secs(5);
@@ -29,27 +27,6 @@ pub(crate) enum Detour {
 }
 
 impl App {
-    /// Sends requests for the documents of other hosts there. Start the host with the same placement.
-    #[must_use]
-    pub fn with_placement(self, file: Option<PlacementFile>) -> Self {
-        Self { placement: file.map(RwLock::new), ..self }
-    }
-
-    /// Reads the placement again. Streams and pages of documents that have moved end. Keeps the old one if that fails.
-    ///
-    /// # Errors
-    /// As [`PlacementFile::load`].
-    pub fn reload_placement(&self) -> Result<(), String> {
-        let Some(file) = &self.placement else { return Ok(()) };
-        let path = file.read().unwrap_or_else(PoisonError::into_inner).path.clone();
-        let new = PlacementFile::load(&path)?;
-        let mut file = file.write().unwrap_or_else(PoisonError::into_inner);
-        self.documents.host().place(new.placement.clone()).map_err(|error| error.to_string())?;
-        *file = new;
-        self.reloads.send_replace(());
-        Ok(())
-    }
-
     /// Checks that this host serves a name. Call it only for a user who may read the document.
     pub(crate) async fn route(&self, name: &str) -> Result<(), Detour> {
         let host = self.documents.host();
@@ -95,19 +72,6 @@ impl App {
 }
 
 impl Detour {
-    /// Returns the answer to one change of a batch. Its `location` is the route for batches of a holder.
-    pub(crate) fn reply(self) -> Reply {
-        let url = match self {
-            Self::To(url) => url,
-            Self::Later(reason) => return later(reason).into(),
-        };
-        let text = "nothing was written: another host holds this name; send the change to `location`";
-        Reply::new(
-            StatusCode::MISDIRECTED_REQUEST,
-            &json!({ "error": text, "location": format!("{url}/batch") }),
-        )
-    }
-
     /// Returns the answer to a request.
     pub(crate) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
         let url = match self {
@@ -129,7 +93,7 @@ impl Detour {
     }
 }
 
-fn later(reason: &str) -> Problem {
+pub(crate) fn later(reason: &str) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("nothing was read or written: {reason}; try again"))
 }
 

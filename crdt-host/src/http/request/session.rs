@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
@@ -15,8 +15,7 @@ use crdt_core::{Json, ReplicaId};
 use crdt_sync::{DeletionMark, Node, NodeError, Token, WaitError};
 use tokio::time::{Instant, sleep};
 
-use super::call::Call;
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::message::conditions::digest;
 use crate::http::message::problem::Problem;
 
@@ -197,19 +196,6 @@ async fn wait_with_floor(
         node.wait_for(&Token::new(updates), end.saturating_duration_since(Instant::now())).await?;
         (writers, is_floor) = (node.read(|doc| doc.floor())?, true);
     }
-}
-
-/// Waits until this host has the states that a request names.
-pub(crate) async fn wait_for_request(call: &Call) -> Result<(), Problem> {
-    for state in &call.after {
-        state.wait(&call.app, &call.name).await?;
-    }
-    Ok(())
-}
-
-/// Adds a token to an answer, also to a refusal that depends on the document. The request must have waited for its own tokens.
-pub(crate) async fn attach(call: &Call, answer: Result<Response, Problem>) -> Response {
-    with_token(answer.into_response(), &After::now(&call.app, &call.name, None).await.encode(&call.name))
 }
 
 pub(crate) fn with_token(mut answer: Response, token: &str) -> Response {

@@ -12,7 +12,7 @@ use crdt_sync::{GoneForGood, Host};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
 

@@ -1,7 +1,6 @@
 //! Copies of all documents, while the host runs.
 
 use std::io::{self, Write};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,11 +9,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::poll_fn;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::Problem;
 
@@ -22,20 +21,6 @@ use crate::http::message::problem::Problem;
 const PARTS: usize = 4;
 /// The wait for the end of another backup. Its client can have the last byte before its thread ends.
 const HANDOVER: Duration = Duration::from_secs(2);
-
-/// Admits one backup at a time, because each keeps old pages of the store from being reused.
-#[derive(Debug)]
-pub struct Backups {
-    permit: Arc<Semaphore>,
-}
-
-impl Backups {
-    /// Takes the data directory. Backups are streamed, so they write nothing to it.
-    #[must_use]
-    pub fn new(_dir: &Path) -> Self {
-        Self { permit: Arc::new(Semaphore::new(1)) }
-    }
-}
 
 /// Passes bytes to the body of the answer, and waits while the client is behind.
 struct Parts(mpsc::Sender<io::Result<Bytes>>);

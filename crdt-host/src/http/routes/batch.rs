@@ -17,20 +17,20 @@ use tokio::time::{Instant, timeout};
 
 use super::document;
 use crate::access::Right;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::message::body;
 use crate::http::message::conditions::{self, Digest};
 use crate::http::message::media::invalid;
 use crate::http::message::problem::{Problem, json_response};
-use crate::http::request::call::{Call, Parameters};
+use crate::http::options::Commit;
+use crate::http::request::call::{Call, Expires, Parameters};
+use crate::http::request::placement::{Detour, later};
 use crate::http::request::seen;
-use crate::http::request::session::{self, AFTER, SESSION};
+use crate::http::request::session::{AFTER, SESSION};
 use crate::http::write::acknowledgement::{Pending, Reply};
-use crate::http::write::change;
-use crate::http::write::change::{KEY, KINDS};
-use crate::http::write::deletion::Expires;
-use crate::http::{App, Commit};
+use crate::http::write::change::{self, KEY, KINDS};
 
 const MAX_CHANGES: usize = 1_000;
 /// The share of a request that each change after the first counts for the rate of the user.
@@ -247,13 +247,24 @@ async fn prepare_all(changes: &mut [(Call, Request)]) -> Vec<Result<(), Reply>> 
 /// Waits until this host serves the document, and has the state that the client knows.
 async fn prepare(call: &mut Call) -> Result<(), Reply> {
     if let Some(detour) = call.detour().await? {
-        return Err(detour.reply());
+        return Err(redirect(detour));
     }
     call.caller.check(&call.name, Right::Write)?;
-    let waited = timeout(LIMIT, session::wait_for_request(call)).await;
+    let waited = timeout(LIMIT, call.wait_for_session()).await;
     waited.map_err(|_| late("this host lacks changes that your session has seen"))??;
     call.after.clear();
     Ok(())
+}
+
+/// Returns the answer to a change that this host does not serve. Its `location` is the route for batches of a holder.
+fn redirect(detour: Detour) -> Reply {
+    let url = match detour {
+        Detour::To(url) => url,
+        Detour::Later(reason) => return later(reason).into(),
+    };
+    let text = "nothing was written: another host holds this name; send the change to `location`";
+    let body = serde_json::json!({ "error": text, "location": format!("{url}/batch") });
+    Reply::new(StatusCode::MISDIRECTED_REQUEST, &body)
 }
 
 /// Makes the changes in memory. A failure ends those of its document, so that a second attempt keeps their order.

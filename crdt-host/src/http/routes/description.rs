@@ -1,15 +1,11 @@
 //! The description of the routes, and the answers to requests that fit none.
 
-use std::sync::Arc;
-
 use axum::extract::rejection::RawPathParamsRejection;
-use axum::extract::{RawPathParams, Request, State};
+use axum::extract::{RawPathParams, Request};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::files;
-use crate::http::App;
 use crate::http::message::problem::Problem;
 
 const OPENAPI: &str = include_str!("../../../openapi.json");
@@ -36,14 +32,8 @@ POST    /admin/add-peer/ADDRESS  dial a peer until the next start; /admin/remove
 POST    /admin/cut               block all links for a drill, or one with /admin/cut/NAME; /admin/heal ends that
 ";
 
-/// Sends the OpenAPI file. A web site of `--pages` keeps its own file of that name.
-pub(crate) async fn openapi(State(app): State<Arc<App>>, request: Request) -> Response {
-    if let Some(folder) = &app.pages
-        && files::is_public(folder, "openapi.json").await
-    {
-        return files::send_page(folder, "openapi.json".to_owned(), request).await;
-    }
-    match check_query(request.uri().query()) {
+pub(crate) fn openapi(query: Option<&str>) -> Response {
+    match check_query(query) {
         Ok(()) => ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response(),
         Err(problem) => problem.into_response(),
     }

@@ -25,9 +25,9 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
     call.caller.check(name, Right::Read)?;
     let (at, conditions) = (&parameters.at, Conditions::from_headers(&headers)?);
     check_pointer(at)?;
-    session::wait_for_request(&call).await?;
+    call.wait_for_session().await?;
     let Some(node) = app.documents.find(name).await? else {
-        return Ok(session::attach(&call, Err(Problem::absent())).await);
+        return Ok(call.with_session(Err(Problem::absent())).await);
     };
     let found = node.read(|doc| {
         let is_small =
@@ -41,7 +41,7 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
         })
     })?;
     let Some((digest, body, observed, items)) = found else {
-        return Ok(session::attach(&call, Err(Problem::absent())).await);
+        return Ok(call.with_session(Err(Problem::absent())).await);
     };
     let token = After::now(app, name, Some(node)).await.encode(name);
     let seen = match app.documents.host().check_deletion() {

@@ -15,13 +15,12 @@ use tokio::time::sleep;
 
 use crate::access::Right;
 use crate::documents::check_name;
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::event_source::{Cursor, News};
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
-use crate::http::request::session;
 use crate::http::write::json_patch::check_pointer;
 
 /// The shortest time between two events. Changes in between become one event.
@@ -38,7 +37,7 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
     call.caller.check(&call.name, Right::Read)?;
     check_name(&call.name)?;
-    session::wait_for_request(&call).await?;
+    call.wait_for_session().await?;
     let Call { app, caller, name, parameters, .. } = call;
     check_pointer(&parameters.at)?;
     let most = app.quotas.sockets(&caller.0, app.limits.followers);

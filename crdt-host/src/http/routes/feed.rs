@@ -18,7 +18,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::access::Right;
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::limits::heavy;

@@ -12,7 +12,7 @@ use tokio::fs::canonicalize;
 use tower_http::services::ServeDir;
 
 use super::description;
-use crate::http::App;
+use crate::http::app::App;
 
 /// The endings of stores, backups and keys. Such a file gets into the folder only by mistake.
 const PRIVATE: [&str; 2] = ["redb", "key"];
@@ -32,7 +32,17 @@ pub(crate) async fn send(
     }
 }
 
-pub(crate) async fn send_page(folder: &Path, mut path: String, mut request: Request) -> Response {
+/// Sends the OpenAPI file. A web site of `--pages` keeps its own file of that name.
+pub(crate) async fn openapi(State(app): State<Arc<App>>, request: Request) -> Response {
+    if let Some(folder) = &app.pages
+        && is_public(folder, "openapi.json").await
+    {
+        return send_page(folder, "openapi.json".to_owned(), request).await;
+    }
+    description::openapi(request.uri().query())
+}
+
+async fn send_page(folder: &Path, mut path: String, mut request: Request) -> Response {
     if request.uri().path().ends_with('/')
         && let Ok(uri) = format!("{}index.html", request.uri().path()).parse()
     {
@@ -56,7 +66,7 @@ pub(crate) async fn send_page(folder: &Path, mut path: String, mut request: Requ
 
 /// Returns whether a path and its compressed forms may be sent. Hidden and private files, and links that lead to them or
 /// out of the folder, look as if they did not exist.
-pub(crate) async fn is_public(folder: &Path, path: &str) -> bool {
+async fn is_public(folder: &Path, path: &str) -> bool {
     let Ok(folder) = canonicalize(folder).await else { return false };
     if !is_visible(Path::new(path)) {
         return false;

@@ -9,7 +9,7 @@ use axum::response::Response;
 use serde::Deserialize;
 
 use crate::access::Right;
-use crate::http::App;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::message::problem::{Problem, json_response};

@@ -1,3 +1,18 @@
+//! The handlers. `router.rs` gives them their paths.
+
+// The layers. Each one uses only those above it.
+// - `document`: `/documents/NAME`
+// - `batch`: `/batch`
+// - `listing`: `/documents`
+// - `feed`: `/changes`
+// - `events`: `/events/NAME`
+// - `replica`: `/replicas/NAME`, the WebSocket of a page
+// - `admin`: `/admin`
+// - `backup`: `/backup`
+// - `monitoring`: `/ready`, `/live`, `/status` and `/metrics`
+// - `description`: the list of routes, the OpenAPI file, and the answers to unknown routes
+// - `files`: the files of a web site
+
 pub(super) mod admin;
 pub(super) mod backup;
 pub(super) mod batch;

@@ -5,14 +5,15 @@ use std::sync::{Arc, PoisonError};
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use metrics::{gauge, with_local_recorder};
 use serde_json::{Value, json};
 
 use crate::health;
+use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::auth::origin;
 use crate::http::limits::followers::Kind;
 use crate::http::message::problem::{Problem, json_response};
-use crate::http::{App, request_metrics};
 
 const KEYS_FAILED: &str = "jwt_keys_failed";
 
@@ -52,7 +53,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
         );
     }
     status["version"] = env!("CARGO_PKG_VERSION").into();
-    status["store_file_bytes"] = request_metrics::store_file_bytes(&app).await.into();
+    status["store_file_bytes"] = store_file_bytes(&app).await.into();
     status["pages"] = app.followers.count(Kind::Page).into();
     status["event_streams"] = app.followers.count(Kind::Stream).into();
     status["documents"] = host.document_count().into();
@@ -76,7 +77,47 @@ fn reload_warnings(app: &App) -> Vec<Value> {
 
 pub(crate) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
-    request_metrics::measure(&app).await;
+    measure(&app).await;
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, app.metrics.text()).into_response())
+}
+
+/// Sets the gauges to their current values.
+async fn measure(app: &App) {
+    let file_bytes = store_file_bytes(app).await;
+    let host = app.documents.host();
+    let streams = app.followers.count(Kind::Stream);
+    let pages = app.followers.count(Kind::Page);
+    let connections = Arc::strong_count(&app.connections) - 1;
+    let counts = [
+        ("crdt_host_http_connections", connections),
+        ("crdt_host_event_streams", streams),
+        ("crdt_host_pages", pages),
+    ];
+    let limits = [
+        ("max-connections", connections, app.limits.connections),
+        ("max-followers", streams + pages, app.limits.followers),
+        ("max-documents", host.document_count(), app.documents.limit()),
+    ];
+    let is_ready = host.readiness().is_ready();
+    with_local_recorder(&app.metrics, || {
+        // The node exports this only once a second, which is as long as the notice of a stop.
+        gauge!("crdt_sync_ready", "node" => host.name().to_owned()).set(u8::from(is_ready));
+        for (name, count) in counts {
+            gauge!(name, "node" => host.name().to_owned()).set(count as f64);
+        }
+        for (limit, used, most) in limits {
+            let share = used as f64 / most.max(1) as f64;
+            gauge!("crdt_host_limit_use", "node" => host.name().to_owned(), "limit" => limit).set(share);
+        }
+        let is_failing = app.jwt.as_ref().is_some_and(|jwt| jwt.error().is_some());
+        gauge!("crdt_host_jwt_keys_failing", "node" => host.name().to_owned()).set(u8::from(is_failing));
+        if let Some(bytes) = file_bytes {
+            gauge!("crdt_host_store_file_bytes", "node" => host.name().to_owned()).set(bytes as f64);
+        }
+    });
+}
+
+async fn store_file_bytes(app: &App) -> Option<u64> {
+    Some(tokio::fs::metadata(app.options.store_file.as_ref()?).await.ok()?.len())
 }

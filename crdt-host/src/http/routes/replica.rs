@@ -15,13 +15,13 @@ use crdt_web::server::{Admission, Admitted, Guest, Refusal, refuse, serve_checke
 
 use crate::access::{Right, User};
 use crate::documents::check_name;
-use crate::http::App;
+use crate::http::accounting::Hold;
+use crate::http::app::App;
 use crate::http::auth::page_checks;
+use crate::http::limits::connection::Allowance;
 use crate::http::limits::followers::{NoPlace, SocketPlaces};
-use crate::http::limits::quotas::Hold;
 use crate::http::message::problem::Problem;
 use crate::http::request::session::After;
-use crate::http::server::connections::Allowance;
 use crate::http::users::Users;
 use crate::jwt::Rejection;
 

@@ -3,7 +3,6 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -20,17 +19,13 @@ use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::http2;
-use crate::http::{App, router};
+use crate::http::app::App;
+use crate::http::limits::connection::{Allowance, BUFFER, HEAD, STALLED};
+use crate::http::router::router;
 use crate::tls::Tls;
 
-/// The time for the head of a request. It also ends idle connections.
-pub(crate) const HEAD: Duration = Duration::from_secs(60);
 /// The time for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// A client that takes no byte of an answer for this time is gone.
-pub(crate) const STALLED: Duration = Duration::from_secs(30);
-/// The largest head of a request, and the largest part of an answer that waits for the client.
-pub(crate) const BUFFER: usize = 64 << 10;
 
 /// Serves requests until `stop` ends. Then it waits for the running ones, at most for
 /// [`Options::last_requests`](crate::http::Options::last_requests). With `tls`, it serves HTTPS. Clients choose between
@@ -46,7 +41,7 @@ pub async fn serve(
     let mut stop = pin!(stop);
     // The set ends its task when this function ends or is cancelled.
     let mut maintenance = JoinSet::new();
-    maintenance.spawn(app.clone().maintain());
+    maintenance.spawn(maintain(app.clone()));
     loop {
         let next = async {
             // Further clients wait in the queue of the operating system.
@@ -87,6 +82,16 @@ pub async fn serve(
         tracing::warn!("some requests did not end in time");
     }
     app.save_quotas().await;
+}
+
+/// Renews keys and stores the usage of users. It never ends.
+async fn maintain(app: Arc<App>) {
+    let keys = async {
+        if let Some(jwt) = &app.jwt {
+            jwt.maintain().await;
+        }
+    };
+    tokio::join!(keys, app.maintain_quotas());
 }
 
 /// Finds the protocol of a connection, and answers its requests.
@@ -144,30 +149,6 @@ async fn converse(
             connection.as_mut().graceful_shutdown();
             connection.await
         }
-    }
-}
-
-/// The bytes that a client may still send on its connection.
-#[derive(Clone, Debug)]
-pub(crate) struct Allowance(Arc<AtomicUsize>);
-
-impl Allowance {
-    fn unlimited() -> Self {
-        Self(Arc::new(AtomicUsize::new(usize::MAX)))
-    }
-
-    pub(crate) fn limit(&self, bytes: usize) {
-        self.0.store(bytes, Ordering::Relaxed);
-    }
-
-    pub(crate) fn lift(&self) {
-        self.limit(usize::MAX);
-    }
-
-    /// Counts received bytes. Returns whether the client was allowed to send them.
-    fn take(&self, bytes: usize) -> bool {
-        let rest = |left: usize| if left == usize::MAX { Some(left) } else { left.checked_sub(bytes) };
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rest).is_ok()
     }
 }
 

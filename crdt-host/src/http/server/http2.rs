@@ -21,8 +21,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::connections::{BUFFER, HEAD, STALLED};
-use crate::http::App;
+use crate::http::app::App;
+use crate::http::limits::connection::{BUFFER, HEAD, STALLED};
 
 /// The number of concurrent requests of one connection, with event streams.
 const STREAMS: u32 = 256;

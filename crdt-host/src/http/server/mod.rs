@@ -1,2 +1,8 @@
+//! Accepts connections, and passes their requests to the router.
+
+// The layers. Each one uses only those above it.
+// - `http2`: one connection with HTTP/2
+// - `connections`: the listener, TLS, HTTP/1.1 and the stop
+
 pub(super) mod connections;
-pub(super) mod http2;
+mod http2;

@@ -9,9 +9,9 @@ use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::http::Commit;
 use crate::http::message::conditions::{self, Digest};
 use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::options::Commit;
 use crate::http::request::call::Call;
 use crate::http::request::session::{self, After};
 

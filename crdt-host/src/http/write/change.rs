@@ -1,26 +1,30 @@
 //! One change of a document, from its request to its answer.
 
-mod rules;
-
 use std::time::Duration;
 
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use crdt_core::json::{Kind, Kinds, Value};
-use crdt_core::{Delta, Doc, Json, JsonEditor, Observed};
+use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::acknowledgement::{Applied, Pending};
-use super::deletion;
+use super::expiry;
+use super::growth::Form;
 use crate::access::Right;
 use crate::documents::check_name;
 use crate::http::limits::heavy;
-use crate::http::message::conditions::{self, Conditions, Digest};
+use crate::http::message::body::{check_paths, decoded};
+use crate::http::message::conditions::{self, Conditions, Digest, digest};
+use crate::http::message::media::{self, JSON_PATCH, invalid};
+use crate::http::message::numbers;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::{self, Dependence, Read, Seen};
-use crate::http::request::session;
+use crate::rules::misfit;
 
 pub(crate) const KINDS: &str = "crdt-kinds";
 pub(crate) const KEY: &str = "idempotency-key";
@@ -99,6 +103,36 @@ impl Change {
         })
     }
 
+    /// Reads the JSON body of the request, and counts it for the limits of the user.
+    pub(crate) async fn body<T: DeserializeOwned>(&mut self, request: Request) -> Result<T, Problem> {
+        let most = self.call.app.limits.request_bytes;
+        let method = request.method().clone();
+        let form = Form::of(&method, media::json_type(request.headers())? == JSON_PATCH);
+        let bytes = decoded(request, most).await?;
+        if self.key.is_some() {
+            let body = self.call.batch.unwrap_or_else(|| digest(&bytes));
+            self.request = [digest(method.as_str().as_bytes()), body].concat();
+        }
+        self.is_heavy = bytes.len() > heavy::BYTES;
+        let parse =
+            || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::copied_bytes(&bytes));
+        let (body, inexact, copied) = heavy::run(self.is_heavy, parse);
+        let body = body.map_err(|error| match error.to_string() {
+            // The parser gives up at twice the permitted depth.
+            text if text.starts_with("recursion limit") => crdt_core::json::Error::TooDeep.into(),
+            text => invalid(text),
+        })?;
+        let values = bytes.len() / 2;
+        check_paths(copied.saturating_add(values.saturating_mul(self.call.parameters.at.len())), most)?;
+        if let Some(number) = inexact {
+            return Err(invalid(format!(
+                "the number {number:.40} would come back changed; send it as a string"
+            )));
+        }
+        self.call.admit_change(form, &bytes).await?;
+        Ok(body)
+    }
+
     /// Waits until the host has the state that the client knows. Refuses features that a member lacks.
     pub(crate) async fn wait(&self) -> Result<(), Problem> {
         let host = self.call.app.documents.host();
@@ -110,12 +144,12 @@ impl Change {
         {
             sleep(ANNOUNCEMENT / 100).await;
         }
-        deletion::check_expiry(&self.call)?;
+        expiry::check_expiry(&self.call)?;
         if has_new_kinds && host.check_deletion().is_err() {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
             return Err(Problem::new(StatusCode::CONFLICT, text));
         }
-        session::wait_for_request(&self.call).await?;
+        self.call.wait_for_session().await?;
         match &self.seen {
             Some(Seen::Read(read)) => read.session.wait(&self.call.app, &self.call.name).await,
             _ => Ok(()),
@@ -150,7 +184,7 @@ impl Change {
             }
         };
         let is_created = written.update.is_some();
-        let has_tombstone = is_created && deletion::set_expiry(&self.call).await?;
+        let has_tombstone = is_created && expiry::set_expiry(&self.call).await?;
         let update = Some((node, written.token));
         let applied = Applied { update, has_tombstone, created: Some(is_created), ..Applied::default() };
         Ok(Pending { call: self.call, applied: Ok(Some(applied)) })
@@ -192,7 +226,7 @@ impl Change {
             }
         };
         // A repeat must not move a deadline that a later request has set.
-        let has_tombstone = !outcome.is_repeated && deletion::set_expiry(&self.call).await?;
+        let has_tombstone = !outcome.is_repeated && expiry::set_expiry(&self.call).await?;
         let Outcome { is_repeated, digest } = outcome;
         Ok(Some(Applied { update: Some((node, token)), has_tombstone, created: None, is_repeated, digest }))
     }
@@ -270,8 +304,7 @@ impl Change {
         self.conditions.check(json.before(), at)?;
         edit(json)?;
         let value = (!self.conditions.is_empty() && json.kind().is_some()).then(|| json.value());
-        let digest =
-            value.and_then(|value| Some(conditions::digest(&conditions::json_of(value.pointer(at)?))));
+        let digest = value.and_then(|value| Some(digest(&conditions::json_of(value.pointer(at)?))));
         Ok(Outcome { is_repeated: false, digest })
     }
 
@@ -303,5 +336,39 @@ impl Change {
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
             Err(error) => Err(failed(format!("{error:?}"))),
         }
+    }
+
+    /// Runs an edit, and writes its change if the rules accept it.
+    fn try_update<R>(
+        &self,
+        node: &Node<Json>,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, Problem>,
+    ) -> Result<Written<R>, TryError<Problem>> {
+        let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| self.check_rules(change, doc);
+        // A rule needs copies of the removed entries. Documents without rules save that.
+        match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
+            (None, false) => node.try_update(edit),
+            (None, true) => node.try_update_if(edit, rule),
+            (Some(observed), false) => node.try_update_observed(observed, edit),
+            (Some(observed), true) => node.try_update_observed_if(observed, edit, rule),
+        }
+    }
+
+    fn check_rules(&self, change: &Offered<'_, Json>, doc: &Doc<Json>) -> Result<(), Problem> {
+        Ok(self.call.app.rules.check_change(&self.call.name, &self.call.caller.0, change, doc)?)
+    }
+
+    /// Adds the place to the problem of a value that does not fit its declared kind. The editor does not know it.
+    fn locate(&self, problem: Problem, doc: &Doc<Json>, edit: Edit<'_>) -> Problem {
+        let is_about = |kind| problem.text.ends_with(&crdt_core::json::Error::Declared { kind }.to_string());
+        if ![Kind::Text, Kind::Counter, Kind::Stock, Kind::List].into_iter().any(is_about) {
+            return problem;
+        }
+        let Some(kinds) = self.call.app.rules.kinds(&self.call.name) else { return problem };
+        let mut nobody = Replica::new(ReplicaId::from_u128(1));
+        let trial = doc.stage(&mut nobody, |json| json.edit_at(&self.call.parameters.at, edit));
+        let violation = trial.ok().and_then(|((), change)| misfit(&kinds, &doc.offered(&change), doc));
+        violation.map_or(problem, Problem::from)
     }
 }

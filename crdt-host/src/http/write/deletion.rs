@@ -1,36 +1,15 @@
-//! DELETE requests, and the expiry of documents.
-
-use std::time::Duration;
+//! DELETE requests.
 
 use axum::http::{HeaderMap, StatusCode};
 use crdt_core::Json;
-use crdt_sync::{DeleteError, OpenError};
-use serde::Deserialize;
+use crdt_sync::DeleteError;
 
 use super::acknowledgement::{Applied, Pending};
 use super::change::Change;
-use crate::documents::Refused;
-use crate::http::limits::quotas::Hold;
+use crate::http::accounting::Hold;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::{Dependence, Seen};
-
-/// The value of the parameter `expires`. `None` is never.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) struct Expires(Option<Duration>);
-
-impl TryFrom<String> for Expires {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        match text.parse::<u32>() {
-            Ok(seconds @ 1..) => Ok(Self(Some(Duration::from_secs(seconds.into())))),
-            _ if text == "never" => Ok(Self(None)),
-            _ => Err(format!("use 1 to {} seconds, or `never`", u32::MAX)),
-        }
-    }
-}
 
 /// Deletes a document, or removes a part of it.
 pub(crate) async fn remove(call: Call, headers: &HeaderMap) -> Result<Pending, Problem> {
@@ -78,31 +57,4 @@ async fn delete(change: &Change) -> Result<Option<Applied>, Problem> {
         deleted => deleted?,
     };
     Ok(Some(Applied { has_tombstone: true, ..Applied::default() }))
-}
-
-/// Refuses the parameter `expires` until all members can delete. Call it before the change.
-pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
-    if call.parameters.expires.is_some() {
-        call.app.documents.host().check_deletion()?;
-    }
-    Ok(())
-}
-
-/// Applies the parameter `expires` after a change. Returns whether the document got a deadline.
-pub(crate) async fn set_expiry(call: &Call) -> Result<bool, Problem> {
-    let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
-    call.app.documents.host().expire(&call.name, after).await.map_err(|error| {
-        let text = format!("the change was written, but not its expiry: {error}");
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-    })
-}
-
-impl From<DeleteError> for Problem {
-    fn from(error: DeleteError) -> Self {
-        match error {
-            DeleteError::Open(OpenError::Host(error)) => error.into(),
-            DeleteError::Open(error) => Refused::Host(error).into(),
-            error => Self::new(StatusCode::CONFLICT, format!("nothing was written: {error}")),
-        }
-    }
 }

@@ -5,8 +5,9 @@ use crdt_core::Json;
 use crdt_core::json::Kind;
 use serde_json::Value;
 
+use crate::http::accounting::Hold;
 use crate::http::limits::heavy;
-use crate::http::limits::quotas::{Exceeded, Growth, Hold};
+use crate::http::limits::quotas::{Exceeded, Growth};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 

@@ -1,0 +1,180 @@
+//! Counts documents and changes for the quotas of users, and frees the usage that has ended.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crdt_core::{Doc, Json};
+use tokio::time::sleep;
+
+use super::app::App;
+use super::limits::heavy;
+use super::limits::quotas::{Exceeded, Growth, UserLimits, lock};
+use super::message::conditions::json_at;
+use crate::access::User;
+
+/// The effort of a measurement and of a look at a name, in bytes.
+const MEASUREMENT: u64 = 128 << 10;
+const LOOK: f64 = 128.0;
+/// The shortest interval between two writes of the file.
+const TICK: Duration = Duration::from_secs(1);
+/// The ticks between two searches for documents that have expired, or that other hosts have deleted.
+const SWEEP: u64 = 30;
+
+/// Keeps the usage of a document while a request or a page can change it.
+pub(crate) struct Hold {
+    app: Arc<App>,
+    name: Arc<str>,
+    pending: u64,
+}
+
+impl Hold {
+    /// Holds a document. Returns `None` if no user of the host has a limit.
+    pub(crate) fn new(app: &Arc<App>, name: &str) -> Option<Self> {
+        if app.jwt.is_none() && app.quotas.limits == UserLimits::default() {
+            return None;
+        }
+        let name = Arc::from(name);
+        // The row can belong to a deleted document of the same name.
+        app.settle(&name);
+        lock(&app.quotas.usage).hold(&name);
+        Some(Self { app: app.clone(), name, pending: 0 })
+    }
+
+    /// Counts the document for the user if it is new. It stops counting if it is still absent after the last hold.
+    pub(crate) fn admit_document(&self, user: &User) -> Result<(), Exceeded> {
+        let Self { app, name, .. } = self;
+        let Some(most) = app.quotas.documents(user, app.documents.limit()) else { return Ok(()) };
+        let create = || lock(&app.quotas.usage).create(name, &user.name, most);
+        if app.documents.host().is_listed(name) || create() {
+            return Ok(());
+        }
+        app.settle_all_of(&user.name);
+        if create() { Ok(()) } else { Err(Exceeded::Documents(most)) }
+    }
+
+    /// Counts a request, like [`admit_change`](super::Quotas::admit_change). Before a refusal, it looks for bytes that have become free.
+    /// `replaced` is the pointer of the value that the request replaces.
+    pub(crate) async fn admit_request(
+        &mut self,
+        user: &User,
+        growth: Growth,
+        replaced: Option<&str>,
+    ) -> Result<(), Exceeded> {
+        let Self { app, name, .. } = &*self;
+        let admit = |replaces| app.quotas.admit(user, name, growth, replaces, true);
+        let mut admitted = admit(0);
+        if let Err(Exceeded::Bytes(most)) = admitted
+            && growth.bytes <= most
+        {
+            app.recount(&user.name, (most - growth.bytes) as u64).await;
+            admitted = admit(0);
+            if let (Err(Exceeded::Bytes(_)), Some(at)) = (admitted, replaced) {
+                let size = |doc: &Doc<Json>| json_at(doc, at).map_or(0, |json| json.len() as u64);
+                admitted = admit(app.inspect(&user.name, name, size).await.unwrap_or(0));
+            }
+        }
+        self.pending += admitted?;
+        Ok(())
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        lock(&self.app.quotas.usage).unhold(&self.name, self.pending);
+        self.app.settle(&self.name);
+    }
+}
+
+impl App {
+    /// Frees usage for pages that wait, and stores it. It never ends.
+    pub(crate) async fn maintain_quotas(self: &Arc<Self>) {
+        let mut pause = TICK;
+        for tick in 1_u64.. {
+            sleep(pause).await;
+            let waiting = std::mem::take(&mut *lock(&self.quotas.waiting));
+            for (user, target) in waiting {
+                self.recount(&user, target).await;
+            }
+            if tick % SWEEP == 0 {
+                let names = lock(&self.quotas.usage).names();
+                heavy::run(names.len() > heavy::ENTRIES / 4, || {
+                    names.iter().for_each(|name| self.settle(name))
+                });
+            }
+            let begun = Instant::now();
+            self.save_quotas().await;
+            // A large file gets a tenth of the time.
+            pause = TICK.max(begun.elapsed() * 10);
+        }
+    }
+
+    pub(crate) async fn save_quotas(self: &Arc<Self>) {
+        let app = self.clone();
+        // The task logs its error.
+        let _ = tokio::task::spawn_blocking(move || app.quotas.save()).await;
+    }
+
+    /// Frees the usage of a document that is deleted or has no value.
+    fn settle(&self, name: &Arc<str>) {
+        let Some(turn) = lock(&self.quotas.usage).idle_turn(name) else { return };
+        let host = self.documents.host();
+        let is_listed = host.is_listed(name);
+        let exists = is_listed || host.contains(name);
+        lock(&self.quotas.usage).release(name, turn, is_listed, exists);
+    }
+
+    /// Settles the documents of a user. Returns false if the user has caused too much work for now.
+    fn settle_all_of(&self, user: &Arc<str>) -> bool {
+        if !self.quotas.effort.admits_share(user, LOOK, Instant::now()) {
+            return false;
+        }
+        let names = lock(&self.quotas.usage).names_of(user);
+        self.quotas.effort.spend(user, LOOK * names.len() as f64, Instant::now());
+        for name in &names {
+            self.settle(name);
+        }
+        true
+    }
+
+    /// Measures the documents of a user until the user has at most `target` bytes.
+    async fn recount(&self, user: &Arc<str>, target: u64) {
+        if !self.settle_all_of(user) {
+            return;
+        }
+        let names = lock(&self.quotas.usage).unmeasured(user, Instant::now());
+        for name in names {
+            if lock(&self.quotas.usage).bytes(user) <= target {
+                return;
+            }
+            // The lock of the document keeps changes from adding bytes between the measurement and its use.
+            let measure = |doc: &Doc<Json>| {
+                let size = size_of_document(doc);
+                lock(&self.quotas.usage).measure(&name, size, Instant::now());
+                size
+            };
+            self.inspect(user, &name, measure).await;
+        }
+    }
+
+    /// Returns a size in a document, unless the user has caused too much work for now.
+    async fn inspect(
+        &self,
+        user: &Arc<str>,
+        name: &str,
+        size: impl FnOnce(&Doc<Json>) -> u64,
+    ) -> Option<u64> {
+        if !self.quotas.effort.admits_share(user, MEASUREMENT as f64, Instant::now()) {
+            return None;
+        }
+        let node = self.documents.find(name).await.ok()??;
+        let size = heavy::run(true, || node.read(size)).ok()?;
+        self.quotas.effort.spend(user, size as f64, Instant::now());
+        Some(size)
+    }
+}
+
+/// Returns the larger of the two sizes. JSON lacks removed and concurrent values, and the encoding can be compressed.
+fn size_of_document(doc: &Doc<Json>) -> u64 {
+    let encoded = doc.encode().map_or(usize::MAX >> 1, |bytes| bytes.len());
+    json_at(doc, "").map_or(0, |json| json.len()).max(encoded) as u64
+}

@@ -1,0 +1,193 @@
+//! The state that all routes share.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use tokio::sync::watch;
+
+use super::event_source::Feeds;
+use super::limits::backups::Backups;
+use super::limits::followers::Followers;
+use super::limits::quotas::Quotas;
+use super::limits::rate::Rates;
+use super::options::{Limits, Options};
+use super::request_metrics::RequestMetrics;
+use super::users::Users;
+use crate::documents::Documents;
+use crate::figures::Figures;
+use crate::jwt::Verifier;
+use crate::placement::PlacementFile;
+use crate::rules::Rules;
+
+/// The state that all routes share.
+#[derive(Debug)]
+pub struct App {
+    /// The documents of the host.
+    pub documents: Documents,
+    /// The users, with their tokens.
+    pub users: Users,
+    /// The rules of the application.
+    pub rules: Rules,
+    /// Other web sites whose pages may send requests, such as `https://app.example.org`.
+    pub origins: Vec<String>,
+    /// The folder of the web site that this host serves, if there is one.
+    pub pages: Option<PathBuf>,
+    /// The place for backups.
+    pub backups: Backups,
+    /// The limits for each user.
+    pub quotas: Quotas,
+    pub(crate) jwt: Option<Verifier>,
+    pub(crate) placement: Option<RwLock<PlacementFile>>,
+    pub(crate) limits: Limits,
+    pub(crate) metrics: Figures,
+    pub(crate) requests: RequestMetrics,
+    pub(crate) rates: Rates,
+    /// Limits the warnings about refused pages, because any web site can cause them.
+    pub(crate) refused_sites: Rates,
+    pub(crate) options: Options,
+    pub(crate) followers: Arc<Followers>,
+    /// Each open connection has a clone, so the count of references gives their number.
+    pub(crate) connections: Arc<()>,
+    /// One command of an administrator runs at a time.
+    pub(crate) commands: tokio::sync::Mutex<()>,
+    /// The errors of the last reload, by the kind of file.
+    pub(crate) reload_errors: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) feeds: Feeds,
+    /// Signals that the tokens or the placement were read again.
+    pub(crate) reloads: watch::Sender<()>,
+    /// Becomes true when the host stops.
+    stopping: watch::Sender<bool>,
+}
+
+impl App {
+    /// Creates the state.
+    #[must_use]
+    pub fn new(
+        documents: Documents,
+        users: Users,
+        origins: Vec<String>,
+        pages: Option<PathBuf>,
+        backups: Backups,
+        limits: Limits,
+        metrics: Figures,
+    ) -> Self {
+        let requests = RequestMetrics::new(&metrics, documents.host().name());
+        let followers = Followers::new(limits.followers, matches!(users, Users::File { .. }));
+        Self {
+            documents,
+            users,
+            rules: Rules::default(),
+            quotas: Quotas::default(),
+            jwt: None,
+            placement: None,
+            origins,
+            pages,
+            backups,
+            limits,
+            metrics,
+            requests,
+            rates: Rates::new(limits.rate),
+            refused_sites: Rates::new(1),
+            options: Options::default(),
+            followers: Arc::new(followers),
+            connections: Arc::new(()),
+            commands: tokio::sync::Mutex::new(()),
+            reload_errors: Mutex::default(),
+            feeds: Feeds::default(),
+            reloads: watch::Sender::new(()),
+            stopping: watch::Sender::new(false),
+        }
+    }
+
+    /// Replaces the default options.
+    #[must_use]
+    pub fn with_options(self, options: Options) -> Self {
+        Self { options, ..self }
+    }
+
+    /// Sets the rules of the application.
+    #[must_use]
+    pub fn with_rules(self, rules: Rules) -> Self {
+        Self { rules, ..self }
+    }
+
+    /// Accepts signed tokens too. A host with [`Users::Local`] then accepts only those. [`serve`](super::serve) keeps the keys current.
+    #[must_use]
+    pub fn with_jwt(self, jwt: Verifier) -> Self {
+        let users = if matches!(self.users, Users::Local(_)) { Users::without_file() } else { self.users };
+        let followers = Arc::new(Followers::new(self.limits.followers, true));
+        Self { users, followers, jwt: Some(jwt), ..self }
+    }
+
+    /// Sets the limits for each user.
+    #[must_use]
+    pub fn with_quotas(self, quotas: Quotas) -> Self {
+        Self { quotas, ..self }
+    }
+
+    /// Sends requests for the documents of other hosts there. Start the host with the same placement.
+    #[must_use]
+    pub fn with_placement(self, file: Option<PlacementFile>) -> Self {
+        Self { placement: file.map(RwLock::new), ..self }
+    }
+
+    /// Reads the placement again. Streams and pages of documents that have moved end. Keeps the old one if that fails.
+    ///
+    /// # Errors
+    /// As [`PlacementFile::load`].
+    pub fn reload_placement(&self) -> Result<(), String> {
+        let Some(file) = &self.placement else { return Ok(()) };
+        let path = file.read().unwrap_or_else(PoisonError::into_inner).path.clone();
+        let new = PlacementFile::load(&path)?;
+        let mut file = file.write().unwrap_or_else(PoisonError::into_inner);
+        self.documents.host().place(new.placement.clone()).map_err(|error| error.to_string())?;
+        *file = new;
+        self.reloads.send_replace(());
+        Ok(())
+    }
+
+    /// Reads the secret for signed tokens again, and starts to read their public keys. Keeps the old ones if that fails.
+    ///
+    /// # Errors
+    /// If the file of the secret is invalid.
+    pub fn reload_jwt(&self) -> Result<(), String> {
+        self.jwt.as_ref().map_or(Ok(()), Verifier::reload)
+    }
+
+    /// Reads the token file again. Open streams and sockets follow the new rights. Keeps the old tokens if that fails.
+    ///
+    /// # Errors
+    /// As [`Tokens::load`](crate::access::Tokens::load).
+    pub fn reload_users(&self) -> Result<(), String> {
+        self.users.reload()?;
+        self.reloads.send_replace(());
+        Ok(())
+    }
+
+    /// Notes the result of reading files again. `/status` shows an error until a later reload succeeds.
+    pub fn note_reload(&self, files: &'static str, result: &Result<(), String>) {
+        let mut errors = self.reload_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        match result {
+            Ok(()) => errors.remove(files),
+            Err(error) => errors.insert(files, error.clone()),
+        };
+    }
+
+    /// Waits until the host stops.
+    pub(crate) async fn stopped(&self) {
+        // The channel cannot close, because `self` owns the sender.
+        let _ = self.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Makes `/ready` answer 503, so that load balancers choose other hosts. All other routes continue.
+    pub fn announce_stop(&self) {
+        self.documents.host().announce_stop();
+    }
+
+    /// Ends all event streams and sockets, when the host stops.
+    pub fn stop(&self) {
+        self.announce_stop();
+        self.stopping.send_replace(true);
+    }
+}

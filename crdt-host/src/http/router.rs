@@ -1,0 +1,63 @@
+//! The table of all routes.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
+use axum::routing::{any, get, post};
+
+use super::app::App;
+use super::auth::origin;
+use super::message::compression;
+use super::routes::{
+    admin, backup, batch, description, document, events, feed, files, listing, monitoring, replica,
+};
+
+/// Returns all routes.
+pub fn router(app: Arc<App>) -> Router {
+    let change = document::change;
+    // The answer to a change is too short for compression.
+    let read = get(document::read).route_layer(from_fn(compression::compress));
+    let document = read.put(change).patch(change).post(change).delete(change);
+    Router::new()
+        .route("/ready", get(monitoring::ready))
+        .route("/live", get(monitoring::live))
+        .route("/status", get(monitoring::status))
+        .route("/metrics", get(monitoring::metrics))
+        .route("/backup", get(backup::send))
+        .route("/admin/retire/{name}", post(admin::retire))
+        .route("/admin/revoke/{name}", post(admin::revoke))
+        .route("/admin/reinstate/{name}", post(admin::reinstate))
+        .route("/admin/add-peer/{address}", post(admin::add_peer))
+        .route("/admin/remove-peer/{address}", post(admin::remove_peer))
+        .route("/admin/cut", post(admin::cut))
+        .route("/admin/cut/{name}", post(admin::cut))
+        .route("/admin/heal", post(admin::heal))
+        .route("/changes/absent", post(feed::absent))
+        // Each layer applies to the routes above it.
+        .route_layer(from_fn(description::without_parameters))
+        .route("/replicas/{*name}", get(replica::attach))
+        .route("/documents", get(listing::list))
+        .route("/documents/", any(description::no_name))
+        .route("/batch", post(batch::perform))
+        .route("/changes", get(feed::list))
+        .route("/events/{*name}", get(events::follow))
+        .route("/openapi.json", get(files::openapi))
+        .route_layer(from_fn(compression::compress))
+        .route("/documents/{*name}", document)
+        .route("/", get(files::send))
+        .route("/{*file}", get(files::send))
+        .method_not_allowed_fallback(description::no_method)
+        .layer(from_fn_with_state(app.clone(), attend))
+        .with_state(app)
+}
+
+/// Checks and counts each request. One layer does both, because a layer costs several allocations.
+async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let answer = pin!(origin::check(&app, request, next));
+    app.requests.observe(&method, &uri, answer).await
+}
