@@ -138,7 +138,6 @@ pub(crate) use membership::roster::lags::StoredLag;
 pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::digest::{Digest, Key, key_of};
-pub use multidoc::ledger::DeletionMark;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -146,8 +145,9 @@ pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Report, Terms, in_frame};
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::placement;
 pub use multidoc::placement::{Placement, PlacementError};
+pub use multidoc::tombstones::DeletionMark;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{backlog::Backlog, deletion, ledger, policy, residence, tombstone};
+pub(crate) use multidoc::{backlog::Backlog, deletion, policy, residence, tombstone, tombstones};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};

@@ -44,11 +44,11 @@ pub(super) struct Levels {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Want {
     pub(super) levels: Levels,
-    pub(super) place: Place,
+    pub(super) place: CounterPath,
 }
 
 /// The path of a counter in the document: the bytes of an entry that leads to it.
-pub(super) type Place = Vec<u8>;
+pub(super) type CounterPath = Vec<u8>;
 
 /// The rights to request and to give.
 ///
@@ -57,14 +57,14 @@ pub(super) type Place = Vec<u8>;
 #[derive(Debug, Default)]
 pub(super) struct Rights {
     /// The counters from which this node has subtracted. They wait for a check.
-    drawn: BTreeMap<Place, Drawn>,
+    drawn: BTreeMap<CounterPath, Drawn>,
     /// The number of counters ever added to `drawn`. It gives them their order.
     turn: u64,
     ask_at: Duration,
     /// The counters at which this node was refused and has not had enough rights since.
-    lacking: BTreeMap<Place, Lack>,
+    lacking: BTreeMap<CounterPath, Lack>,
     /// The requests of peers that are not answered yet.
-    requests: BTreeMap<PeerId, VecDeque<(Levels, Place)>>,
+    requests: BTreeMap<PeerId, VecDeque<(Levels, CounterPath)>>,
     /// The peer that was served last.
     served: Option<PeerId>,
     give_at: Duration,
@@ -188,7 +188,7 @@ struct Lack {
 /// A counter to check.
 #[derive(Debug)]
 pub(super) struct Looked {
-    pub(super) place: Place,
+    pub(super) place: CounterPath,
     lacking: u64,
     needed: u128,
 }
@@ -202,7 +202,7 @@ impl Looked {
 
 impl Rights {
     /// Notes that this node took rights at a counter, or lacked this many.
-    pub(super) fn drew(&mut self, place: Place, lacking: u64) {
+    pub(super) fn drew(&mut self, place: CounterPath, lacking: u64) {
         if lacking == 0 {
             self.lacking.remove(&place);
         } else if let Some(lack) = self.lacking.get_mut(&place) {
@@ -220,11 +220,11 @@ impl Rights {
     /// not have to retry for this.
     pub(super) fn look_again(&mut self) {
         let waiting = self.lacking.keys().filter(|place| !self.drawn.contains_key(*place));
-        let waiting: Vec<Place> = waiting.cloned().collect();
+        let waiting: Vec<CounterPath> = waiting.cloned().collect();
         waiting.into_iter().for_each(|place| self.queue(place, 0));
     }
 
-    fn queue(&mut self, place: Place, lacking: u64) {
+    fn queue(&mut self, place: CounterPath, lacking: u64) {
         if self.drawn.len() < MAX_DRAWN {
             self.turn += 1;
             self.drawn.insert(place, Drawn { lacking, turn: self.turn });
@@ -241,7 +241,7 @@ impl Rights {
         let turns = self.drawn.iter().map(|(place, drawn)| ((drawn.lacking == 0, drawn.turn), place));
         let mut turns: Vec<_> = turns.collect();
         turns.sort_unstable();
-        let chosen: Vec<Place> = turns.into_iter().take(most).map(|(_, place)| place.clone()).collect();
+        let chosen: Vec<CounterPath> = turns.into_iter().take(most).map(|(_, place)| place.clone()).collect();
         let taken = chosen.into_iter().filter_map(|place| {
             let Drawn { lacking, .. } = self.drawn.remove(&place)?;
             let needed = self.lacking.get(&place).map_or(0, |lack| lack.needed);
@@ -284,7 +284,7 @@ impl Rights {
 
     /// Stores the requests of a peer. They replace its older requests for the same counters. Requests beyond
     /// `room` bytes or [`MAX_WANTS`] counters are dropped.
-    pub(super) fn requested(&mut self, peer: PeerId, wants: Vec<(Levels, Place)>, room: usize) {
+    pub(super) fn requested(&mut self, peer: PeerId, wants: Vec<(Levels, CounterPath)>, room: usize) {
         let queue = self.requests.entry(peer).or_default();
         for (levels, place) in wants {
             queue.retain(|(_, old)| *old != place);
@@ -308,7 +308,7 @@ impl Rights {
         (most, room): (usize, usize),
         now: Duration,
         pause: Duration,
-    ) -> Vec<(PeerId, Levels, Place)> {
+    ) -> Vec<(PeerId, Levels, CounterPath)> {
         let mut served = Vec::new();
         if now < self.give_at || self.requests.is_empty() {
             return served;
@@ -454,7 +454,7 @@ mod tests {
         assert_eq!(rights.serve((usize::MAX, usize::MAX), PAUSE, PAUSE).len(), MAX_WANTS);
     }
 
-    fn place(name: u8) -> Place {
+    fn place(name: u8) -> CounterPath {
         vec![name]
     }
 
@@ -496,7 +496,7 @@ mod tests {
         rights.lacks(&name(MAX_DRAWN), 9, Duration::ZERO);
         rights.look_again();
         let looked = rights.look(usize::MAX, Duration::ZERO, PAUSE);
-        let mut places: Vec<&Place> = looked.iter().map(|looked| &looked.place).collect();
+        let mut places: Vec<&CounterPath> = looked.iter().map(|looked| &looked.place).collect();
         places.sort_unstable();
         assert_eq!(places, [&name(MAX_DRAWN), &name(7)]);
         assert_eq!((looked[0].lacking(4), looked[0].lacking(10)), (5, 0));

@@ -18,7 +18,7 @@ use super::named::Logged;
 use super::options::RedbOptions;
 use super::root::{check, encode, load, members, name_journal, write};
 use super::source::Source;
-use super::starts::{self, Place, Unlisted};
+use super::starts::{self, FileIdentity, Unlisted};
 use super::{
     Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, feed,
     named, tombstones,
@@ -411,12 +411,12 @@ impl Store for RedbStore {
     }
 
     fn is_confirmed(&mut self) -> bool {
-        let place = Place::of(&self.path);
+        let place = FileIdentity::of(&self.path);
         self.read(|read| starts::is_confirmed(read, place)).unwrap_or(false)
     }
 
     fn confirm(&mut self) -> Result<(), StoreError> {
-        let place = Place::of(&self.path);
+        let place = FileIdentity::of(&self.path);
         self.write(&Batch::default(), |write| starts::confirm(write, place))
     }
 
@@ -433,7 +433,7 @@ impl Store for RedbStore {
             return Ok(None);
         }
         if !self.has_begun {
-            let (place, is_moved) = (Place::of(&self.path), self.options.is_moved());
+            let (place, is_moved) = (FileIdentity::of(&self.path), self.options.is_moved());
             let starts = self.write(&Batch::default(), |write| starts::begin(write, place, is_moved))?;
             starts::count(&self.path, starts);
             self.has_begun = true;

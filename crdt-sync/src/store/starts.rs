@@ -30,7 +30,7 @@ const PLACE: TableDefinition<'_, &str, u64> = TableDefinition::new("place");
 
 /// A file on its file system, and the count beside it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Place {
+pub(super) struct FileIdentity {
     inode: u64,
     born: u64,
     counted: u64,
@@ -38,7 +38,7 @@ pub(super) struct Place {
     is_restored: bool,
 }
 
-impl Place {
+impl FileIdentity {
     pub(super) fn of(path: &Path) -> Self {
         let Ok(file) = path.metadata() else { return Self::default() };
         let born = file.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
@@ -101,7 +101,7 @@ fn write_count(path: &Path, starts: u64) -> io::Result<()> {
 
 /// Notes that a process uses the file. If the file is a copy, no listed start counts until an operator says that the
 /// original is gone. Returns how many such processes there were.
-pub(super) fn begin(write: &WriteTransaction, place: Place, is_moved: bool) -> Result<u64, Error> {
+pub(super) fn begin(write: &WriteTransaction, place: FileIdentity, is_moved: bool) -> Result<u64, Error> {
     let mut known = write.open_table(PLACE)?;
     let starts = value(&known, "starts")?;
     let same = value(&known, "inode")? == place.inode && value(&known, "born")? == place.born;
@@ -122,12 +122,12 @@ pub(super) fn begin(write: &WriteTransaction, place: Place, is_moved: bool) -> R
 /// The row with the identity of the file that had all data of its node.
 const CONFIRMED: &str = "confirmed";
 
-pub(super) fn confirm(write: &WriteTransaction, place: Place) -> Result<(), Error> {
+pub(super) fn confirm(write: &WriteTransaction, place: FileIdentity) -> Result<(), Error> {
     write.open_table(PLACE)?.insert(CONFIRMED, place.inode ^ place.born)?;
     Ok(())
 }
 
-pub(super) fn is_confirmed(read: &ReadTransaction, place: Place) -> Result<bool, Error> {
+pub(super) fn is_confirmed(read: &ReadTransaction, place: FileIdentity) -> Result<bool, Error> {
     let known = read.open_table(PLACE)?;
     let value = |name| Ok::<_, Error>(known.get(name)?.map(|value| value.value()));
     let is_overwritten = place.is_restored || place.counted > value("starts")?.unwrap_or(0);

@@ -14,7 +14,7 @@ use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
-use crate::net::document::tombstones::Tombstones;
+use crate::net::document::tombstones::SharedTombstones;
 use crate::net::document::typed::ValueCheck;
 use crate::net::document::typed::{Document, Make};
 use crate::net::env;
@@ -266,7 +266,7 @@ impl Settings {
         };
         let has_store = store.is_some();
         let (store_handle, documents) = StoreHandle::open(store).await.map_err(StartError::Store)?;
-        let tombstones = Tombstones::open(&store_handle, self.net.keep_tombstones).await;
+        let tombstones = SharedTombstones::open(&store_handle, self.net.keep_tombstones).await;
         let (tombstones, history) = tombstones.map_err(StartError::Store)?;
         let opened = socket::open(listen, quic, server);
         let (endpoint, replacement) =
@@ -322,7 +322,7 @@ impl Settings {
 
 fn recover_placement(hub: &Hub, placement: Placement, history: &[u8], is_empty: bool) {
     // A store with documents and without a history had no placement, if it can keep one.
-    let is_unknown = history.is_empty() && (is_empty || !hub.tombstones.ledger().is_enabled());
+    let is_unknown = history.is_empty() && (is_empty || !hub.tombstones.lock().is_enabled());
     if is_unknown && !placement.is_empty() {
         hub.placed.recover(Placement::nobody().to_string().as_bytes());
     } else {

@@ -71,7 +71,7 @@ impl Host {
     /// Returns the deadline of a document.
     #[must_use]
     pub fn expires_at(&self, name: &str) -> Option<SystemTime> {
-        let deadline = self.hub().tombstones.ledger().record(&self.hub().key_of(name)).deadline()?;
+        let deadline = self.hub().tombstones.lock().record(&self.hub().key_of(name)).deadline()?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(deadline))
     }
 
@@ -87,7 +87,7 @@ impl Host {
     /// Returns the number of names with a deletion or a deadline.
     #[must_use]
     pub fn tombstone_count(&self) -> usize {
-        self.hub().tombstones.ledger().len()
+        self.hub().tombstones.lock().len()
     }
 
     /// Waits until the store has all deletions and deadlines that this host knows.
@@ -135,7 +135,7 @@ impl Host {
     /// Returns a mark for the deletions of a name that this host knows. It loads no document.
     #[must_use]
     pub fn deletion_mark(&self, name: &str) -> DeletionMark {
-        self.hub().tombstones.ledger().mark(&self.hub().key_of(name), env::wall_ms())
+        self.hub().tombstones.lock().mark(&self.hub().key_of(name), env::wall_ms())
     }
 
     /// Compares the deletions of a name that this host knows with the mark of any host.
@@ -146,7 +146,7 @@ impl Host {
     ///   than [`keep_tombstones`](crate::NetConfig::keep_tombstones).
     #[must_use]
     pub fn compare_deletions(&self, name: &str, mark: DeletionMark) -> Ordering {
-        self.hub().tombstones.ledger().compare(&self.hub().key_of(name), mark, env::wall_ms())
+        self.hub().tombstones.lock().compare(&self.hub().key_of(name), mark, env::wall_ms())
     }
 
     /// Waits until this host has the deletions of a mark. Returns [`compare_deletions`](Host::compare_deletions), which is

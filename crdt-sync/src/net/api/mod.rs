@@ -13,7 +13,6 @@
 //! - `placement`: placement of named documents on some of the hosts
 //! - `catch_up`: the wait for the updates of all members
 //! - `undo`: undo and redo
-//! - `ruled`: writes that a rule can refuse
 //! - `pipe`: links to guests
 //! - `presence`: the presence of guests
 
@@ -30,6 +29,5 @@ pub(super) mod pipe;
 pub(super) mod placement;
 pub(super) mod presence;
 pub(super) mod retire;
-pub(super) mod ruled;
 pub(super) mod subscription;
 pub(super) mod undo;

@@ -183,8 +183,8 @@ impl Pipe {
     pub fn resume(&self, last: DeletionMark) -> Option<DeletionMark> {
         self.end.lock().mark = Some(last);
         let (key, now_ms) = (self.hub.key_of(&self.document.name), env::wall_ms());
-        let ledger = self.hub.tombstones.ledger();
-        ledger.compare(&key, last, now_ms).is_ge().then(|| ledger.mark(&key, now_ms))
+        let tombstones = self.hub.tombstones.lock();
+        tombstones.compare(&key, last, now_ms).is_ge().then(|| tombstones.mark(&key, now_ms))
     }
 
     /// Waits for the next message to the replica. If the future is dropped early, no message is lost.

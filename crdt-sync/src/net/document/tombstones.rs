@@ -9,13 +9,13 @@ use parking_lot::{Mutex, MutexGuard};
 use super::placed::HISTORY;
 use super::store::{StoreHandle, panicked};
 use crate::proto::Key;
-use crate::proto::ledger::Ledger;
+use crate::proto::tombstones::Tombstones;
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 
-/// The tombstones of a host. No other lock is taken while that of `ledger` or `unsaved` is held.
+/// The tombstones of a host. No other lock is taken while that of `all` or `unsaved` is held.
 #[derive(Default)]
-pub(in crate::net) struct Tombstones {
-    ledger: Mutex<Ledger>,
+pub(in crate::net) struct SharedTombstones {
+    all: Mutex<Tombstones>,
     /// The changes that the store lacks. A tombstone is in one batch with the removal of its document.
     unsaved: Mutex<DeletionBatch>,
     /// Callers wait here for the store, and not each on a thread of its own.
@@ -28,7 +28,7 @@ pub(in crate::net) struct Tombstones {
     pub(in crate::net) has_new_members: AtomicBool,
 }
 
-impl Tombstones {
+impl SharedTombstones {
     /// Also returns the history of the placement, which has a row among the tombstones.
     pub(in crate::net) async fn open(
         store: &Arc<StoreHandle>,
@@ -37,14 +37,14 @@ impl Tombstones {
         let rows = store.with(|store| store.tombstones()).await.ok_or_else(|| panicked(&store.place))??;
         let Some(mut rows) = rows else { return Ok(Default::default()) };
         let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);
-        let ledger = Ledger::recover(rows, keep).map_err(|error| {
+        let tombstones = Tombstones::recover(rows, keep).map_err(|error| {
             StoreError::new(&store.place, StoreFault::Damaged { reason: format!("a tombstone: {error}") })
         })?;
-        Ok((Self { ledger: Mutex::new(ledger), ..Self::default() }, history.unwrap_or_default()))
+        Ok((Self { all: Mutex::new(tombstones), ..Self::default() }, history.unwrap_or_default()))
     }
 
-    pub(in crate::net) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock()
+    pub(in crate::net) fn lock(&self) -> MutexGuard<'_, Tombstones> {
+        self.all.lock()
     }
 
     pub(in crate::net) fn unsaved(&self) -> MutexGuard<'_, DeletionBatch> {
@@ -53,12 +53,12 @@ impl Tombstones {
 
     /// Returns the hash of a document's deletions for the terms of a substream.
     pub(in crate::net) fn hash(&self, key: &Key) -> u64 {
-        self.ledger().record(key).deletions_hash()
+        self.lock().record(key).deletions_hash()
     }
 
     /// Lets the store write the present row of a key, and remove this document.
     pub(in crate::net) fn save(&self, key: Key, removed: Option<&str>) {
-        let row = self.ledger().row(&key);
+        let row = self.lock().row(&key);
         let mut unsaved = self.unsaved();
         unsaved.tombstones.insert(key, row);
         unsaved.documents.extend(removed.map(str::to_owned));
@@ -66,7 +66,7 @@ impl Tombstones {
 
     /// Lets the store write the present row of a document that stays, and list the document as changed.
     pub(in crate::net) fn save_deadline(&self, key: Key, name: &str) {
-        let row = self.ledger().row(&key);
+        let row = self.lock().row(&key);
         let mut unsaved = self.unsaved();
         unsaved.tombstones.insert(key, row);
         unsaved.deadlines.insert(name.to_owned());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::loaded::Loaded;
 use crate::net::env;
 use crate::net::replicated::{Replicated, SharedMachine};
-use crate::net::status::conflicts::{Journal, look_at_some};
+use crate::net::status::conflicts::{ConflictLog, look_at_some};
 use crate::proto::{Config, ConfigError, Machine, Now, Typed, UntypedBytes, UntypedStruct};
 
 /// A loaded document with its type.
@@ -15,7 +15,7 @@ pub(in crate::net) struct Document<T: Replicated> {
     /// The same engine as that of `loaded`.
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The last conflicts.
-    pub(in crate::net) journal: Journal<T>,
+    pub(in crate::net) journal: ConflictLog<T>,
 }
 
 /// A [`Document`] of any type. The tasks use this trait, so that they are compiled once.
@@ -23,10 +23,10 @@ pub(in crate::net) trait AnyDocument: Any + Send + Sync {
     /// Examines some conflicts. Returns whether there are more.
     fn examine_conflicts(&self) -> bool;
 
-    /// See [`Journal::park`].
+    /// See [`ConflictLog::park`].
     fn park_conflicts(&self) -> Option<(Box<dyn Any + Send>, usize)>;
 
-    /// See [`Journal::resume`].
+    /// See [`ConflictLog::resume`].
     fn resume_conflicts(&self, parked: Box<dyn Any + Send>);
 }
 
@@ -47,7 +47,7 @@ pub(in crate::net) type Make = fn(&str, Config, Now) -> Result<Entry, ConfigErro
 
 impl<T: Replicated> Document<T> {
     pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
-        Arc::new(Self { loaded, engine, journal: Journal::default() })
+        Arc::new(Self { loaded, engine, journal: ConflictLog::default() })
     }
 }
 

@@ -22,12 +22,12 @@ impl Hub {
     }
 
     pub(in crate::net) fn is_expired(&self, key: &Key) -> bool {
-        self.tombstones.ledger().is_expired(key, env::wall_ms())
+        self.tombstones.lock().is_expired(key, env::wall_ms())
     }
 
     /// Returns the keys of the documents whose deadline has passed.
     pub(in crate::net) fn expired(&self) -> BTreeSet<Key> {
-        self.tombstones.ledger().expired(env::wall_ms()).collect()
+        self.tombstones.lock().expired(env::wall_ms()).collect()
     }
 
     /// Returns a loaded document.

@@ -70,10 +70,11 @@ impl Loaded {
         (peer, mark): (PeerId, DeletionMark),
     ) -> Option<bool> {
         let (copy, key) = (engine.lineage_of(peer)?, hub.key_of(&self.name));
-        let ledger = hub.tombstones.ledger();
-        let is_suspect = ledger.contains(&key) || ledger.is_stale(mark, now.wall_ms);
-        let is_deleted = is_suspect && ledger.refuses(&key, (&copy, mark), &engine.lineage(), now.wall_ms);
-        drop(ledger);
+        let tombstones = hub.tombstones.lock();
+        let is_suspect = tombstones.contains(&key) || tombstones.is_stale(mark, now.wall_ms);
+        let is_deleted =
+            is_suspect && tombstones.refuses(&key, (&copy, mark), &engine.lineage(), now.wall_ms);
+        drop(tombstones);
         if is_deleted {
             engine.disconnected(peer, now);
         }

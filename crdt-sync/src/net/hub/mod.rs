@@ -35,7 +35,7 @@ use super::document::placed::Placed;
 use super::document::presence::Presences;
 use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
-use super::document::tombstones::Tombstones;
+use super::document::tombstones::SharedTombstones;
 use super::env;
 use super::error::NodeError;
 use super::link::connection::Link;
@@ -91,7 +91,7 @@ pub(super) struct Hub {
     pub(super) documents_changed: Notify,
     pub(super) dirty: DirtySet,
     pub(super) presences: Presences,
-    pub(super) tombstones: Tombstones,
+    pub(super) tombstones: SharedTombstones,
     pub(super) store_handle: Arc<StoreHandle>,
     /// The place where volatile documents rest.
     pub(super) memory: Arc<StoreHandle>,
@@ -134,7 +134,7 @@ impl Hub {
         engine: Arc<SharedMachine>,
         (net, allowed): (NetConfig, Vec<Network>),
         (endpoint, trust): (quinn::Endpoint, Trust),
-        (store_handle, tombstones): (Arc<StoreHandle>, Tombstones),
+        (store_handle, tombstones): (Arc<StoreHandle>, SharedTombstones),
         (has_root, keeps_all, access): (bool, bool, Option<Rule>),
     ) -> Self {
         let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));

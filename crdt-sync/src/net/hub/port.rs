@@ -8,8 +8,8 @@ use super::Hub;
 use crate::net::env;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::proto::ledger::Ledger;
 use crate::proto::policy::{self, Port};
+use crate::proto::tombstones::Tombstones;
 use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Terms};
 
 /// One link of a host, for the [`policy`].
@@ -79,8 +79,8 @@ impl Port for LinkPort<'_> {
         change(&mut self.link.substreams.backlog.lock())
     }
 
-    fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
-        read(&self.hub.tombstones.ledger())
+    fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R {
+        read(&self.hub.tombstones.lock())
     }
 
     fn may_see(&self, name: &str) -> bool {

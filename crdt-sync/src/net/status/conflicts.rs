@@ -146,7 +146,7 @@ impl ConflictWatch {
 }
 
 /// The last conflicts of one document.
-pub(in crate::net) struct Journal<T: Replicated> {
+pub(in crate::net) struct ConflictLog<T: Replicated> {
     entries: Mutex<VecDeque<Record<T::Entry>>>,
 }
 
@@ -157,13 +157,13 @@ struct Record<E> {
     bytes: usize,
 }
 
-impl<T: Replicated> Default for Journal<T> {
+impl<T: Replicated> Default for ConflictLog<T> {
     fn default() -> Self {
         Self { entries: Mutex::default() }
     }
 }
 
-impl<T: Replicated> Journal<T> {
+impl<T: Replicated> ConflictLog<T> {
     fn entries(&self) -> MutexGuard<'_, VecDeque<Record<T::Entry>>> {
         self.entries.lock()
     }
@@ -242,7 +242,7 @@ impl ConflictWatch {
 pub(in crate::net) fn look_at_some<T: Replicated>(
     watch: &ConflictWatch,
     engine: &SharedMachine<Typed<T>>,
-    journal: &Journal<T>,
+    journal: &ConflictLog<T>,
 ) -> bool {
     let found = watch.take();
     let engine = engine.read();

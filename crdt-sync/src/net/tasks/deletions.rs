@@ -18,8 +18,8 @@ use crate::net::error::{DeleteError, NodeError, OpenError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::proto::ledger::{Change, HEAD, Horizon};
 use crate::proto::tombstone::{NEVER, Tombstone};
+use crate::proto::tombstones::{Change, HEAD, Horizon};
 use crate::proto::{Key, Machine, Mux, Report, deletion};
 
 /// The interval between two checks whether the peers have answered a *sync*.
@@ -66,7 +66,7 @@ pub(in crate::net) fn delete_if_expired<'a>(
         }
         hub.check_running()?;
         let _loading = hub.documents.loading.lock().await;
-        let deadline = hub.tombstones.ledger().record(&key).deadline();
+        let deadline = hub.tombstones.lock().record(&key).deadline();
         let Some(deadline) = deadline.filter(|deadline| *deadline <= env::wall_ms()) else { return Ok(()) };
         if !delete_locked(hub, name, deadline, Box::new(always)).await? {
             // The document has not arrived here. Its deadline must not end the next one.
@@ -100,11 +100,11 @@ pub(in crate::net) fn expire<'a>(
 /// Returns the members that keep no tombstones, as far as this host knows.
 pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
     let mut names = hub.read(Machine::others);
-    let ledger = hub.tombstones.ledger();
-    if !ledger.is_enabled() {
+    let tombstones = hub.tombstones.lock();
+    if !tombstones.is_enabled() {
         return vec![hub.name.clone()];
     }
-    names.retain(|name| !ledger.has_member(name));
+    names.retain(|name| !tombstones.has_member(name));
     names
 }
 
@@ -169,7 +169,7 @@ async fn apply(hub: &Arc<Hub>, key: Key, name: Option<&str>, edit: impl Fn(&mut 
         }
         return;
     };
-    let mut record = hub.tombstones.ledger().record(&key);
+    let mut record = hub.tombstones.lock().record(&key);
     let before = record.deletions_hash();
     edit(&mut record);
     // The copy is loaded before the edit. So a cancelled call leaves no deletion half done.
@@ -187,7 +187,7 @@ async fn apply(hub: &Arc<Hub>, key: Key, name: Option<&str>, edit: impl Fn(&mut 
 }
 
 fn update(hub: &Hub, key: Key, edit: impl FnOnce(&mut Tombstone)) -> Option<Change> {
-    hub.tombstones.ledger().update(key, edit)
+    hub.tombstones.lock().update(key, edit)
 }
 
 /// Ends the substreams of a name with a new deletion, and drops its copy if that is buried. A copy that cannot be loaded
@@ -241,7 +241,7 @@ async fn forget_volatile(hub: &Hub, name: &str) {
 
 /// Notes a link to a member that keeps tombstones.
 pub(in crate::net) fn note_contact(hub: &Hub, theirs: Horizon) {
-    hub.tombstones.ledger().note_contact(theirs, env::wall_ms());
+    hub.tombstones.lock().note_contact(theirs, env::wall_ms());
     if has_documents(hub) {
         hub.tombstones.save(HEAD, None);
         hub.dirty.wake();
@@ -250,16 +250,16 @@ pub(in crate::net) fn note_contact(hub: &Hub, theirs: Horizon) {
 
 /// A node without named documents leaves its store alone.
 fn has_documents(hub: &Hub) -> bool {
-    hub.keeps_all || hub.documents.len() > 0 || hub.tombstones.ledger().len() > 0
+    hub.keeps_all || hub.documents.len() > 0 || hub.tombstones.lock().len() > 0
 }
 
 /// Notes that these members keep tombstones.
 pub(in crate::net) fn note_members(hub: &Hub, names: Vec<String>) {
-    let mut ledger = hub.tombstones.ledger();
-    if !ledger.add_members(names) {
+    let mut tombstones = hub.tombstones.lock();
+    if !tombstones.add_members(names) {
         return;
     }
-    drop(ledger);
+    drop(tombstones);
     hub.tombstones.has_new_members.store(true, Ordering::SeqCst);
     // In a large cluster, the next tick sends all news at once.
     if hub.links().live.len() < FEW_PEERS && !hub.few_links {
@@ -272,7 +272,7 @@ pub(super) fn publish_members(hub: &Hub) {
     if has_documents(hub) && hub.tombstones.has_new_members.swap(false, Ordering::SeqCst) {
         hub.tombstones.save(HEAD, None);
         hub.dirty.wake();
-        let names = hub.tombstones.ledger().members();
+        let names = hub.tombstones.lock().members();
         hub.each_link(|link| tell(link, |mux| mux.tell_members(names.clone())));
     }
 }
@@ -346,7 +346,7 @@ pub(super) async fn hand_over(hub: &Arc<Hub>) {
     // The end of the host tries it again, and the health of the store reports the error.
     let _ = persist::deletions::write(hub).await;
     // A peer that never answers must not delay the stop of a host that has nothing for it.
-    if hub.tombstones.ledger().len() == 0 {
+    if hub.tombstones.lock().len() == 0 {
         return;
     }
     Round::until(hub, |answered| {

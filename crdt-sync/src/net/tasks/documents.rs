@@ -172,7 +172,7 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
 fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
     hub.documents.contains(key)
         || hub.documents.has_forgotten.load(Ordering::SeqCst)
-        || hub.tombstones.ledger().contains(key)
+        || hub.tombstones.lock().contains(key)
         || entry.loaded.read(Machine::lists_starts)
 }
 

@@ -79,7 +79,7 @@ fn count(hub: &Hub, placement: &Placement, leaving: &BTreeMap<String, Progress>)
 
 async fn store_history(hub: &Arc<Hub>, stored: &mut Vec<u8>) -> bool {
     let history = hub.placed.history();
-    if history == *stored || !hub.tombstones.ledger().is_enabled() {
+    if history == *stored || !hub.tombstones.lock().is_enabled() {
         return true;
     }
     hub.tombstones.unsaved().tombstones.insert(HISTORY, (!history.is_empty()).then(|| history.clone()));

@@ -13,7 +13,7 @@ use super::persist;
 use super::wait::within;
 use crate::net::env;
 use crate::net::hub::Hub;
-use crate::proto::ledger::{HEAD, Horizon};
+use crate::proto::tombstones::{HEAD, Horizon};
 use crate::proto::{Key, Machine, MemberState};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ async fn reap(hub: &Arc<Hub>) {
 
 /// Removes the old tombstones of names without a document. Returns `false` if a member or the store may lack them.
 async fn purge(hub: &Arc<Hub>) -> bool {
-    if hub.tombstones.ledger().len() == 0 {
+    if hub.tombstones.lock().len() == 0 {
         return true;
     }
     let now_ms = env::wall_ms();
@@ -97,9 +97,9 @@ async fn purge(hub: &Arc<Hub>) -> bool {
         if persist::deletions::write(hub).await.is_err() {
             return false;
         }
-        let (old, next) = hub.tombstones.ledger().old(from, now_ms);
+        let (old, next) = hub.tombstones.lock().old(from, now_ms);
         for key in old.into_iter().filter(|key| !hub.documents.contains(key)) {
-            hub.tombstones.ledger().purge(key);
+            hub.tombstones.lock().purge(key);
             // The head has the latest purged stamp.
             hub.tombstones.save(HEAD, None);
             hub.tombstones.save(key, None);

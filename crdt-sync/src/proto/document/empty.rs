@@ -6,7 +6,7 @@ use crdt_core::view::Rights;
 use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
 
 use super::{Chunk, Document, Drawn, MaxChunk, TransferId};
-use crate::proto::rights::Place;
+use crate::proto::rights::CounterPath;
 
 /// Accepts every delta and ignores it. Its engine must be frozen, so that it never reports an update as applied.
 pub(crate) struct Nothing;
@@ -134,7 +134,7 @@ impl Document for Nothing {
         false
     }
 
-    fn rights_of(&self, _: ReplicaId) -> Vec<Place> {
+    fn rights_of(&self, _: ReplicaId) -> Vec<CounterPath> {
         Vec::new()
     }
 

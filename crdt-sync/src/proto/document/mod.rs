@@ -4,8 +4,7 @@
 //! has bytes, dots and timestamps only. [`Typed`] implements it for one document type.
 
 mod empty;
-pub(super) mod hosting;
-mod ruled;
+pub(super) mod guest_changes;
 mod typed;
 #[cfg(feature = "quic")]
 pub(super) mod untyped;
@@ -17,9 +16,9 @@ use crdt_core::view::Rights;
 use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
 
 pub(crate) use self::empty::Nothing;
-use self::hosting::Hosting;
+use self::guest_changes::GuestChanges;
 pub(crate) use self::typed::Typed;
-use super::rights::Place;
+use super::rights::CounterPath;
 
 /// A document, the delta that it will merge next, and its state transfers.
 ///
@@ -138,7 +137,7 @@ pub(crate) trait Document {
         None
     }
 
-    fn hosting(&mut self) -> Option<&mut dyn Hosting> {
+    fn for_guests(&mut self) -> Option<&mut dyn GuestChanges> {
         None
     }
 
@@ -156,7 +155,7 @@ pub(crate) trait Document {
     }
 
     /// Returns the path of each counter for which this replica has rights.
-    fn rights_of(&self, holder: ReplicaId) -> Vec<Place>;
+    fn rights_of(&self, holder: ReplicaId) -> Vec<CounterPath>;
 
     /// Checks that these bytes are a valid path.
     fn check_place(&self, place: &[u8], limits: &Limits) -> Result<(), DecodeError>;
@@ -191,7 +190,7 @@ pub(crate) struct MaxChunk {
 }
 
 /// The path of a counter for which an edit used rights, and how many rights were missing.
-pub(crate) type Drawn = (Place, u64);
+pub(crate) type Drawn = (CounterPath, u64);
 
 /// How the entries of a document are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,12 +6,14 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
-use crdt_core::{Delta, Doc, Dot, Journal, Observed, Past, Replica, ReplicaId, Span, UndoStep, Walk};
+use crdt_core::{
+    Delta, Doc, Dot, Journal, Observed, Offered, Past, Replica, ReplicaId, Span, UndoStep, Walk,
+};
 
-use super::hosting::Hosting;
+use super::guest_changes::GuestChanges;
 use super::{Chunk, Document, Drawn, Form, MaxChunk, TransferId, is_tree, merge_staged};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
-use crate::proto::rights::Place;
+use crate::proto::rights::CounterPath;
 
 /// The first byte of a delta whose entries have lengths: version 2 of the [format](crdt_core::codec).
 const WITH_LENGTHS: u8 = 2;
@@ -334,7 +336,7 @@ impl<T: Wire> Document for Typed<T> {
         (CAN_BE_MEMBER && T::IS_STRUCT).then_some(&self.ledger)
     }
 
-    fn hosting(&mut self) -> Option<&mut dyn Hosting> {
+    fn for_guests(&mut self) -> Option<&mut dyn GuestChanges> {
         if const { CAN_BE_MEMBER && T::IS_STRUCT } { Some(self) } else { None }
     }
 
@@ -350,7 +352,7 @@ impl<T: Wire> Document for Typed<T> {
         T::NEEDS_ORDER
     }
 
-    fn rights_of(&self, holder: ReplicaId) -> Vec<Place> {
+    fn rights_of(&self, holder: ReplicaId) -> Vec<CounterPath> {
         let mut places = Vec::new();
         self.doc.rights_of(holder, &mut |at| places.extend(place::<T>(&at)));
         places
@@ -378,7 +380,7 @@ impl<T: Wire> Document for Typed<T> {
 }
 
 /// Returns the path of an entry as bytes.
-pub(super) fn place<T: Wire>(at: &T::Entry) -> Option<Place> {
+pub(super) fn place<T: Wire>(at: &T::Entry) -> Option<CounterPath> {
     let mut place = Writer::default();
     T::encode_entry(at, &mut place).ok()?;
     Some(place.into_bytes())
@@ -404,4 +406,25 @@ fn join_all<T: Wire>(mut deltas: Vec<Delta<T>>) -> Delta<T> {
         deltas = pairs.collect();
     }
     deltas.pop().unwrap_or_default()
+}
+
+impl<T: Wire> Typed<T> {
+    /// Stages an edit like [`edit`](Self::edit), or an empty delta if `accepts` returns false for its change.
+    pub(crate) fn edit_if(
+        &mut self,
+        writer: &mut Replica,
+        observed: Option<&Observed>,
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+        accepts: &mut dyn FnMut(&Offered<'_, T>, &Doc<T>) -> bool,
+    ) -> Vec<Drawn> {
+        let (doc, mut drawn, mut is_refused) = (&self.doc, Vec::new(), false);
+        let mut note = |at: T::Entry, lacking| drawn.extend(place::<T>(&at).map(|place| (place, lacking)));
+        self.staged = Delta::default();
+        doc.stage_if(writer, observed, &mut self.staged, &mut note, edit, &mut |delta| {
+            is_refused = !delta.is_empty() && !accepts(&doc.offered(delta), doc);
+            !is_refused
+        });
+        // A refused edit has used no rights, and must not attract any.
+        if is_refused { Vec::new() } else { drawn }
+    }
 }

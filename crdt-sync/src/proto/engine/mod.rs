@@ -1,10 +1,8 @@
 //! The public engine, typed by its document.
 
 mod checked;
-mod copies;
 mod guests;
 mod retire;
-mod ruled;
 mod undo;
 
 use std::fmt;
@@ -12,7 +10,7 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Doc, Dot, Observed};
+use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered};
 
 pub use self::retire::GoneForGood;
 use super::config::Config;
@@ -569,5 +567,42 @@ impl<T: Wire> Engine<T> {
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.machine.any().has_left()
+    }
+}
+
+impl<T: Wire> Engine<T> {
+    /// Edits the document like [`try_update`](Self::try_update), if a rule accepts the change.
+    ///
+    /// The rule gets the change and the document before it. An edit that fails or changes nothing does not reach the rule.
+    ///
+    /// # Errors
+    ///
+    /// The error of the closure or of the rule, or an [`UpdateError`](crate::proto::UpdateError). Nothing was written.
+    pub fn try_update_if<R, E>(
+        &mut self,
+        now: Now,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
+    ) -> Result<Written<R>, TryUpdateError<E>> {
+        self.machine.try_update_if(now, None, edit, rule)
+    }
+}
+
+impl<T: Wire> Engine<T> {
+    /// Returns the changes of the document since the last call, by own writes and by peers.
+    ///
+    /// The first call starts the journal and returns `None`. From then on, removed entries collect until the next call.
+    pub fn take_journal(&mut self) -> Option<Journal<T>> {
+        self.machine.take_journal()
+    }
+
+    /// Merges a delta that came by another way than a peer, such as a saved copy of the document. Its new part becomes
+    /// an update of this node, which may exceed `max_update_bytes`.
+    ///
+    /// # Errors
+    ///
+    /// As [`update`](Self::update).
+    pub fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
+        self.machine.import(now, delta)
     }
 }

@@ -15,7 +15,7 @@ use super::Machine;
 use super::rights::held;
 use crate::proto::membership::roster::clones::Clones;
 use crate::proto::peer_id::PeerId;
-use crate::proto::rights::Place;
+use crate::proto::rights::CounterPath;
 use crate::proto::time::Now;
 
 /// The pause after a look at the rights, for each live entry. A look takes about a hundredth of this time.
@@ -97,7 +97,7 @@ impl Machine {
     /// Calls `give` for each counter for which this start has rights.
     fn give_each(&mut self, own: ReplicaId, now: Now, give: &mut dyn FnMut(&dyn Rights)) {
         let (mut places, longest) = (self.state.doc().rights_of(own), self.longest_place());
-        places.retain(|place: &Place| place.len() <= longest);
+        places.retain(|place: &CounterPath| place.len() <= longest);
         for fitting in self.in_updates(&places) {
             let fitting = fitting.iter().map(|place| &place[..]).collect();
             self.transfer(fitting, now, &mut |_, rights| give(rights));

@@ -1,9 +1,12 @@
 //! Connections: start, hello and end.
 
+use crdt_core::clock::CausalContext;
+
 use super::Machine;
 use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
+use crate::proto::frame::Frame;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED, LIMITS_EACH_LINK,
     OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
@@ -12,6 +15,7 @@ use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::wire::vector::{self, Buckets, Rest};
 
 impl Machine {
     pub(crate) fn connected(&mut self, peer: PeerId, name: &str, now: Now) {
@@ -156,5 +160,60 @@ impl Machine {
             self.strict.pop_first();
         }
         self.strict.insert(name, limits);
+    }
+}
+
+/// A hello has at most this many replica ids, which take 5 kB. A longer vector takes one more round trip.
+const HELLO_IDS: u64 = 256;
+/// The hello with a longer vector has this many of its ids. A node of the first release takes them for the whole
+/// vector. If the hello had none, an empty node would report equal updates with different states.
+const SAMPLE_IDS: usize = 8;
+
+/// Returns a part of the vector for the hello, or `None` if the whole vector fits.
+pub(super) fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
+    if vector::fits(applied, accepts.replicas.min(HELLO_IDS), accepts.runs) {
+        return None;
+    }
+    let first = applied.iter().take(SAMPLE_IDS).map(|(id, seen)| (id, seen.clone()));
+    Some(vector::shortened(first.collect(), accepts.replicas, accepts.runs))
+}
+
+impl Machine {
+    /// Returns the request for the peer's vector, or the answer to the peer's request.
+    pub(super) fn vector_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id)?;
+        let held = self.state.held();
+        if std::mem::take(&mut peer.waiting.buckets) {
+            peer.hashed = Some(held.clone());
+            return Some(Frame::Buckets(Buckets::of(held)).encode());
+        }
+        let buckets = peer.waiting.rest.take()?;
+        let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
+        peer.owes_vector = false;
+        peer.told = CausalContext::clone(held);
+        if let Some(durable) = durable {
+            peer.told_durable = durable.clone();
+        }
+        Some(Frame::Rest(buckets.answer(held, durable)).encode())
+    }
+
+    /// Processes the peer's vector. An answer without a request is ignored.
+    pub(super) fn handle_rest(&mut self, id: PeerId, rest: &Rest) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(hashed) = peer.hashed.take() else { return };
+        let updates = rest.vector(&hashed);
+        peer.vector_follows = false;
+        peer.holdings.reported(&updates);
+        if let Some(unstored) = &rest.unstored {
+            peer.holdings.stored(&updates.difference(unstored));
+        }
+        peer.holdings.limit(self.state.held(), self.config.max_runs);
+        peer.share(self.state.applied());
+        peer.advance_reported(self.state.log());
+        if updates == **self.state.applied() {
+            // The fingerprint in the hello can be older than this vector.
+            peer.waiting.digest.get_or_insert(false);
+        }
+        self.prefer_state(id);
     }
 }

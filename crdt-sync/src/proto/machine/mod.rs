@@ -2,15 +2,12 @@
 //!
 //! `Engine` documents the methods. It adds the type of the document.
 
-mod catch_up;
 mod clones;
-mod first_rights;
 mod freeze;
+mod guest_changes;
 mod guests;
 pub(super) mod handover;
-mod hosting;
 mod input;
-mod limits;
 mod lineage;
 mod links;
 mod members;
@@ -20,14 +17,11 @@ mod persist;
 mod query;
 mod rights;
 mod roster;
-mod ruled;
 mod stability;
 mod stranded;
 mod timers;
 mod transfers;
-mod undo;
-mod unreadable;
-mod vectors;
+mod warnings;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,10 +32,10 @@ use crdt_core::{Delta, Doc, Dot};
 use rand::rngs::ChaCha12Rng;
 use rand::{Rng, SeedableRng};
 
-use self::hosting::Hosting;
+use self::guest_changes::CheckedGuests;
 pub(crate) use self::lineage::Lineage;
 use self::offering::Offering;
-use self::unreadable::Unreported;
+use self::warnings::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use self::write::ParkedWriter;
 use super::config::{Config, PeerLimits};
@@ -94,7 +88,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     roster: Roster,
     content: Content,
     stability: Stability,
-    hosting: Hosting,
+    guests: CheckedGuests,
     /// Set for a guest that can offer changes.
     offering: Option<Box<Offering>>,
     unreported: Unreported,
@@ -222,7 +216,7 @@ impl<D> Machine<D> {
             roster,
             content: Content::Readable,
             stability: Stability { due, ..Stability::default() },
-            hosting: Hosting::default(),
+            guests: CheckedGuests::default(),
             offering: None,
             unreported: Unreported::default(),
             report_at: None,

@@ -6,7 +6,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::stem_of;
 
 use super::Machine;
-use super::vectors::sample;
+use super::links::sample;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
@@ -105,7 +105,7 @@ impl Machine {
                 | LIMITS_EACH_LINK
                 | TAKES_BUCKETS
                 | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
-                | if self.hosting.is_unsure { IS_UNSURE } else { 0 }
+                | if self.guests.is_unsure { IS_UNSURE } else { 0 }
                 | checks
                 | follows
                 | access,

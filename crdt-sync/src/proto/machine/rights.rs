@@ -15,7 +15,8 @@ use crate::proto::frame::{MOVES_RIGHTS, TAKES_GROUPS};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{
-    InheritedRights, LATE_PAUSE, Levels, MAX_WANTS, Place, RetiredRights, Want, gift, plan, transfer_bytes,
+    CounterPath, InheritedRights, LATE_PAUSE, Levels, MAX_WANTS, RetiredRights, Want, gift, plan,
+    transfer_bytes,
 };
 use crate::proto::time::Now;
 
@@ -169,7 +170,7 @@ impl Machine {
     pub(super) fn inherit_all(&mut self, now: Now) {
         let Some(inherited) = &self.rights.inherited else { return };
         let (doc, longest) = (self.state.doc(), self.longest_place());
-        let mut places: Vec<Place> = inherited.of.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        let mut places: Vec<CounterPath> = inherited.of.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.retain(|place| place.len() <= longest);
         places.sort_unstable();
         places.dedup();
@@ -238,11 +239,11 @@ impl Machine {
     }
 
     /// Splits the counters into several updates, so that each update has room for its transfers.
-    pub(super) fn in_updates<'a>(&self, mut left: &'a [Place]) -> Vec<&'a [Place]> {
+    pub(super) fn in_updates<'a>(&self, mut left: &'a [CounterPath]) -> Vec<&'a [CounterPath]> {
         let mut updates = Vec::new();
         while !left.is_empty() {
             let mut room = self.transfer_room();
-            let fits = |place: &&Place| {
+            let fits = |place: &&CounterPath| {
                 room = room.saturating_sub(transfer_bytes(place.len()));
                 room > 0
             };
@@ -291,7 +292,7 @@ impl Machine {
         now: Now,
     ) -> Option<CausalContext> {
         let doc = self.state.doc();
-        let mut places: Vec<Place> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.sort_unstable();
         places.dedup();
         let mut moved = CausalContext::default();
@@ -473,7 +474,7 @@ impl Machine {
             let keeps = own < to && self.rights.is_lacking(&place, now.mono);
             if keeps { None } else { Some((to, levels, place)) }
         });
-        let named: Vec<(ReplicaId, Levels, Place)> = named.collect();
+        let named: Vec<(ReplicaId, Levels, CounterPath)> = named.collect();
         let places = named.iter().map(|(_, _, place)| &place[..]).collect();
         self.transfer(places, now, &mut |at, rights| {
             let ((to, levels, _), holders) = (&named[at], rights.holders());
@@ -587,4 +588,26 @@ fn members_to_visit<'a>(
 /// Returns how many rights a replica has, according to the list of all holders.
 pub(super) fn held(holders: &[(ReplicaId, u128)], of: ReplicaId) -> u128 {
     holders.binary_search_by_key(&of, |(id, _)| *id).map_or(0, |at| holders[at].1)
+}
+
+impl Machine {
+    /// Returns whether the store must list this start before it writes the next batch.
+    pub(crate) fn needs_listing(&self) -> bool {
+        self.rights.lists_later && self.state.doc().has_rights()
+    }
+
+    /// Returns whether peers may transfer rights to this start.
+    pub(super) fn takes_rights(&self) -> bool {
+        self.moves_rights() && !self.rights.lists_later
+    }
+
+    /// Tells the peers an id for rights, when the document has got some.
+    pub(super) fn gain_rights(&mut self, now: Now) {
+        let has_rights = self.state.doc().gains_rights() && self.takes_rights();
+        if !std::mem::replace(&mut self.rights.has_gained, has_rights) && has_rights {
+            self.ready_writer(now);
+            self.list_ids();
+            self.announce();
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! The roster of members, and retirement.
 
-use super::hosting::Keepers;
+use super::guest_changes::Keepers;
 use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
 use crate::proto::event::Event;
@@ -49,7 +49,7 @@ impl Machine {
         now: Now,
     ) -> Result<(), RecoverError> {
         self.roster = Roster::named(host, &self.config);
-        self.hosting.keepers = Keepers::Unknown;
+        self.guests.keepers = Keepers::Unknown;
         self.stability.due = Some(now.mono.saturating_add(PAUSE));
         if is_untyped {
             self.content = Content::Untyped;

@@ -10,7 +10,7 @@ use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
 use super::{Content, Machine};
-use crate::proto::rights::Place;
+use crate::proto::rights::CounterPath;
 use crate::proto::time::Now;
 
 /// The pause after a count, for each live entry and each id. A count then takes a small share of the time.
@@ -37,7 +37,7 @@ impl Machine {
         }
         let doc = self.state.doc();
         let work = u32::try_from(doc.live_len().saturating_mul(ids.len())).unwrap_or(u32::MAX);
-        let mut places: Vec<Place> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.sort_unstable();
         places.dedup();
         let mut sum = 0u128;

@@ -1,9 +1,9 @@
-//! Writes of this node.
+//! Writes of this node, also those that a rule can refuse or the user can undo.
 
 use std::convert::Infallible;
 
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Dot, Journal, Observed, ReplicaId};
+use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId, UndoLog, UndoStep};
 use rand::Rng;
 
 use super::Machine;
@@ -186,5 +186,121 @@ impl Machine {
             self.list_ids();
         }
         self.tell_step();
+    }
+}
+
+impl<T: Wire> Machine<Typed<T>> {
+    pub(crate) fn try_update_if<R, E>(
+        &mut self,
+        now: Now,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
+    ) -> Result<Written<R>, TryUpdateError<E>> {
+        let (mut edit, mut result) = (Some(edit), None);
+        let (mut rule, mut refusal) = (Some(rule), None);
+        self.any_mut().begin_write(now)?;
+        let (doc, writer) = self.state.writing();
+        let drawn = doc.edit_if(
+            writer,
+            observed,
+            &mut |editor| {
+                result = edit.take().map(|edit| edit(editor));
+                matches!(result, Some(Ok(_)))
+            },
+            &mut |change, doc| {
+                refusal = rule.take().and_then(|rule| rule(change, doc).err());
+                refusal.is_none()
+            },
+        );
+        let update = self.any_mut().finish_edit(drawn, false, now)?;
+        let result = result.expect("the closure of an edit runs once");
+        let value = refusal.map_or(result, Err).map_err(TryUpdateError::Closure)?;
+        Ok(Written::new(value, self.any().token(), update))
+    }
+
+    pub(crate) fn initialize_if<E>(
+        &mut self,
+        now: Now,
+        content: Delta<T>,
+        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
+    ) -> Result<Written<()>, TryUpdateError<E>> {
+        let doc = self.doc();
+        if doc.is_new() && !content.is_empty() {
+            rule(&doc.offered(&content), doc).map_err(TryUpdateError::Closure)?;
+        }
+        Ok(self.initialize(now, content)?)
+    }
+}
+
+impl<T: Wire> Machine<Typed<T>> {
+    pub(crate) fn update_undoable<R>(
+        &mut self,
+        now: Now,
+        log: &mut UndoLog<T>,
+        edit: impl FnOnce(T::Editor<'_>) -> R,
+    ) -> Result<Written<R>, UpdateError> {
+        let (mut edit, mut value) = (Some(edit), None);
+        let (step, update) = self.write_step(now, false, &mut |editor| {
+            value = edit.take().map(|edit| edit(editor));
+            true
+        })?;
+        log.record(step);
+        Ok(Written::new(value.expect("the closure of an edit runs once"), self.any().token(), update))
+    }
+
+    pub(crate) fn undo(
+        &mut self,
+        now: Now,
+        log: &mut UndoLog<T>,
+    ) -> Result<Option<Written<()>>, UpdateError> {
+        let mut update = None;
+        let is_done = log.undo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
+        Ok(is_done.then(|| Written::new((), self.any().token(), update)))
+    }
+
+    pub(crate) fn redo(
+        &mut self,
+        now: Now,
+        log: &mut UndoLog<T>,
+    ) -> Result<Option<Written<()>>, UpdateError> {
+        let mut update = None;
+        let is_done = log.redo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
+        Ok(is_done.then(|| Written::new((), self.any().token(), update)))
+    }
+
+    /// Returns the id that an undo would use. Before the first write, the node holds no rights under any id.
+    pub(crate) fn undo_writer(&self) -> ReplicaId {
+        self.any().state.replica().unwrap_or(ReplicaId::from_u128(0))
+    }
+
+    fn write_again(
+        &mut self,
+        now: Now,
+        edit: &dyn Fn(T::Editor<'_>),
+        written: &mut Option<Dot>,
+    ) -> Result<UndoStep<T>, UpdateError> {
+        let (step, update) = self.write_step(now, true, &mut |editor| {
+            edit(editor);
+            true
+        })?;
+        *written = update;
+        Ok(step)
+    }
+
+    /// Makes a write, unless `edit` returns false. Returns its change and its update id.
+    pub(crate) fn write_step(
+        &mut self,
+        now: Now,
+        is_undo: bool,
+        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+    ) -> Result<(UndoStep<T>, Option<Dot>), UpdateError> {
+        self.any_mut().begin_write(now)?;
+        let (doc, writer) = self.state.writing();
+        let drawn = doc.edit(writer, None, edit);
+        let mut step = doc.staged_step();
+        let update = self.any_mut().finish_edit(drawn, is_undo, now)?;
+        step.observe(self.doc());
+        Ok((step, update))
     }
 }

@@ -18,11 +18,11 @@ const RINGS: u64 = 4;
 /// The other members in the order of each ring, as seen from one node.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Rings {
-    places: BTreeSet<Place>,
+    places: BTreeSet<RingPosition>,
 }
 
 /// The number of a ring, the distance from this node to a member on it, and the member's name.
-type Place = (u64, u64, Arc<str>);
+type RingPosition = (u64, u64, Arc<str>);
 
 impl Rings {
     pub(in crate::proto) fn insert(&mut self, own: &str, name: &str) {
@@ -72,7 +72,7 @@ impl Rings {
     }
 }
 
-fn places(own: &str, name: &str) -> impl Iterator<Item = Place> {
+fn places(own: &str, name: &str) -> impl Iterator<Item = RingPosition> {
     let shared: Arc<str> = name.into();
     (0..RINGS).map(move |ring| (ring, hash(ring, name).wrapping_sub(hash(ring, own)), shared.clone()))
 }

@@ -6,14 +6,14 @@
 //! A host sends a changed tombstone to all its peers. Hosts find the others in their comparison, like documents.
 
 use super::digest::Key;
-use super::ledger::twin;
 use super::mux::{CloseReason, Report, Terms};
 use super::policy::{self, Port};
+use super::tombstones::twin;
 
 /// Returns this host's tombstone of a document, which can be empty.
 pub(crate) fn report(port: &impl Port, key: Key, name: Option<&str>) -> Report {
     let has_document = port.name_of(&key).is_some_and(|name| port.terms(&name).is_some());
-    let record = port.ledger(|ledger| ledger.record(&key));
+    let record = port.tombstones(|tombstones| tombstones.record(&key));
     Report { key, name: name.map(str::to_owned), has_document, record }
 }
 
@@ -21,7 +21,7 @@ pub(crate) fn report(port: &impl Port, key: Key, name: Option<&str>) -> Report {
 pub(crate) fn agrees(port: &mut impl Port, name: &str, theirs: Terms) -> bool {
     let key = port.key_of(name);
     !port.mux(|mux| mux.shares_deletions())
-        || port.ledger(|ledger| ledger.record(&key).deletions_hash()) == theirs.deletions
+        || port.tombstones(|tombstones| tombstones.record(&key).deletions_hash()) == theirs.deletions
 }
 
 /// Declines a substream until both sides know the same deletions. The peer answers the tombstone if it knows more.

@@ -3,7 +3,7 @@
 //! - `digest`: finds the documents that differ between two hosts
 //! - `placement`: which hosts hold which names
 //! - `tombstone`: the deletions and the expiry of one name
-//! - `ledger`: all tombstones of a host
+//! - `tombstones`: all tombstones of a host
 //! - `mux`: opens and closes one substream for each document
 //! - `backlog`: the documents that a peer or this host lacks
 //! - `residence`: when a document is loaded, offered and evicted, and when its substreams are idle
@@ -13,9 +13,9 @@
 pub(super) mod backlog;
 pub(crate) mod deletion;
 pub(super) mod digest;
-pub(crate) mod ledger;
 pub(super) mod mux;
 pub(crate) mod placement;
 pub(crate) mod policy;
 pub(crate) mod residence;
 pub(crate) mod tombstone;
+pub(crate) mod tombstones;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::backlog::{Backlog, FENCE};
 use super::digest::{Answer, Digest, Key, Range, compare, plan};
-use super::ledger::{Horizon, Ledger, twin};
 use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
 use super::placement::Note;
+use super::tombstones::{Horizon, Tombstones, twin};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
@@ -33,7 +33,7 @@ pub(crate) trait Port {
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R;
     fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R;
-    fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R;
+    fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R;
     fn may_see(&self, name: &str) -> bool;
     fn now(&self) -> Duration;
     fn wall_ms(&self) -> u64;
@@ -66,7 +66,7 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`Ledger::note_contact`], and continue as for `Members` with the name of the peer.
+    /// Call [`Tombstones::note_contact`], and continue as for `Members` with the name of the peer.
     Deletes(Horizon),
     /// Note that these members keep tombstones. If one is new, call [`Mux::tell_members`] for all links.
     Members(Vec<String>),
@@ -198,8 +198,8 @@ pub(crate) fn tick(port: &mut impl Port) {
 
 /// Starts to compare the documents of the two hosts.
 fn greet(port: &mut impl Port) {
-    if port.ledger(Ledger::is_enabled) {
-        let ours = port.ledger(|ledger| ledger.horizon(port.wall_ms()));
+    if port.tombstones(Tombstones::is_enabled) {
+        let ours = port.tombstones(|tombstones| tombstones.horizon(port.wall_ms()));
         port.mux(|mux| mux.announce_deletions(ours));
     }
     let loaded = port.loaded();
@@ -229,10 +229,10 @@ fn greet(port: &mut impl Port) {
 /// Tells a peer that keeps tombstones about the members that do. A host that keeps only some documents adds its tombstones
 /// to the digests that it has sent.
 fn greet_deleter(port: &mut impl Port) {
-    let members = port.ledger(Ledger::members);
+    let members = port.tombstones(Tombstones::members);
     port.mux(|mux| mux.tell_members(members));
     if !port.mux(|mux| mux.keeps_all()) {
-        let digests = port.ledger(|ledger| ledger.digests(Range::ALL.keys()));
+        let digests = port.tombstones(|tombstones| tombstones.digests(Range::ALL.keys()));
         port.mux(|mux| mux.tell(&digests));
     }
 }
@@ -241,7 +241,7 @@ fn greet_deleter(port: &mut impl Port) {
 fn digests(port: &impl Port, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
     let mut digests = port.digests(keys.clone());
     if with_tombstones {
-        digests.extend(port.ledger(|ledger| ledger.digests(keys)));
+        digests.extend(port.tombstones(|tombstones| tombstones.digests(keys)));
         digests.sort();
     }
     digests
@@ -349,7 +349,7 @@ fn open_differing(port: &mut impl Port, key: Key) {
 /// Sends the tombstone that a key of a comparison names, or that of a document which this host no longer has.
 fn offer_tombstone(port: &mut impl Port, key: Key) {
     for key in [key, twin(key)] {
-        if port.ledger(|ledger| ledger.contains(&key)) {
+        if port.tombstones(|tombstones| tombstones.contains(&key)) {
             port.mux(|mux| mux.owe(key));
         }
     }

@@ -9,9 +9,9 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::link::{Link, LinkPort};
-use crate::proto::ledger::Ledger;
 use crate::proto::residence::{Reach, Usage, named_config};
 use crate::proto::tombstone::Tombstone;
+use crate::proto::tombstones::Tombstones;
 use crate::proto::{
     Config, Event, Key, Machine, Next, Now, ParkedWriter, PeerId, RecoverError, Typed, UpdateError, Written,
     deletion, in_frame, key_of, policy,
@@ -32,7 +32,7 @@ pub(super) struct Host<T: Wire> {
     pub(super) loaded: BTreeMap<String, Loaded<T>>,
     pub(super) evicted: BTreeMap<String, Evicted>,
     disk: FaultyStore,
-    pub(super) ledger: Ledger,
+    pub(super) tombstones: Tombstones,
     /// The names of retired hosts.
     pub(super) retired: Vec<String>,
     /// The substreams with each linked host.
@@ -77,7 +77,7 @@ impl<T: Wire> Host<T> {
             loaded: BTreeMap::new(),
             evicted: BTreeMap::new(),
             disk: FaultyStore::default(),
-            ledger: Ledger::recover(Vec::new(), Duration::MAX).expect("there are no rows"),
+            tombstones: Tombstones::recover(Vec::new(), Duration::MAX).expect("there are no rows"),
             retired: Vec::new(),
             links: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -102,7 +102,7 @@ impl<T: Wire> Host<T> {
         fresh.keys =
             fresh.evicted.keys().map(|name| (key_of(&self.config.cluster, name), name.clone())).collect();
         let rows = disk.tombstones().ok().flatten().unwrap_or_default();
-        fresh.ledger = Ledger::recover(rows, Duration::MAX).expect("a disk without faults");
+        fresh.tombstones = Tombstones::recover(rows, Duration::MAX).expect("a disk without faults");
         (fresh.disk, fresh.memory, fresh.readers) = (disk, self.memory, self.readers.clone());
         *self = fresh;
     }
@@ -171,9 +171,9 @@ impl<T: Wire> Host<T> {
         now: Now,
         edit: impl FnOnce(&mut Tombstone),
     ) {
-        let Some(change) = self.ledger.update(key, edit) else { return };
+        let Some(change) = self.tombstones.update(key, edit) else { return };
         let mut batch = DeletionBatch::default();
-        batch.tombstones.insert(key, self.ledger.row(&key));
+        batch.tombstones.insert(key, self.tombstones.row(&key));
         if let Some(name) = name {
             self.each_link(now, |port| deletion::interrupt(port, name));
         }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use crdt_core::codec::Wire;
 
 use super::host::Host;
-use crate::proto::ledger::Ledger;
 use crate::proto::policy::{self, Action, Port, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::residence::{Room, admit};
+use crate::proto::tombstones::Tombstones;
 use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Now, PeerId, Report, Terms, deletion, key_of};
 
 pub(super) struct Link {
@@ -136,8 +136,8 @@ impl<T: Wire> Port for LinkPort<'_, T> {
         change(&mut self.link().backlog)
     }
 
-    fn ledger<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
-        read(&self.host.ledger)
+    fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R {
+        read(&self.host.tombstones)
     }
 
     fn may_see(&self, _: &str) -> bool {
@@ -167,7 +167,7 @@ impl<T: Wire> Port for LinkPort<'_, T> {
     fn terms(&self, name: &str) -> Option<Terms> {
         let loaded = self.host.loaded.get(name);
         let is_used = loaded.is_some_and(|loaded| loaded.is_open);
-        let deletions = self.host.ledger.record(&self.key_of(name)).deletions_hash();
+        let deletions = self.host.tombstones.record(&self.key_of(name)).deletions_hash();
         let terms =
             Terms { is_used, is_struct: true, is_read_only: self.host.readers.contains(&self.to), deletions };
         (loaded.is_some() || self.host.evicted.contains_key(name)).then_some(terms)

@@ -6,8 +6,8 @@ use super::frame::Frame;
 use super::{CloseReason, Mux, MuxEvent, Terms};
 use crate::proto::error::PeerError;
 use crate::proto::multidoc::digest::Key;
-use crate::proto::multidoc::ledger::Horizon;
 use crate::proto::multidoc::tombstone::Tombstone;
+use crate::proto::multidoc::tombstones::Horizon;
 
 /// A *want* with this key announces the frames. A second key has the two times of a [`Horizon`]. Version 0.1.1 has no such
 /// documents, and ignores them.

@@ -4,8 +4,8 @@ use super::MAX_NAME;
 use super::deletions::Report;
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::multidoc::digest::{Digest, Key, MOST, Range};
-use crate::proto::multidoc::ledger::{read_members, write_members};
 use crate::proto::multidoc::tombstone::Tombstone;
+use crate::proto::multidoc::tombstones::{read_members, write_members};
 use crate::proto::wire::{Reader, Writer};
 
 /// The version of this stream.

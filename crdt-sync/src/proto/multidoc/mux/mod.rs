@@ -43,7 +43,7 @@ use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::substream::{Half, Substream};
 use super::digest::{Answer, Digest, Key, MOST, Range};
-use super::ledger::Horizon;
+use super::tombstones::Horizon;
 use crate::proto::error::PeerError;
 
 /// The longest name of a document, in bytes.

@@ -12,7 +12,7 @@ use crdt_core::guest::Ledger;
 
 use super::{Content, Machine};
 use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED, Terms};
-use crate::proto::document::hosting::{Offer, Rejection};
+use crate::proto::document::guest_changes::{Offer, Rejection};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{Kind, changes};
@@ -40,7 +40,7 @@ const NOT_SURE: &str = "this server is new or was restored, and waits for the da
 
 /// The knowledge of a host that its checked guests depend on.
 #[derive(Debug, Default)]
-pub(super) struct Hosting {
+pub(super) struct CheckedGuests {
     /// Whether the node may have lost data. It could then admit a second content under a dot whose receipt is gone.
     pub(super) is_unsure: bool,
     /// Whether a checked guest was connected since the document is in memory.
@@ -73,7 +73,7 @@ impl Machine {
         let Some(link) = &mut peer.checked else { return };
         link.answers.push_back((Answer::Welcome { user: peer.name.clone(), wall_ms: now.wall_ms }, 0));
         peer.waiting.answers = true;
-        self.hosting.had_guests = true;
+        self.guests.had_guests = true;
         self.roster.admit_guests();
     }
 
@@ -103,7 +103,7 @@ impl Machine {
     /// Returns whether the document has all of the change now.
     fn admit(&mut self, id: PeerId, keys: &[GuestKey], delta: &[u8], now: Now) -> Result<bool, Rejection> {
         let later = |reason: &str| Rejection::from(Objection::Later(reason.to_owned()));
-        if self.hosting.is_unsure {
+        if self.guests.is_unsure {
             return Err(later(NOT_SURE));
         }
         self.begin_write(now).map_err(|error| later(&error.to_string()))?;
@@ -111,7 +111,7 @@ impl Machine {
         let is_partial = self.state.is_partial();
         let (doc, host) = self.state.writing();
         let ((user, link), doc) =
-            guest.zip(doc.hosting()).ok_or_else(|| later("this server lacks the type"))?;
+            guest.zip(doc.for_guests()).ok_or_else(|| later("this server lacks the type"))?;
         let drift = u64::try_from(self.config.max_drift.as_millis()).unwrap_or(u64::MAX);
         let held_back = link.held_back.as_ref().filter(|(until, _)| now.mono < *until);
         let offer = Offer {
@@ -125,7 +125,7 @@ impl Machine {
             is_partial,
             held_back: held_back.map(|(_, reason)| reason.as_str()),
         };
-        let (waste, mut read) = (&mut self.hosting.waste, 0);
+        let (waste, mut read) = (&mut self.guests.waste, 0);
         if waste.get(user).is_some_and(|bucket| bucket.debt(now.mono) > MAX_WASTE) {
             return Err(later("the server has rejected too many large removals of yours"));
         }
@@ -189,7 +189,7 @@ impl Machine {
         }
         let most = self.config.max_update_bytes / MAX_RUN_BYTES;
         // A document without forks must not get a replica id.
-        while let Some(users) = self.state.doc_mut().hosting().and_then(|doc| doc.stage_void(most))
+        while let Some(users) = self.state.doc_mut().for_guests().and_then(|doc| doc.stage_void(most))
             && self.begin_write(now).is_ok()
             && let Ok(Some(update)) = self.finish_write(Vec::new(), now)
         {
@@ -212,27 +212,27 @@ impl Machine {
             let link = peer.checked.as_ref().filter(|_| peer.is_live());
             link.is_some_and(|link| link.changes > link.agreed.unwrap_or(0) || has_more())
         };
-        self.collects_receipts() || self.hosting.had_guests && self.peers.values().any(waits)
+        self.collects_receipts() || self.guests.had_guests && self.peers.values().any(waits)
     }
 
     pub(super) fn collects_receipts(&self) -> bool {
         let is_first = || self.roster.others().all(|name| name > self.roster.own());
         let has_spare = self.state.doc().ledger().is_some_and(Ledger::has_spare);
-        has_spare && (self.hosting.had_guests || is_first()) && self.may_repair()
+        has_spare && (self.guests.had_guests || is_first()) && self.may_repair()
     }
 
     /// Returns whether the driver must tell this machine the [keepers](Self::set_keepers) of its document.
     pub(crate) fn needs_keepers(&self) -> bool {
-        self.hosting.had_guests || self.state.doc().ledger().is_some_and(Ledger::has_spare)
+        self.guests.had_guests || self.state.doc().ledger().is_some_and(Ledger::has_spare)
     }
 
     pub(crate) fn set_keepers(&mut self, names: Vec<String>) {
-        self.hosting.keepers = Keepers::Named(names);
+        self.guests.keepers = Keepers::Named(names);
     }
 
     /// Returns the members that may admit guests and are not on the roster. Returns `None` if they are not known.
     pub(super) fn missing_keepers(&self) -> Option<Vec<String>> {
-        match &self.hosting.keepers {
+        match &self.guests.keepers {
             Keepers::Roster => Some(Vec::new()),
             Keepers::Unknown => None,
             Keepers::Named(names) => {
@@ -267,12 +267,12 @@ impl Machine {
     pub(super) fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool {
         let may_collect =
             self.collects_receipts() && self.missing_keepers().is_some_and(|names| names.is_empty());
-        let doc = self.state.doc_mut().hosting().filter(|_| may_collect);
+        let doc = self.state.doc_mut().for_guests().filter(|_| may_collect);
         doc.is_some_and(|doc| doc.stage_spare_receipts(stable, most))
     }
 
     pub(crate) fn set_sure(&mut self, is_sure: bool) {
-        self.hosting.is_unsure = !is_sure;
+        self.guests.is_unsure = !is_sure;
     }
 
     /// Returns whether the node knows that it has lost no data. It learns that from one member that knows it, or from all.
@@ -284,7 +284,7 @@ impl Machine {
         expects_peers: bool,
         documents: &dyn Fn(&str) -> (bool, bool),
     ) -> bool {
-        if self.hosting.is_unsure && !self.state.is_partial() {
+        if self.guests.is_unsure && !self.state.is_partial() {
             let has_all = |peer: &&Peer| {
                 let has_root =
                     self.content == Content::Nothing || peer.holdings.beyond(self.state.held()) == 0;
@@ -301,9 +301,9 @@ impl Machine {
                     && (self.content == Content::Nothing || !peer.has_no_document)
             };
             let has_heard_all = self.roster.others().all(|name| donors.iter().any(|peer| peer.name == name));
-            self.hosting.is_unsure =
+            self.guests.is_unsure =
                 !(donors.iter().any(is_enough) || has_heard_all && !(expects_peers && donors.is_empty()));
         }
-        !self.hosting.is_unsure
+        !self.guests.is_unsure
     }
 }

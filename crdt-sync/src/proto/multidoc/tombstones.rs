@@ -15,7 +15,7 @@ use crate::proto::wire::{Reader, Writer};
 
 /// The key under which a store keeps the facts that belong to no document.
 pub(crate) const HEAD: Key = [0; 16];
-/// The largest number of members that the ledger lists.
+/// The largest number of members that a host lists.
 pub(super) const MAX_MEMBERS: usize = 4_096;
 /// The number of tombstones that one step of a purge reads.
 const PURGE_STEP: usize = 4_096;
@@ -63,7 +63,7 @@ impl DeletionMark {
 
 /// The tombstones of a host.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct Tombstones {
     /// Whether the store of the host keeps tombstones. Otherwise the host acts like one of version 0.1.1.
     is_enabled: bool,
     /// The least lifetime of a tombstone.
@@ -115,21 +115,21 @@ impl Change {
     }
 }
 
-impl Ledger {
+impl Tombstones {
     /// Continues from the rows of a store.
     pub(crate) fn recover(rows: Vec<(Key, Vec<u8>)>, keep: Duration) -> Result<Self, FrameError> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let mut ledger = Self { is_enabled: true, keep_ms, ..Self::default() };
+        let mut tombstones = Self { is_enabled: true, keep_ms, ..Self::default() };
         for (key, bytes) in rows {
             if key == HEAD {
                 let mut from = Reader::new(&bytes);
-                (ledger.purged, ledger.contact_ms) = (from.number()?, from.number()?);
-                ledger.members = read_members(&mut from)?.into_iter().collect();
+                (tombstones.purged, tombstones.contact_ms) = (from.number()?, from.number()?);
+                tombstones.members = read_members(&mut from)?.into_iter().collect();
             } else {
-                ledger.replace(key, &Tombstone::default(), &Tombstone::decode(&bytes)?);
+                tombstones.replace(key, &Tombstone::default(), &Tombstone::decode(&bytes)?);
             }
         }
-        Ok(ledger)
+        Ok(tombstones)
     }
 
     /// Edits the tombstone of a document. Returns `None` if it is the same afterwards.
@@ -197,7 +197,7 @@ impl Ledger {
     /// Returns the tombstone of a document. It is empty if there is none.
     pub(crate) fn record(&self, key: &Key) -> Tombstone {
         let bytes = self.records.get(&twin(*key));
-        bytes.map(|bytes| Tombstone::decode(bytes).expect("the ledger has encoded it")).unwrap_or_default()
+        bytes.map(|bytes| Tombstone::decode(bytes).expect("this host has encoded it")).unwrap_or_default()
     }
 
     /// Returns the row of a document, or of [`HEAD`], for the store.

@@ -43,7 +43,7 @@ impl From<Objection> for Rejection {
 }
 
 /// A document that can admit changes. A module for browsers has none of this code.
-pub(crate) trait Hosting {
+pub(crate) trait GuestChanges {
     /// Checks a change, and stages its new part with receipts. Returns whether the document will have all of the change.
     /// `read` gets the number of entries that the check has taken from the document.
     fn stage_offer(
@@ -60,7 +60,7 @@ pub(crate) trait Hosting {
     fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool;
 }
 
-impl<T: Wire> Hosting for Typed<T> {
+impl<T: Wire> GuestChanges for Typed<T> {
     fn stage_offer(
         &mut self,
         offer: &Offer<'_>,
