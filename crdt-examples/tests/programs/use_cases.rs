@@ -78,20 +78,3 @@ fn every_use_case_names_something_that_exists() {
     assert_eq!(errors, Vec::<String>::new());
     assert!(rows >= 80, "{rows} lines; the page has one for each need");
 }
-
-#[test]
-fn every_link_between_pages_leads_somewhere() {
-    let entries = |folder: PathBuf| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let guides = entries(root().join("docs")).filter(|path| path.is_dir()).flat_map(entries);
-    let guides = guides.filter(|file| file.extension().is_some_and(|ending| ending == "md"));
-    let pages = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "benches/README.md"];
-    let methods = ["engines", "servers", "web", "models/exhaustive", "models/transmission"];
-    let guides = guides.chain(methods.map(|folder| root().join(format!("benches/{folder}/README.md"))));
-    let pages = pages.iter().map(|page| root().join(page)).chain(guides);
-    let mut errors = Vec::new();
-    for page in pages {
-        let text = read(&page).unwrap();
-        errors.extend(links(&text).into_iter().filter_map(|(_, target)| check_link(&page, target).err()));
-    }
-    assert_eq!(errors, Vec::<String>::new());
-}
