@@ -1,4 +1,4 @@
-"""Runs the comparisons of docs/reference/evidence.md on Linux, and prints each ratio beside the one on that page."""
+"""Runs the comparisons of benches/RESULTS.md on Linux, and prints each ratio beside the one on that page."""
 
 import argparse
 import datetime
@@ -15,7 +15,7 @@ from pathlib import Path
 from xml.sax.saxutils import escape
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "docs/reference/evidence.md"
+PAGE = ROOT / "benches/RESULTS.md"
 HOST = "target/release-lto/crdt-host"
 BUILD_HOST = "cargo build --profile release-lto --locked -p crdt-host"
 BUILD_PAGES = ["bash crdt-web/build.sh", "npm install --prefix benches/web --no-audit --no-fund"]
@@ -84,23 +84,23 @@ def number(value: float) -> str:
 
 
 def table(rows: list[Row], published: dict[str, str] | None) -> str:
-    """Returns Markdown. With `published`, a last column has the advantages on the page."""
+    """Returns Markdown. With `published`, two more columns have the aims and the advantages on the page."""
     rivals = list(rows[0].rivals)
-    head = ["", "unit", "ours", *rivals, "advantage", "aim", *(["on the page"] if published is not None else [])]
+    head = ["", "unit", "ours", *rivals, "advantage", *(["aim", "on the page"] if published is not None else [])]
     lines = [head, [":---", ":---", *["---:"] * (len(head) - 2)]]
     for row in rows:
         values = [("> " if name in row.lower_bounds else "") + number(row.rivals[name]) for name in rivals]
         advantage = f"**{number(row.advantage)} ×**" if row.advantage < 1 else f"{number(row.advantage)} ×"
         aim = "" if row.aim is None else f"{row.aim:g} ×, {'met' if row.advantage >= row.aim else '**missed**'}"
-        line = [row.row, row.unit, number(row.ours), *values, advantage, aim]
-        lines.append(line if published is None else [*line, published.get(row.row, "")])
+        line = [row.row, row.unit, number(row.ours), *values, advantage]
+        lines.append(line if published is None else [*line, aim, published.get(row.row, "")])
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
 def plot(rows: list[Row]) -> str:
     """Returns an SVG with a bar for each advantage, on a logarithmic scale."""
     left, width, step = 20 + 7 * max(len(row.row) for row in rows), 420, 24
-    logs = [math.log10(value) for row in rows for value in (row.advantage, row.aim or 1, 0.5, 2)]
+    logs = [math.log10(value) for row in rows for value in (row.advantage, 0.5, 2)]
     low, high = min(logs), max(logs)
     bottom = 10 + step * len(rows)
 
@@ -117,10 +117,8 @@ def plot(rows: list[Row]) -> str:
         shapes.append(text(left - 10, y + 15, "end", row.row))
         shapes.append(f'<rect x="{start}" y="{y + 3}" width="{end - start}" height="16" fill="{colour}"/>')
         shapes.append(text(left + width + 70, y + 15, "end", f"{number(row.advantage)} ×"))
-        if row.aim is not None:
-            shapes.append(f'<circle cx="{x(row.aim)}" cy="{y + 11}" r="4" fill="white" stroke="black"/>')
     shapes.append(f'<path d="M{x(1)} 6V{bottom + 4}" stroke="black"/>')
-    legend = "advantage over the best rival, logarithmic; the line is a tie, and a circle is an aim"
+    legend = "advantage over the best rival, logarithmic; the line is a tie"
     shapes.append(text(left + width + 70, bottom + 22, "end", legend))
     size = f'width="{left + width + 80}" height="{bottom + 34}"'
     head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">'
@@ -135,7 +133,7 @@ def published(name: str) -> dict[str, str]:
     """Returns the advantages on the page, by row."""
     lines = "".join(section(name).findall(PAGE.read_text(encoding="utf-8"))).splitlines()
     cells = [[cell.strip(" *") for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
-    return {row[0]: row[-2] for row in cells}
+    return {row[0]: row[-1] for row in cells}
 
 
 def publish(name: str, rows: list[Row]) -> None:
@@ -143,7 +141,7 @@ def publish(name: str, rows: list[Row]) -> None:
     models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
     machine = f"{os.cpu_count()} cores" + (f" of an {models[0]}" if models else "")
     today = datetime.datetime.now(datetime.UTC).date()
-    text = f"\n![The column advantage as bars](../images/{name}.svg)\n\n{table(rows, None)}\n"
+    text = f"\n![The column advantage as bars](../docs/images/{name}.svg)\n\n{table(rows, None)}\n"
     text += f"Version {version}, {machine}, {today}.\n\n"
     PAGE.write_text(section(name).sub(lambda _: text, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
     (ROOT / f"docs/images/{name}.svg").write_text(plot(rows), encoding="utf-8")
