@@ -1,0 +1,142 @@
+"""Runs the README's starts with curl and with a page: `python3 .ci/starts.py PATH/crdt-host [PATH/crdt-web/npm]`.
+
+The page runs only with the second argument, the built npm package. It needs Chromium, on the PATH or in $CHROMIUM.
+The start with a Rust struct is a doctest of crdt-examples.
+"""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+README = (Path(__file__).resolve().parents[1] / "README.md").read_text(encoding="utf-8")
+BUILD_HOST = "cargo install --locked --path crdt-host"
+BUILD_PACKAGE = "bash crdt-web/build.sh"
+
+# Uses the page in one frame, and reports the content of a second frame through the host.
+VISITOR = """<!doctype html><iframe src="/"></iframe><iframe src="/"></iframe>
+<script type="module">
+  const find = (frame, name) => frames[frame].document.querySelector(name);
+  const shown = (frame) => [find(frame, "button")?.textContent, find(frame, "textarea")?.value];
+  async function until(check) {
+    while (!check()) await new Promise((done) => setTimeout(done, 20));
+  }
+  await until(() => shown(0)[0] && shown(1)[0]);
+  const before = shown(1);
+  find(0, "button").click();
+  find(0, "textarea").value += " late";
+  find(0, "textarea").dispatchEvent(new InputEvent("input"));
+  await until(() => shown(1).every((value, index) => value !== before[index]));
+  const headers = { "content-type": "application/json" };
+  await fetch("/documents/shown", { method: "PUT", headers, body: JSON.stringify([before, shown(1)]) });
+</script>"""
+
+
+def block(info: str) -> list[str]:
+    """Returns the lines of the README's only code block with this text after the backquotes."""
+    [code] = re.findall(rf"^```{info}\n(.*?)^```", README, re.M | re.S)
+    return str(code).splitlines()
+
+
+def expect(found: object, expected: object) -> None:
+    if found != expected:
+        sys.exit(f"starts: expected {expected!r}, but found {found!r}")
+
+
+@contextmanager
+def running(command: list[str], folder: Path) -> Iterator[subprocess.Popen[str]]:
+    """Runs a program until the end of the block, and then ends it with its children."""
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True, start_new_session=True) as program:
+        try:
+            yield program
+        finally:
+            os.killpg(program.pid, signal.SIGKILL)
+
+
+@contextmanager
+def host(command: str, folder: Path) -> Iterator[str]:
+    """Runs a host on a free port, and yields its URL."""
+    with running(["sh", "-c", f"exec {command}"], folder) as program:
+        assert program.stdout
+        url = re.search(r"http://[\d.:]+", program.stdout.readline())
+        if not url:
+            sys.exit(f"starts: `{command}` did not start")
+        yield url[0]
+
+
+def read(url: str) -> object:
+    """Returns the value of a document, or None if it is missing."""
+    with suppress(HTTPError), build_opener(ProxyHandler({})).open(url) as answer:
+        return json.load(answer)
+    return None
+
+
+def check_curl(folder: Path) -> None:
+    build, start = block("sh host")
+    expect(build, BUILD_HOST)
+    script = "\n".join(block("sh curl"))
+    with host(start, folder) as url:
+        answers = subprocess.check_output(["sh", "-ec", script.replace("http://127.0.0.1:8080", url)], text=True)
+        expect(read(f"{url}/documents/shop"), {"name": "Corner shop", "note": "Open", "sold": 2})
+    stated = script.rpartition("# ")[2]
+    expect(answers.strip()[-len(stated) :], stated)
+
+
+def check_page(folder: Path, package: Path, before: tuple[int, str]) -> None:
+    """Runs the page start in `folder`, whose document has the values `before`."""
+    names = [os.environ.get("CHROMIUM", "chromium"), "chromium-browser", "google-chrome"]
+    chromium = next(filter(shutil.which, names), None) or sys.exit("starts: install Chromium")
+    build, *prepare, start = block("sh page")
+    expect(build, BUILD_PACKAGE)
+    shutil.copytree(package, folder / "crdt-web/npm")
+    subprocess.run(["sh", "-ec", "\n".join(prepare)], cwd=folder, check=True)
+    (folder / "site/index.html").write_text("\n".join(block("html")), encoding="utf-8")
+    (folder / "site/visitor.html").write_text(VISITOR, encoding="utf-8")
+    options = ["--headless", "--no-sandbox", "--disable-gpu", "--no-proxy-server", "--log-level=3"]
+    options += ["--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+    # The port for a debugger keeps a headless browser running.
+    options += [f"--user-data-dir={folder / 'profile'}", "--remote-debugging-port=0"]
+    sold, note = before
+    with host(start, folder) as url, running([chromium, *options, f"{url}/visitor.html"], folder):
+        while (shown := read(f"{url}/documents/shown")) is None:
+            time.sleep(0.1)
+        expect(shown, [[f"Sold: {sold}", note], [f"Sold: {sold + 1}", f"{note} late"]])
+        while read(f"{url}/documents/shop?at=/note") == note:
+            time.sleep(0.1)
+        expect([read(f"{url}/documents/shop?at=/{key}") for key in ("sold", "note")], [sold + 1, f"{note} late"])
+
+
+def main() -> None:
+    if len(sys.argv) not in (2, 3):
+        sys.exit(__doc__)
+    # The limit only ends a run that has failed.
+    signal.signal(signal.SIGALRM, lambda *_: sys.exit("starts: no result within five minutes"))
+    signal.alarm(300)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as root:
+        programs, clone, fresh = (Path(root, name) for name in ("bin", "clone", "fresh"))
+        for folder in (programs, clone, fresh):
+            folder.mkdir()
+        (programs / "crdt-host").symlink_to(Path(sys.argv[1]).resolve(strict=True))
+        os.environ["PATH"] = f"{programs}{os.pathsep}{os.environ['PATH']}"
+        os.environ.update(CRDT_HOST_HTTP="127.0.0.1:0", CRDT_HOST_LISTEN="127.0.0.1:0", CURL_HOME=root)
+        Path(root, ".curlrc").write_text('silent\nshow-error\nfail\nnoproxy = "*"\n')
+        check_curl(clone)
+        print("starts: curl wrote and read the document")
+        if len(sys.argv) == 3:
+            check_page(clone, Path(sys.argv[2]), (2, "Open"))
+            check_page(fresh, Path(sys.argv[2]), (0, ""))
+            print("starts: two pages shared the document, after the start with curl and without it")
+
+
+if __name__ == "__main__":
+    main()
