@@ -9,7 +9,7 @@ pub mod shop;
 #[doc(hidden)]
 pub use faults::writer as scribe;
 
-/// The pages under `docs/`, and two READMEs: their code blocks are documentation tests.
+/// The pages under `docs/` for Rust programmers, and two READMEs: their code blocks are documentation tests.
 #[cfg(doctest)]
 mod pages {
     macro_rules! pages {
@@ -20,19 +20,14 @@ mod pages {
 
     pages! {
         ChoosingAType: "concepts/choosing-a-type.md",
+        Money: "concepts/money.md",
+        Promises: "concepts/promises.md",
+        Stock: "concepts/stock.md",
         WithoutANetwork: "rust/without-a-network.md",
-        Http: "http/requests.md",
-        RunningACluster: "rust/nodes.md",
+        Nodes: "rust/nodes.md",
+        ManyDocuments: "rust/many-documents.md",
         Operating: "rust/operating.md",
         Upgrading: "reference/upgrading.md",
-        Troubleshooting: "reference/troubleshooting.md",
-        LimitsAndSizing: "reference/limits.md",
-        Glossary: "reference/glossary.md",
-        Promises: "concepts/promises.md",
-        Consensus: "concepts/consensus.md",
-        Money: "concepts/money.md",
-        ComingFrom: "concepts/coming-from.md",
-        UseCases: "reference/use-cases.md",
         Readme: "../README.md",
         CoreReadme: "../crdt-core/README.md",
     }

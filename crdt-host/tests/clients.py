@@ -1,4 +1,4 @@
-"""Runs docs/http/requests.md with curl and requests: `python3 crdt-host/tests/clients.py PATH/crdt-host`."""
+"""Runs the guides in docs/http with curl and requests: `python3 crdt-host/tests/clients.py PATH/crdt-host`."""
 
 import ast
 import json
@@ -25,7 +25,8 @@ def output_of(*command):
 
 
 def check(address):
-    guide = (Path(__file__).parents[2] / "docs/http/requests.md").read_text()
+    folder = Path(__file__).parents[2] / "docs/http"
+    guide = (folder / "requests.md").read_text() + (folder / "following.md").read_text()
     guide = guide.replace("http://127.0.0.1:8080", address)
     shell = next(block for block in re.findall(r"```sh\n(.*?)```", guide, re.S) if block.startswith("url="))
     write, follow = re.findall(r"```python\n(.*?)```", guide, re.S)

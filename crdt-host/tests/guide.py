@@ -1,4 +1,4 @@
-"""Runs docs/running/cluster.md with nginx on loopback: `python3 crdt-host/tests/guide.py PATH/crdt-host`.
+"""Runs the guides in docs/running with nginx on loopback: `python3 crdt-host/tests/guide.py PATH/crdt-host`.
 
 The first line of each shell block names its machines. A machine is a folder and a loopback address. Shell functions
 stand in for ssh, scp, useradd and chown, and one for systemctl runs the commands of the unit.
@@ -21,7 +21,8 @@ import time
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-GUIDE = (REPOSITORY / "docs/running/cluster.md").read_text()
+PAGES = ["cluster", "monitoring", "backups", "members"]
+GUIDE = "".join((REPOSITORY / f"docs/running/{page}.md").read_text() for page in PAGES)
 UNIT = (REPOSITORY / "crdt-host/crdt-host.service").read_text()
 HOSTS = {"tokyo": 1, "oslo": 2, "lima": 3}
 FOLDERS = ["etc/systemd/system", "etc/ssl/private", "etc/prometheus", "usr/local/bin", "var/lib", "var/backups"]
@@ -258,7 +259,8 @@ def check(cluster):
     assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "later"]
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
 
-    cluster.follow("Replace a host")
+    cluster.follow("Your own authority")
+    cluster.follow("Retire a member")
     cluster.running.remove("lima")
     until(lambda: [member["name"] for member in cluster.status("oslo")["members"]] == ["tokyo"])
     ends = cluster.status("oslo")["certificate_ends"]

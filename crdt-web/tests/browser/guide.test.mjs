@@ -7,7 +7,7 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { appendFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { delimiter, join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
@@ -40,8 +40,9 @@ function block(name) {
 }
 
 const root = mkdtempSync(join(tmpdir(), "crdt-guide-"));
-const [clone, folder] = [join(root, "crdt"), join(root, "editor")];
+const [clone, folder, programs] = ["crdt", "editor", "bin"].map((name) => join(root, name));
 const env = { ...process.env, CRDT_HOST_HTTP: `127.0.0.1:${hostPort}`, CRDT_HOST_STOP_NOTICE: "0" };
+env.PATH = `${programs}${delimiter}${env.PATH}`;
 Object.assign(env, { npm_config_prefer_offline: "true", npm_config_audit: "false", npm_config_update_notifier: "false" });
 const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-background-networking"] });
 after(async () => {
@@ -107,12 +108,11 @@ async function visit(t, address) {
 test("the packed file installs", async () => {
   const [pack, compile, ...rest] = block("build").trim().split("\n");
   // `run.sh` has built the module and the program.
-  assert.deepEqual([compile, rest], ["cargo build -p crdt-host", []]);
+  assert.deepEqual([compile, rest], ["cargo install --locked --path crdt-host", []]);
   cpSync(CRDT_WEB, join(clone, "crdt-web/npm"), { recursive: true });
   writeFileSync(join(clone, "crdt-web/build.sh"), "");
-  const program = join(clone, "target/debug/crdt-host");
-  mkdirSync(dirname(program), { recursive: true });
-  symlinkSync(CRDT_HOST, program);
+  mkdirSync(programs);
+  symlinkSync(CRDT_HOST, join(programs, "crdt-host"));
   await shell(pack, clone);
   mkdirSync(folder);
   await shell(pinned(block("install")));
