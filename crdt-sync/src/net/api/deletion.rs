@@ -84,6 +84,13 @@ impl Host {
         if names.is_empty() { Ok(()) } else { Err(DeleteError::OldMembers { names }) }
     }
 
+    /// Returns whether all members have announced the features of version 0.1.2, such as deletion.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_members_have_0_1_2(&self) -> bool {
+        deletions::old_members(self.hub()).is_empty()
+    }
+
     /// Returns the number of names with a deletion or a deadline.
     #[must_use]
     pub fn tombstone_count(&self) -> usize {
