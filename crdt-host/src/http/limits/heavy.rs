@@ -18,11 +18,17 @@ pub(crate) fn run<R>(is_heavy: bool, work: impl FnOnce() -> R) -> R {
 /// A change may copy this many bytes for each byte of the limit of a request.
 pub(crate) const COPIES: usize = 1 << 10;
 
-/// Returns about how many bytes a change with this JSON takes while it is made. Each value gets a copy of the keys and
-/// levels above it.
-pub(crate) fn copied_bytes(json: &[u8]) -> usize {
+/// The cost of the arrays and objects in a JSON text.
+pub(crate) struct Nesting {
+    /// About how many bytes a change takes while it is made. Each value gets a copy of the keys and levels above it.
+    pub(crate) copied_bytes: usize,
+    pub(crate) depth: usize,
+}
+
+/// Measures a text, which need not be valid.
+pub(crate) fn nesting(json: &[u8]) -> Nesting {
     const LEVEL: usize = 128;
-    let (mut levels, mut route, mut sum) = (Vec::new(), 0, 0usize);
+    let (mut levels, mut route, mut sum, mut depth) = (Vec::new(), 0, 0usize, 0);
     let (mut string, mut in_string, mut is_escaped) = (0, false, false);
     for byte in json {
         if in_string {
@@ -37,11 +43,12 @@ pub(crate) fn copied_bytes(json: &[u8]) -> usize {
             b'[' | b'{' => {
                 levels.push(route);
                 route += LEVEL;
+                depth = levels.len().max(depth);
             }
             b',' => sum = sum.saturating_add(route),
             b']' | b'}' => sum = sum.saturating_add(std::mem::replace(&mut route, levels.pop().unwrap_or(0))),
             _ => {}
         }
     }
-    sum
+    Nesting { copied_bytes: sum, depth }
 }

@@ -37,7 +37,7 @@ pub(crate) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes
     })
 }
 
-/// Checks the bytes that the paths of all values of a change take: see [`heavy::copied_bytes`].
+/// Checks the bytes that the paths of all values of a change take: see [`heavy::Nesting`].
 pub(crate) fn check_paths(copied: usize, most: usize) -> Result<(), Problem> {
     if copied / heavy::COPIES <= most {
         return Ok(());

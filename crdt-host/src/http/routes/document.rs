@@ -44,11 +44,13 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
         return Ok(call.with_session(Err(Problem::absent())).await);
     };
     let token = After::now(app, name, Some(node)).await.encode(name);
-    let seen = match app.documents.host().check_deletion() {
-        _ if parameters.conflicts => None,
-        Ok(()) => Some(seen::encode(&token, at, (items, &digest), &observed)),
+    let seen = if parameters.conflicts {
+        None
+    } else if app.documents.host().all_members_have_0_1_2() {
+        Some(seen::encode(&token, at, (items, &digest), &observed))
+    } else {
         // The next request can reach a host of version 0.1.1.
-        Err(_) => seen::encode_old(&observed),
+        seen::encode_old(&observed)
     };
     let answer = conditions.is_known(Some(&digest)).map(|is_known| {
         let answer = if is_known {

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::acknowledgement::{Applied, Pending};
+use super::edit_error::{Cause, EditError, refusal};
 use super::expiry;
 use super::growth::Form;
 use crate::access::Right;
@@ -29,13 +30,15 @@ use crate::rules::misfit;
 pub(crate) const KINDS: &str = "crdt-kinds";
 pub(crate) const KEY: &str = "idempotency-key";
 const MAX_KEY_BYTES: usize = 255;
+/// `serde_json` gives up at this depth, which is twice that of a document.
+const PARSER_DEPTH: usize = 128;
 /// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
 const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
 /// The time in which a member that has just linked tells its features.
 const ANNOUNCEMENT: Duration = Duration::from_secs(2);
 
 /// Edits a document at a JSON Pointer.
-type Edit<'a> = &'a (dyn Fn(JsonEditor<'_>, &str) -> Result<(), Problem> + Sync);
+type Edit<'a> = &'a (dyn Fn(JsonEditor<'_>, &str) -> Result<(), EditError> + Sync);
 
 /// A change that the user may make.
 pub(crate) struct Change {
@@ -115,15 +118,17 @@ impl Change {
         }
         self.is_heavy = bytes.len() > heavy::BYTES;
         let parse =
-            || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::copied_bytes(&bytes));
-        let (body, inexact, copied) = heavy::run(self.is_heavy, parse);
-        let body = body.map_err(|error| match error.to_string() {
-            // The parser gives up at twice the permitted depth.
-            text if text.starts_with("recursion limit") => crdt_core::json::Error::TooDeep.into(),
-            text => invalid(text),
+            || (serde_json::from_slice(&bytes), numbers::first_inexact(&bytes), heavy::nesting(&bytes));
+        let (body, inexact, nesting) = heavy::run(self.is_heavy, parse);
+        let body = body.map_err(|error| match nesting.depth {
+            PARSER_DEPTH.. => crdt_core::json::Error::TooDeep.into(),
+            _ => invalid(error.to_string()),
         })?;
         let values = bytes.len() / 2;
-        check_paths(copied.saturating_add(values.saturating_mul(self.call.parameters.at.len())), most)?;
+        check_paths(
+            nesting.copied_bytes.saturating_add(values.saturating_mul(self.call.parameters.at.len())),
+            most,
+        )?;
         if let Some(number) = inexact {
             return Err(invalid(format!(
                 "the number {number:.40} would come back changed; send it as a string"
@@ -139,13 +144,13 @@ impl Change {
         let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
         let end = Instant::now() + ANNOUNCEMENT;
         while (has_new_kinds || self.call.parameters.expires.is_some())
-            && host.check_deletion().is_err()
+            && !host.all_members_have_0_1_2()
             && Instant::now() < end
         {
             sleep(ANNOUNCEMENT / 100).await;
         }
         expiry::check_expiry(&self.call)?;
-        if has_new_kinds && host.check_deletion().is_err() {
+        if has_new_kinds && !host.all_members_have_0_1_2() {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
             return Err(Problem::new(StatusCode::CONFLICT, text));
         }
@@ -170,8 +175,9 @@ impl Change {
                 "initial content has its own condition; leave out If-Match, If-None-Match and crdt-seen";
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
-        let write = |json: JsonEditor<'_>| Ok::<_, Problem>(json.with_kinds(&self.kinds).set(value.clone())?);
-        let locate = |problem| self.locate(problem, &Doc::new(), &|json, _| Ok(json.set(value.clone())?));
+        let write =
+            |json: JsonEditor<'_>| Ok::<_, EditError>(json.with_kinds(&self.kinds).set(value.clone())?);
+        let locate = |error| self.locate(error, &Doc::new(), &|json, _| Ok(json.set(value.clone())?));
         let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
         self.wait().await?;
         let (node, written) = loop {
@@ -180,7 +186,7 @@ impl Change {
                 || node.initialize_if(content.clone(), |change, doc| self.check_rules(change, doc));
             match heavy::run(self.is_heavy, initialize) {
                 Err(TryError::Node(NodeError::Deleted)) => {}
-                written => break (node, written?),
+                written => break (node, written.map_err(refusal)?),
             }
         };
         let is_created = written.update.is_some();
@@ -214,15 +220,15 @@ impl Change {
                 // The change goes to the next document of the name.
                 Err(TryError::Node(NodeError::Deleted)) => {}
                 // The node asks its peers for rights.
-                Err(TryError::Closure(problem))
-                    if problem.status == StatusCode::SERVICE_UNAVAILABLE && Instant::now() < end =>
+                Err(TryError::Closure(error))
+                    if error.cause == Cause::StockRights && Instant::now() < end =>
                 {
                     let _ = timeout(RIGHTS.1, node.subscribe().changed()).await;
                 }
-                Err(TryError::Closure(problem)) => {
-                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(problem, doc, edit)))?);
+                Err(TryError::Closure(error)) => {
+                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc, edit)))?);
                 }
-                written => break (node, written?),
+                written => break (node, written.map_err(refusal)?),
             }
         };
         // A repeat must not move a deadline that a later request has set.
@@ -231,7 +237,7 @@ impl Change {
         Ok(Some(Applied { update: Some((node, token)), has_tombstone, created: None, is_repeated, digest }))
     }
 
-    fn update(&self, node: &Node<Json>, edit: Edit<'_>) -> Result<Written<Outcome>, TryError<Problem>> {
+    fn update(&self, node: &Node<Json>, edit: Edit<'_>) -> Result<Written<Outcome>, TryError<EditError>> {
         let (at, plain) = (&self.call.parameters.at, |json: JsonEditor<'_>| self.edit(json, edit));
         let read = match &self.seen {
             None => return self.try_update(node, None, |json| self.guard(json, &plain)),
@@ -244,17 +250,17 @@ impl Change {
         let first = self.try_update(node, None, |json| {
             self.guard(json, &|json| self.edit_present(json, read, observed.as_ref(), edit))
         });
-        let is_stale = matches!(&first, Err(TryError::Closure(problem)) if *problem == seen::refusal());
+        let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
         let Some(observed) = observed.filter(|_| is_stale) else { return first };
         let as_read = |json: JsonEditor<'_>| {
             let before = json.value();
             if !read.is_intact((json, &before), at) {
-                return Err(seen::refusal());
+                return Err(EditError::stale());
             }
             self.edit(json, edit)?;
             let is_safe =
                 seen::keeps_additions(Some(&before), Some(&seen::present(json)), Some(&json.value()));
-            if is_safe { Ok(()) } else { Err(seen::refusal()) }
+            if is_safe { Ok(()) } else { Err(EditError::stale()) }
         };
         // The editor does not see the whole new value, so the answer has no `ETag`.
         self.try_update(node, Some(&observed), |json| {
@@ -269,15 +275,13 @@ impl Change {
         read: &Read,
         observed: Option<&Observed>,
         edit: Edit<'_>,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), EditError> {
         if read.is_current(json.before(), &self.call.parameters.at) {
             return self.edit(json, edit);
         }
-        self.edit(json, edit).map_err(|problem| match problem.status {
-            StatusCode::NOT_FOUND | StatusCode::CONFLICT if self.dependence == Dependence::Everything => {
-                seen::refusal()
-            }
-            _ => problem,
+        self.edit(json, edit).map_err(|error| match error.cause {
+            Cause::Mismatch if self.dependence == Dependence::Everything => EditError::stale(),
+            _ => error,
         })?;
         let (present, new) = (seen::present(json), json.value());
         let observed = observed
@@ -286,15 +290,15 @@ impl Change {
         let is_safe = present == new
             || self.dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
             || observed.is_some() && seen::changes_only_read(observed.as_ref(), Some(&present), Some(&new));
-        if is_safe { Ok(()) } else { Err(seen::refusal()) }
+        if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }
 
     /// Runs an edit, unless the request has run before or one of its conditions fails.
     fn guard(
         &self,
         json: JsonEditor<'_>,
-        edit: &dyn Fn(JsonEditor<'_>) -> Result<(), Problem>,
-    ) -> Result<Outcome, Problem> {
+        edit: &dyn Fn(JsonEditor<'_>) -> Result<(), EditError>,
+    ) -> Result<Outcome, EditError> {
         let at = &self.call.parameters.at;
         if let Some(key) = &self.key
             && !json.once(key, &[&self.request, at.as_bytes()].concat())?
@@ -308,7 +312,7 @@ impl Change {
         Ok(Outcome { is_repeated: false, digest })
     }
 
-    fn edit(&self, json: JsonEditor<'_>, edit: Edit<'_>) -> Result<(), Problem> {
+    fn edit(&self, json: JsonEditor<'_>, edit: Edit<'_>) -> Result<(), EditError> {
         json.with_kinds(&self.kinds).edit_at(&self.call.parameters.at, edit)
     }
 
@@ -332,7 +336,7 @@ impl Change {
             |change, doc| self.check_rules(change, doc),
         ) {
             Ok(written) => Ok(written.update.is_some()),
-            Err(TryUpdateError::Closure(problem)) => Err(self.locate(problem, &Doc::new(), edit)),
+            Err(TryUpdateError::Closure(error)) => Err(self.locate(error, &Doc::new(), edit)),
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
             Err(error) => Err(failed(format!("{error:?}"))),
         }
@@ -343,8 +347,8 @@ impl Change {
         &self,
         node: &Node<Json>,
         observed: Option<&Observed>,
-        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, Problem>,
-    ) -> Result<Written<R>, TryError<Problem>> {
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, EditError>,
+    ) -> Result<Written<R>, TryError<EditError>> {
         let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| self.check_rules(change, doc);
         // A rule needs copies of the removed entries. Documents without rules save that.
         match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
@@ -355,14 +359,19 @@ impl Change {
         }
     }
 
-    fn check_rules(&self, change: &Offered<'_, Json>, doc: &Doc<Json>) -> Result<(), Problem> {
-        Ok(self.call.app.rules.check_change(&self.call.name, &self.call.caller.0, change, doc)?)
+    fn check_rules(&self, change: &Offered<'_, Json>, doc: &Doc<Json>) -> Result<(), EditError> {
+        Ok(self
+            .call
+            .app
+            .rules
+            .check_change(&self.call.name, &self.call.caller.0, change, doc)
+            .map_err(Problem::from)?)
     }
 
     /// Adds the place to the problem of a value that does not fit its declared kind. The editor does not know it.
-    fn locate(&self, problem: Problem, doc: &Doc<Json>, edit: Edit<'_>) -> Problem {
-        let is_about = |kind| problem.text.ends_with(&crdt_core::json::Error::Declared { kind }.to_string());
-        if ![Kind::Text, Kind::Counter, Kind::Stock, Kind::List].into_iter().any(is_about) {
+    fn locate(&self, error: EditError, doc: &Doc<Json>, edit: Edit<'_>) -> Problem {
+        let EditError { cause, problem } = error;
+        if cause != Cause::Misfit {
             return problem;
         }
         let Some(kinds) = self.call.app.rules.kinds(&self.call.name) else { return problem };

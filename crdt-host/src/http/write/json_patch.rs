@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use crdt_core::JsonEditor;
 use crdt_core::json::{self, Kind, Kinds, Number, Value};
 
+use super::edit_error::EditError;
 use crate::http::limits::heavy;
 use crate::http::message::body::check_paths;
 use crate::http::message::media::invalid;
@@ -73,7 +74,7 @@ impl JsonPatch {
     }
 
     /// Performs the operations in their order on the value at `at`. After an error, the caller must cancel the change.
-    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), Problem> {
+    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), EditError> {
         if self.0.is_empty() {
             return Ok(());
         }
@@ -86,9 +87,7 @@ impl JsonPatch {
             path_bytes: 0,
         };
         for (number, operation) in (1..).zip(&self.0) {
-            target.perform(operation).map_err(|Problem { status, text }| {
-                Problem::new(status, format!("nothing was written; operation {number}: {text}"))
-            })?;
+            target.perform(operation).map_err(|error| error.in_operation(number))?;
         }
         Ok(())
     }
@@ -137,13 +136,13 @@ impl Pointer {
         Some((Self { text: self.text.rsplit_once('/')?.0.to_owned(), steps: steps.to_vec() }, last))
     }
 
-    fn leads_nowhere(&self) -> Problem {
-        Problem::new(StatusCode::CONFLICT, format!("the path \"{:.200}\" does not exist", self.text))
+    fn leads_nowhere(&self) -> EditError {
+        conflict(format!("the path \"{:.200}\" does not exist", self.text))
     }
 }
 
 impl<'a> Target<'a> {
-    fn perform(&mut self, Operation { path, action }: &Operation) -> Result<(), Problem> {
+    fn perform(&mut self, Operation { path, action }: &Operation) -> Result<(), EditError> {
         match action {
             Action::Add(value) => self.add(path, value, &Shape::default()),
             Action::Remove => self.remove(path),
@@ -154,12 +153,12 @@ impl<'a> Target<'a> {
             Action::Test(value) if is_equal(&self.find(path)?.value(), value) => Ok(()),
             Action::Test(_) => {
                 let text = format!("the test failed: \"{:.200}\" has another value", path.text);
-                Err(Problem::new(StatusCode::CONFLICT, text))
+                Err(conflict(text))
             }
         }
     }
 
-    fn add(&mut self, path: &Pointer, value: &Value, shape: &Shape) -> Result<(), Problem> {
+    fn add(&mut self, path: &Pointer, value: &Value, shape: &Shape) -> Result<(), EditError> {
         self.count(path, value)?;
         let write = |place: JsonEditor<'_>| {
             place.set(value.clone())?;
@@ -176,14 +175,14 @@ impl<'a> Target<'a> {
         })
     }
 
-    fn remove(&mut self, path: &Pointer) -> Result<(), Problem> {
+    fn remove(&mut self, path: &Pointer) -> Result<(), EditError> {
         self.find(path)?;
         Ok(self.root.remove_at(&path.text)?)
     }
 
     /// An object or array in a list becomes a new item, unless it keeps its `id`. So a concurrent edit of the old item does not
     /// land on another one.
-    fn replace(&mut self, path: &Pointer, value: &Value) -> Result<(), Problem> {
+    fn replace(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
         if let Found::Place(old) = self.find(path)?
             && matches!(old.kind(), Some(Kind::Map | Kind::List))
             && let Some((parent, _)) = path.split()
@@ -199,7 +198,7 @@ impl<'a> Target<'a> {
     }
 
     /// Moves an item within its list, where it keeps concurrent changes. Returns whether the move is done.
-    fn move_in_place(&mut self, from: &Pointer, to: &Pointer) -> Result<bool, Problem> {
+    fn move_in_place(&mut self, from: &Pointer, to: &Pointer) -> Result<bool, EditError> {
         self.find(from)?;
         if from.steps == to.steps {
             return Ok(true);
@@ -219,7 +218,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    fn copy(&mut self, from: &Pointer, to: &Pointer, is_move: bool) -> Result<(), Problem> {
+    fn copy(&mut self, from: &Pointer, to: &Pointer, is_move: bool) -> Result<(), EditError> {
         let source = self.find(from)?;
         let value = source.value();
         self.copied_bytes += to_json(&value).len();
@@ -237,27 +236,28 @@ impl<'a> Target<'a> {
     }
 
     /// Counts the paths of a new value.
-    fn count(&mut self, path: &Pointer, value: &Value) -> Result<(), Problem> {
+    fn count(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
         let json = to_json(value);
         let above = (json.len() / 2).saturating_mul(self.at_bytes + path.text.len());
-        self.path_bytes = self.path_bytes.saturating_add(above).saturating_add(heavy::copied_bytes(&json));
-        check_paths(self.path_bytes, self.most)
+        self.path_bytes =
+            self.path_bytes.saturating_add(above).saturating_add(heavy::nesting(&json).copied_bytes);
+        Ok(check_paths(self.path_bytes, self.most)?)
     }
 
     /// Changes a value that exists.
     fn edit<R>(
         &mut self,
         path: &Pointer,
-        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, Problem>,
-    ) -> Result<R, Problem> {
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, EditError>,
+    ) -> Result<R, EditError> {
         self.find(path)?;
         self.root.edit_at(&path.text, |json, at| edit(json.at(at)?))
     }
 
     /// Follows a path strictly. The pointers of the editor also create maps, and select items by a field.
-    fn find(&mut self, path: &Pointer) -> Result<Found<'a>, Problem> {
+    fn find(&mut self, path: &Pointer) -> Result<Found<'a>, EditError> {
         if self.root.kind().is_none() {
-            return Err(Problem::absent());
+            return Err(EditError::mismatch(Problem::absent()));
         }
         let mut place = self.root;
         let mut steps = path.steps.iter();
@@ -303,11 +303,11 @@ struct Shape {
 }
 
 impl Shape {
-    fn of(place: JsonEditor<'_>, value: &Value) -> Result<Self, Problem> {
+    fn of(place: JsonEditor<'_>, value: &Value) -> Result<Self, EditError> {
         let parts: Vec<(String, &Value)> = match (place.kind(), value) {
             (Some(Kind::Stock), _) => {
                 let text = "a stock cannot be copied, or moved out of its list; use the operation `add` on two stocks";
-                return Err(Problem::new(StatusCode::CONFLICT, text));
+                return Err(conflict(text));
             }
             (kind @ Some(Kind::Text | Kind::Counter), _)
             | (kind @ Some(Kind::Value), Value::Map(_) | Value::List(_)) => {
@@ -339,9 +339,13 @@ impl Shape {
     }
 }
 
-fn too_much(work: &str, most: usize) -> Problem {
+fn conflict(text: impl Into<String>) -> EditError {
+    EditError::mismatch(Problem::new(StatusCode::CONFLICT, text))
+}
+
+fn too_much(work: &str, most: usize) -> EditError {
     let text = format!("a patch {work} up to {most} bytes; `--max-request` raises that");
-    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into()
 }
 
 pub(crate) fn check_pointer(text: &str) -> Result<(), json::Error> {

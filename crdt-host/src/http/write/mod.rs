@@ -1,6 +1,7 @@
 //! The path of a change, from its body to its answer.
 
 // The layers. Each one uses only those above it.
+// - `edit_error`: a failed edit, with its cause
 // - `operation`: the operations of POST
 // - `json_patch`: JSON Patch
 // - `expiry`: the parameter `expires`
@@ -13,6 +14,7 @@
 pub(super) mod acknowledgement;
 pub(super) mod change;
 pub(super) mod deletion;
+mod edit_error;
 pub(super) mod expiry;
 pub(super) mod growth;
 pub(super) mod json_patch;

@@ -5,6 +5,7 @@ use crdt_core::JsonEditor;
 use crdt_core::json::Value;
 use serde::Deserialize;
 
+use super::edit_error::EditError;
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
 use crate::http::request::seen::Dependence;
@@ -40,30 +41,29 @@ pub(crate) enum Operation {
 }
 
 /// Performs the operations in their order. An error names the operation. `base` is the pointer of `json`.
-pub(crate) fn perform(json: JsonEditor<'_>, base: &str, operations: &[Operation]) -> Result<(), Problem> {
+pub(crate) fn perform(json: JsonEditor<'_>, base: &str, operations: &[Operation]) -> Result<(), EditError> {
     let mut copied = 0;
     for (number, operation) in (1..).zip(operations) {
         let done = match operation {
             Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
                 StatusCode::BAD_REQUEST,
                 "`upgrade` applies to a whole document, so `at` must be empty",
-            )),
+            )
+            .into()),
             _ => json.edit_at(operation.at(), |json, at| {
                 // A shorter pointer leads into the copy of a whole value.
                 if at.len() < operation.at().len() {
                     if copied > MAX_COPIED_BYTES {
                         let text =
                             "each operation inside a `whole` value rewrites it; write the value once instead";
-                        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+                        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into());
                     }
                     copied += json_of(&json.value()).len();
                 }
                 operation.perform(json, at)
             }),
         };
-        done.map_err(|problem| {
-            Problem::new(problem.status, format!("nothing was written; operation {number}: {}", problem.text))
-        })?;
+        done.map_err(|error| error.in_operation(number))?;
     }
     Ok(())
 }
@@ -101,7 +101,7 @@ impl Operation {
     }
 
     /// Performs the operation at a pointer that leads to its place.
-    fn perform(&self, json: JsonEditor<'_>, at: &str) -> Result<(), Problem> {
+    fn perform(&self, json: JsonEditor<'_>, at: &str) -> Result<(), EditError> {
         match self {
             Self::Set { value, .. } => json.set_at(at, value.clone())?,
             Self::Remove { .. } => json.remove_at(at)?,
@@ -109,7 +109,7 @@ impl Operation {
             Self::Insert { at: item, value } => insert(json.at(at)?, item)?.set(value.clone())?,
             Self::Move { from, to, .. } => json.at(at)?.move_item(*from, *to)?,
             Self::Upgrade { .. } if json.kind().is_some() => json.hide_fragments(),
-            Self::Upgrade { .. } => return Err(Problem::absent()),
+            Self::Upgrade { .. } => return Err(EditError::mismatch(Problem::absent())),
             Self::Text { index, remove, insert, .. } => {
                 let text = json.at(at)?.text()?;
                 let len = text.len();
@@ -117,7 +117,7 @@ impl Operation {
                 let end = start.checked_add(*remove).filter(|end| *end <= len).ok_or_else(|| {
                     let range =
                         format!("the text has {len} characters, so {remove} cannot be removed at {start}");
-                    Problem::new(StatusCode::CONFLICT, range)
+                    EditError::mismatch(Problem::new(StatusCode::CONFLICT, range))
                 })?;
                 text.replace(start..end, insert);
             }
@@ -127,7 +127,7 @@ impl Operation {
 }
 
 /// Inserts a list item and returns its editor.
-fn insert<'a>(list: JsonEditor<'a>, at: &str) -> Result<JsonEditor<'a>, Problem> {
+fn insert<'a>(list: JsonEditor<'a>, at: &str) -> Result<JsonEditor<'a>, EditError> {
     let index = at.rsplit_once('/').map_or("", |(_, index)| index);
     let index = match index {
         "-" => Ok(list.size()),

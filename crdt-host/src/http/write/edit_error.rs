@@ -1,0 +1,84 @@
+//! A failed edit, with the cause that decides what the host tries next.
+
+use axum::http::StatusCode;
+use crdt_core::codec::InitialError;
+use crdt_core::json::{self, Kind};
+use crdt_sync::TryError;
+
+use crate::http::message::problem::Problem;
+use crate::http::request::seen;
+
+/// The failure of an edit. Only `cause` decides, and `problem` is only for the client.
+#[derive(Debug)]
+pub(crate) struct EditError {
+    pub(crate) cause: Cause,
+    pub(crate) problem: Problem,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The document lacks a place or a value that the request expects.
+    Mismatch,
+    /// The edit could undo a change that the client has not read.
+    Stale,
+    /// Other hosts have the stock rights. The edit can succeed when they arrive.
+    StockRights,
+    /// A value cannot get its declared kind.
+    Misfit,
+    Other,
+}
+
+impl EditError {
+    pub(crate) fn mismatch(problem: Problem) -> Self {
+        Self { cause: Cause::Mismatch, problem }
+    }
+
+    pub(crate) fn stale() -> Self {
+        Self { cause: Cause::Stale, problem: seen::refusal() }
+    }
+
+    /// Names the operation that has failed. The first one has the number 1.
+    pub(crate) fn in_operation(mut self, number: usize) -> Self {
+        self.problem.text = format!("nothing was written; operation {number}: {}", self.problem.text);
+        self
+    }
+}
+
+impl From<json::Error> for EditError {
+    fn from(error: json::Error) -> Self {
+        let cause = match error {
+            json::Error::Absent { .. }
+            | json::Error::Kind { .. }
+            | json::Error::Index { .. }
+            | json::Error::Stock { .. }
+            | json::Error::SoldOut { .. } => Cause::Mismatch,
+            json::Error::Rights { .. } => Cause::StockRights,
+            json::Error::Declared { kind: Kind::Text | Kind::Counter | Kind::Stock | Kind::List } => {
+                Cause::Misfit
+            }
+            _ => Cause::Other,
+        };
+        Self { cause, problem: error.into() }
+    }
+}
+
+impl From<Problem> for EditError {
+    fn from(problem: Problem) -> Self {
+        Self { cause: Cause::Other, problem }
+    }
+}
+
+impl From<InitialError> for EditError {
+    fn from(error: InitialError) -> Self {
+        Problem::from(error).into()
+    }
+}
+
+/// Returns the answer to a failed write.
+pub(crate) fn refusal(error: TryError<EditError>) -> Problem {
+    match error {
+        TryError::Closure(error) => error.problem,
+        TryError::Node(error) => error.into(),
+        _ => Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "nothing was written"),
+    }
+}
