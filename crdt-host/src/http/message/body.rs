@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::media::{self, JSON_PATCH};
+use super::media::{self, invalid};
+use super::numbers;
 use super::problem::Problem;
 use crate::http::limits::heavy;
 
 /// The time for the body of a request.
 const BODY: Duration = Duration::from_secs(30);
+/// `serde_json` gives up at this depth, which is twice that of a document.
+const PARSER_DEPTH: usize = 128;
 
 /// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that.
 pub(crate) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes, Problem> {
-    if media::json_type(request.headers())? == JSON_PATCH && request.method() != Method::PATCH {
-        return Err(media::unsupported(
-            "a JSON Patch needs the method PATCH; nothing was written".to_owned(),
-        ));
-    }
+    media::json_type(request.method(), request.headers())?;
     let is_gzip = media::is_gzip(request.headers())?;
     let too_large = |form: &str| {
         let text = format!("a request has up to {most} bytes{form}; `--max-request` raises that");
@@ -35,6 +35,23 @@ pub(crate) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes
         let bytes = if is_gzip { media::gunzip(&bytes, most.saturating_add(1))? } else { bytes };
         fitting(media::utf8(fitting(bytes, " after unpacking")?)?, " as UTF-8")
     })
+}
+
+/// Parses the body of a change at the pointer `at`. Refuses what a document cannot hold. `most` is the limit of a request.
+pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], at: &str, most: usize) -> Result<T, Problem> {
+    let nesting = heavy::nesting(bytes);
+    let body = serde_json::from_slice(bytes).map_err(|error| match nesting.depth {
+        PARSER_DEPTH.. => crdt_core::json::Error::TooDeep.into(),
+        _ => invalid(error.to_string()),
+    })?;
+    let values = bytes.len() / 2;
+    check_paths(nesting.copied_bytes.saturating_add(values.saturating_mul(at.len())), most)?;
+    match numbers::first_inexact(bytes) {
+        None => Ok(body),
+        Some(number) => {
+            Err(invalid(format!("the number {number:.40} would come back changed; send it as a string")))
+        }
+    }
 }
 
 /// Checks the bytes that the paths of all values of a change take: see [`heavy::Nesting`].

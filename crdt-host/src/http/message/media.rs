@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use axum::body::Bytes;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use flate2::read::MultiGzDecoder;
 
 use super::problem::Problem;
@@ -14,10 +14,13 @@ pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
 /// Returns the media type in lower case and without parameters.
 ///
 /// # Errors
-/// If it is no type of JSON.
-pub(crate) fn json_type(headers: &HeaderMap) -> Result<String, Problem> {
+/// If it is no type of JSON, or does not fit the method.
+pub(crate) fn json_type(method: &Method, headers: &HeaderMap) -> Result<String, Problem> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
+    if kind == JSON_PATCH && method != Method::PATCH {
+        return Err(unsupported("a JSON Patch needs the method PATCH; nothing was written".to_owned()));
+    }
     if kind == "application/json" || kind.contains('/') && kind.ends_with("+json") {
         return Ok(kind);
     }

@@ -15,7 +15,6 @@ use crate::access::Right;
 use crate::http::accounting::Hold;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
-use crate::http::message::conditions::Digest;
 use crate::http::message::problem::Problem;
 use crate::http::options::Commit;
 
@@ -30,10 +29,6 @@ pub(crate) struct Call {
     pub(crate) after: Vec<After>,
     /// Keeps a change in the usage of its user until the answer.
     pub(crate) hold: Option<Hold>,
-    /// The hash of the batch, for a change that has its `Idempotency-Key` from there.
-    pub(crate) batch: Option<Digest>,
-    /// Whether a later change of its batch has the same document.
-    pub(crate) is_followed: bool,
 }
 
 /// The parameters of a request.
@@ -117,16 +112,7 @@ impl Call {
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         let after = After::from_headers(headers, &name)?;
-        Ok(Self {
-            app: app.clone(),
-            caller,
-            name,
-            parameters,
-            after,
-            hold: None,
-            batch: None,
-            is_followed: false,
-        })
+        Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None })
     }
 
     /// Returns why this host does not serve the document. A user without a right gets the same refusal from each host.

@@ -1,12 +1,11 @@
 //! Many changes in one request.
 //!
-//! Each change takes the path of a request of its own. They run in their order, and then wait together for one commit.
+//! Each item becomes the same typed change as a request of its own. They run in their order, and then wait together for one commit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
 use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
@@ -15,13 +14,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout};
 
-use super::document;
 use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::message::body;
-use crate::http::message::conditions::{self, Digest};
 use crate::http::message::media::invalid;
 use crate::http::message::problem::{Problem, json_response};
 use crate::http::options::Commit;
@@ -30,7 +27,8 @@ use crate::http::request::placement::{Detour, later};
 use crate::http::request::seen;
 use crate::http::request::session::{AFTER, SESSION};
 use crate::http::write::acknowledgement::{Pending, Reply};
-use crate::http::write::change::{self, KEY, KINDS};
+use crate::http::write::change::{self, Head, KINDS};
+use crate::http::write::idempotency::{KEY, Key};
 
 const MAX_CHANGES: usize = 1_000;
 /// The share of a request that each change after the first counts for the rate of the user.
@@ -107,10 +105,21 @@ struct Batch {
     app: Arc<App>,
     caller: Caller,
     shared: Shared,
-    /// Those of [`HEADERS`].
+    /// Those of [`HEADERS`], except the key.
     headers: HeaderMap,
-    /// For a batch with a key, hashes of the key and of the body.
-    key: Option<(Digest, Digest)>,
+    key: Option<Key>,
+}
+
+/// An item with a valid form, and what it gets from its batch.
+struct Entry<'a> {
+    call: Call,
+    method: Method,
+    headers: HeaderMap,
+    body: &'a str,
+    /// The key of the batch, or one that is derived from it.
+    key: Option<Key>,
+    /// Whether a later change has the same document.
+    is_followed: bool,
 }
 
 /// Makes each change that is possible.
@@ -122,11 +131,12 @@ pub(crate) async fn perform(
     let shared = Query::try_from_uri(request.uri());
     let Query(shared) = shared.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let own = request.headers().iter().filter(|(name, _)| HEADERS.contains(&name.as_str()));
-    let headers: HeaderMap = own.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut headers: HeaderMap = own.map(|(name, value)| (name.clone(), value.clone())).collect();
     change::check_headers(&headers)?;
+    let key = Key::from_headers(&headers)?;
+    headers.remove(KEY);
     let bytes = body::decoded(request, app.limits.request_bytes).await?;
-    let key = headers.get(KEY).map(|key| (conditions::digest(key.as_bytes()), conditions::digest(&bytes)));
-    let batch = Batch { app, caller, shared, headers, key };
+    let batch = Batch { app, caller, shared, headers, key: key.map(|key| key.of_batch(&bytes)) };
     let mut changes = heavy::run(bytes.len() > 4 * heavy::BYTES, || batch.read(&bytes))?;
     let further = changes.len().saturating_sub(1) as f64;
     batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
@@ -137,50 +147,26 @@ pub(crate) async fn perform(
 }
 
 impl Batch {
-    /// Returns the request of each change. A mistake in the form of one change refuses all.
-    fn read(&self, bytes: &Bytes) -> Result<Vec<(Call, Request)>, Problem> {
+    /// Returns the changes. A mistake in the form of one change refuses all.
+    fn read<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Entry<'a>>, Problem> {
         let items: Vec<&RawValue> = serde_json::from_slice(bytes)
             .map_err(|error| invalid(format!("send a list of changes: {error}")))?;
         if items.len() > MAX_CHANGES {
             let text = format!("a batch has up to {MAX_CHANGES} changes, and this one has {}", items.len());
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
-        let read = |(index, item): (usize, &RawValue)| {
+        let read = |(index, item): (usize, &'a RawValue)| {
             let item = serde_json::from_str(item.get()).map_err(|error| refusal(error.to_string()));
-            item.and_then(|item| self.request(item, bytes)).map_err(|problem| {
+            item.and_then(|item| self.entry(item)).map_err(|problem| {
                 Problem::new(problem.status, format!("nothing was written; index {index}: {}", problem.text))
             })
         };
         let mut changes: Vec<_> = items.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
-        self.relate(&mut changes)?;
+        relate(&mut changes)?;
         Ok(changes)
     }
 
-    /// Relates the changes of each document to each other.
-    fn relate(&self, changes: &mut [(Call, Request)]) -> Result<(), Problem> {
-        let mut last = HashMap::with_capacity(changes.len());
-        let earlier: Vec<_> =
-            changes.iter().enumerate().map(|(index, (call, _))| last.insert(&*call.name, index)).collect();
-        for (index, earlier) in earlier.into_iter().enumerate() {
-            let Some(earlier) = earlier else { continue };
-            let (call, request) = &mut changes[earlier];
-            // A deletion has a commit of its own, and removes the keys that make a repeat safe.
-            if request.method() == Method::DELETE && call.parameters.at.is_empty() {
-                let text = "no change of a document can follow its deletion; PUT alone replaces it";
-                return Err(refusal(format!("nothing was written; index {index}: {text}")));
-            }
-            call.is_followed = true;
-            // The first change keeps the key of the batch, so that any other request with this key is refused.
-            let (call, request) = &mut changes[index];
-            let own = |(key, _)| format!("{} {index}", conditions::etag(&key)).try_into().ok();
-            if let Some(key) = self.key.filter(|_| call.batch.is_some()).and_then(own) {
-                request.headers_mut().insert(KEY, key);
-            }
-        }
-        Ok(())
-    }
-
-    fn request(&self, item: Item<'_>, bytes: &Bytes) -> Result<(Call, Request), Problem> {
+    fn entry<'a>(&self, item: Item<'a>) -> Result<Entry<'a>, Problem> {
         let (method, body) = match (item.method, item.body) {
             (Verb::Delete, None) => (Method::DELETE, ""),
             (Verb::Delete, Some(_)) => return Err(refusal("DELETE has no `body`".to_owned())),
@@ -199,23 +185,47 @@ impl Batch {
             initial: item.initial,
             ..Parameters::default()
         };
-        let mut request = Request::new(Body::from(bytes.slice_ref(body.as_bytes())));
-        let headers = request.headers_mut();
+        let mut headers = HeaderMap::new();
         for (name, value) in item.headers {
             let (name, value) = parse_header(&name, &value)?;
             headers.append(name, value);
         }
-        let key = self.key.filter(|_| !headers.contains_key(KEY));
         let inherited: Vec<_> =
             self.headers.iter().filter(|(name, _)| !headers.contains_key(*name)).collect();
         for (name, value) in inherited {
             headers.append(name, value.clone());
         }
         headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
-        let call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, headers))?;
-        *request.method_mut() = method;
-        Ok((Call { batch: key.map(|(_, body)| body), ..call }, request))
+        let call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
+        Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false })
     }
+}
+
+impl Entry<'_> {
+    /// Makes the change in memory.
+    async fn begin(self) -> Result<Pending, Problem> {
+        let head = Head::new(self.call, self.method, &self.headers)?.in_batch(self.key, self.is_followed);
+        head.with_body(self.body.as_bytes()).await?.begin().await
+    }
+}
+
+/// Relates the changes of each document to each other.
+fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
+    let mut last = HashMap::with_capacity(changes.len());
+    let earlier: Vec<_> =
+        changes.iter().enumerate().map(|(index, change)| last.insert(&*change.call.name, index)).collect();
+    for (index, earlier) in earlier.into_iter().enumerate() {
+        let Some(earlier) = earlier.map(|earlier| &mut changes[earlier]) else { continue };
+        // A deletion has a commit of its own, and removes the keys that make a repeat safe.
+        if earlier.method == Method::DELETE && earlier.call.parameters.at.is_empty() {
+            let text = "no change of a document can follow its deletion; PUT alone replaces it";
+            return Err(refusal(format!("nothing was written; index {index}: {text}")));
+        }
+        earlier.is_followed = true;
+        let later = &mut changes[index];
+        later.key = later.key.as_ref().map(|key| key.of_later_change(index));
+    }
+    Ok(())
 }
 
 fn present<'a, D: serde::Deserializer<'a>>(field: D) -> Result<Option<&'a RawValue>, D::Error> {
@@ -236,8 +246,8 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 }
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
-async fn prepare_all(changes: &mut [(Call, Request)]) -> Vec<Result<(), Reply>> {
-    let calls: Vec<&mut Call> = changes.iter_mut().map(|(call, _)| call).collect();
+async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
+    let calls: Vec<&mut Call> = changes.iter_mut().map(|change| &mut change.call).collect();
     if calls.iter().all(|call| call.after.is_empty() && call.app.placement.is_none()) {
         return calls.iter().map(|_| Ok(())).collect();
     }
@@ -268,11 +278,11 @@ fn redirect(detour: Detour) -> Reply {
 }
 
 /// Makes the changes in memory. A failure ends those of its document, so that a second attempt keeps their order.
-async fn begin_all(changes: Vec<((Call, Request), Result<(), Reply>)>) -> Vec<Result<Pending, Reply>> {
+async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>) -> Vec<Result<Pending, Reply>> {
     let (mut all, mut failed, begun) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
-    for (index, ((call, request), prepared)) in changes.into_iter().enumerate() {
-        let name = call.is_followed.then(|| call.name.clone());
-        let pending = match (prepared, failed.get(&call.name)) {
+    for (index, (change, prepared)) in changes.into_iter().enumerate() {
+        let name = change.is_followed.then(|| change.call.name.clone());
+        let pending = match (prepared, failed.get(&change.call.name)) {
             (Err(refusal), _) => Err(refusal),
             (Ok(()), Some(first)) => {
                 let text =
@@ -282,7 +292,7 @@ async fn begin_all(changes: Vec<((Call, Request), Result<(), Reply>)>) -> Vec<Re
             (Ok(()), None) if begun.elapsed() > LIMIT => {
                 Err(late("the changes before this one took too long").into())
             }
-            (Ok(()), None) => document::begin_change(call, request).await.map_err(Reply::from),
+            (Ok(()), None) => change.begin().await.map_err(Reply::from),
         };
         if let Some(name) = name.filter(|_| !matches!(pending, Ok(Pending { applied: Ok(_), .. }))) {
             failed.entry(name).or_insert(index);

@@ -1,23 +1,21 @@
 //! The routes of one document.
 
+use axum::body::Bytes;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use crdt_core::json::Value;
 use tokio::time::Instant;
 
 use crate::access::Right;
 use crate::http::limits::heavy;
+use crate::http::message::body;
 use crate::http::message::conditions::{self, Conditions};
 use crate::http::message::problem::{Problem, json_bytes};
 use crate::http::request::call::Call;
 use crate::http::request::seen;
 use crate::http::request::session::{self, After};
-use crate::http::write::acknowledgement::Pending;
-use crate::http::write::change::Change;
+use crate::http::write::change::Head;
 use crate::http::write::json_patch::check_pointer;
-use crate::http::write::operation::{self, Operation};
-use crate::http::write::{deletion, patch};
 
 /// Returns a document or a part of it, or the conflicts in it.
 pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
@@ -67,33 +65,10 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
 
 /// Changes a document, and answers when the change is as safe as the client wants.
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
-    Ok(begin_change(call, request).await?.reply(Instant::now()).await.into_response())
-}
-
-/// Changes a document in memory.
-pub(crate) async fn begin_change(call: Call, request: Request) -> Result<Pending, Problem> {
-    match *request.method() {
-        Method::PUT => replace(call, request).await,
-        Method::PATCH => patch::patch(call, request).await,
-        Method::DELETE => deletion::remove(call, &request.into_parts().0.headers).await,
-        _ => operate(call, request).await,
-    }
-}
-
-/// Makes a document or a part of it equal to a JSON value.
-async fn replace(call: Call, request: Request) -> Result<Pending, Problem> {
-    let mut change = Change::new(call, request.headers())?;
-    let value: Value = change.body(request).await?;
-    if change.call.parameters.initial {
-        return change.initialize(&value).await;
-    }
-    change.write(&|json, at| Ok(json.set_at(at, value.clone())?)).await
-}
-
-/// Performs operations, all or none.
-async fn operate(call: Call, request: Request) -> Result<Pending, Problem> {
-    let mut change = Change::new(call, request.headers())?;
-    let operations: Vec<Operation> = change.body(request).await?;
-    change.dependence = operation::dependence(&operations, &change.call.parameters.at);
-    change.write(&|json, at| operation::perform(json.at(at)?, at, &operations)).await
+    let most = call.app.limits.request_bytes;
+    let head = Head::new(call, request.method().clone(), request.headers())?;
+    let body = if head.has_body() { body::decoded(request, most).await? } else { Bytes::new() };
+    let change = head.with_body(&body).await?;
+    drop(body);
+    Ok(change.begin().await?.reply(Instant::now()).await.into_response())
 }

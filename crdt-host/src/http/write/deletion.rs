@@ -1,32 +1,17 @@
-//! DELETE requests.
+//! The deletion of a whole document.
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use crdt_core::Json;
 use crdt_sync::DeleteError;
 
-use super::acknowledgement::{Applied, Pending};
+use super::acknowledgement::Applied;
 use super::change::Change;
-use crate::http::accounting::Hold;
 use crate::http::message::problem::Problem;
-use crate::http::request::call::Call;
-use crate::http::request::seen::{Dependence, Seen};
-
-/// Deletes a document, or removes a part of it.
-pub(crate) async fn remove(call: Call, headers: &HeaderMap) -> Result<Pending, Problem> {
-    let mut change = Change::new(call, headers)?;
-    change.call.hold = Hold::new(&change.call.app, &change.call.name);
-    change.dependence = Dependence::Fields;
-    change.wait().await?;
-    let applied = match delete(&change).await {
-        Ok(None) => change.apply(&|json, at| Ok(json.remove_at(at)?)).await,
-        deleted => deleted,
-    };
-    Ok(Pending { call: change.call, applied })
-}
+use crate::http::request::seen::Seen;
 
 /// Deletes a document on all hosts. Returns `None` if the request only removes a value: it names a part, a member cannot
 /// delete yet, the name is unknown, or the document has values that the client has not read.
-async fn delete(change: &Change) -> Result<Option<Applied>, Problem> {
+pub(crate) async fn delete(change: &Change) -> Result<Option<Applied>, Problem> {
     let Change { call, conditions, seen, .. } = change;
     if !call.parameters.at.is_empty() {
         return Ok(None);

@@ -73,6 +73,15 @@ impl JsonPatch {
         self.0.iter().any(|operation| matches!(operation.action, Action::Copy(_) | Action::Move(_)))
     }
 
+    /// Returns whether the patch can add more than its own size.
+    pub(crate) fn duplicates(&self) -> bool {
+        self.0.iter().any(|operation| matches!(operation.action, Action::Copy(_)))
+    }
+
+    pub(crate) fn only_removes(&self) -> bool {
+        self.0.iter().all(|operation| matches!(operation.action, Action::Remove | Action::Test(_)))
+    }
+
     /// Performs the operations in their order on the value at `at`. After an error, the caller must cancel the change.
     pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), EditError> {
         if self.0.is_empty() {

@@ -4,19 +4,25 @@
 // - `edit_error`: a failed edit, with its cause
 // - `operation`: the operations of POST
 // - `json_patch`: JSON Patch
-// - `expiry`: the parameter `expires`
+// - `merge_patch`: JSON Merge Patch
+// - `action`: what a change does, by its method and its body
+// - `idempotency`: the header `Idempotency-Key`, and the hash of a request
 // - `growth`: the share of a change in the quotas of its user
+// - `change`: one typed change, from a request of its own or from a batch
 // - `acknowledgement`: the wait for the store and for copies, and the answer
-// - `change`: conditions, idempotency keys and rules around an edit
-// - `patch`: PATCH
-// - `deletion`: DELETE
+// - `expiry`: the parameter `expires`
+// - `deletion`: the deletion of a whole document
+// - `apply`: makes a change, within its conditions, its key and the rules
 
 pub(super) mod acknowledgement;
+mod action;
+mod apply;
 pub(super) mod change;
-pub(super) mod deletion;
+mod deletion;
 mod edit_error;
-pub(super) mod expiry;
-pub(super) mod growth;
+mod expiry;
+mod growth;
+pub(super) mod idempotency;
 pub(super) mod json_patch;
-pub(super) mod operation;
-pub(super) mod patch;
+mod merge_patch;
+mod operation;

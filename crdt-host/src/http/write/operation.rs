@@ -85,6 +85,14 @@ pub(crate) fn dependence(operations: &[Operation], base: &str) -> Dependence {
 }
 
 impl Operation {
+    pub(crate) fn only_removes(&self) -> bool {
+        match self {
+            Self::Remove { .. } => true,
+            Self::Text { remove, insert, .. } => insert.is_empty() && *remove > 0,
+            _ => false,
+        }
+    }
+
     /// Returns the pointer of the changed value. An insertion changes its list.
     fn at(&self) -> &str {
         if let Self::Insert { at, .. } = self {

@@ -1,38 +1,44 @@
-//! PATCH requests.
+//! JSON Merge Patch (RFC 7396).
 
-use axum::extract::Request;
 use axum::http::StatusCode;
-use crdt_core::JsonEditor;
 use crdt_core::json::{Kind, Value};
+use crdt_core::{Json, JsonEditor};
 
-use super::acknowledgement::Pending;
-use super::change::Change;
-use super::json_patch::JsonPatch;
-use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
+use super::edit_error::EditError;
+use crate::http::message::media::{self, JSON_PATCH};
 use crate::http::message::problem::Problem;
-use crate::http::request::call::Call;
-use crate::http::request::seen::Dependence;
 
-/// Applies a JSON Patch or a JSON Merge Patch. The media type decides.
-pub(crate) async fn patch(call: Call, request: Request) -> Result<Pending, Problem> {
-    let most = call.app.limits.request_bytes;
-    let mut change = Change::new(call, request.headers())?;
-    let kind = media::json_type(request.headers())?;
-    let patch: Value = change.body(request).await?;
-    if kind == JSON_PATCH {
-        let patch = JsonPatch::parse(patch)?;
-        change.is_heavy |= patch.copies();
-        return change.write(&|json, at| patch.apply(json, at, most)).await;
+/// A value that is not meant as a list of operations.
+pub(crate) struct MergePatch {
+    patch: Value,
+    /// Whether the client has named the media type of the standard.
+    is_named: bool,
+}
+
+impl MergePatch {
+    pub(crate) fn parse(patch: Value, is_named: bool) -> Result<Self, Problem> {
+        refuse_operations(&patch)?;
+        Ok(Self { patch, is_named })
     }
-    refuse_operations(&patch)?;
-    change.dependence = Dependence::Fields;
-    change
-        .write(&|json, at| {
-            let place = json.at(at)?;
-            refuse_wiping(place, &patch, at.is_empty(), kind == MERGE_PATCH)?;
-            Ok(place.merge_patch(&patch)?)
+
+    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str) -> Result<(), EditError> {
+        let place = json.at(at)?;
+        refuse_wiping(place, &self.patch, at.is_empty(), self.is_named)?;
+        Ok(place.merge_patch(&self.patch)?)
+    }
+
+    /// Returns whether the patch has only `null` in objects that exist. It would create the others.
+    pub(crate) fn only_removes(&self, json: &Json) -> bool {
+        removes_keys(&self.patch, json)
+    }
+}
+
+fn removes_keys(patch: &Value, json: &Json) -> bool {
+    let Value::Map(fields) = patch else { return false };
+    json.kind() == Some(Kind::Map)
+        && fields.iter().all(|(key, patch)| {
+            *patch == Value::Null || json.get(key).is_some_and(|json| removes_keys(patch, json))
         })
-        .await
 }
 
 /// Refuses a list of operations. As a merge patch, it would become the value.

@@ -1,0 +1,87 @@
+//! What a change does, by its method, its media type and its body.
+
+use axum::http::{HeaderMap, Method};
+use crdt_core::JsonEditor;
+use crdt_core::json::Value;
+
+use super::edit_error::EditError;
+use super::json_patch::JsonPatch;
+use super::merge_patch::MergePatch;
+use super::operation::{self, Operation};
+use crate::http::message::body;
+use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
+use crate::http::message::problem::Problem;
+use crate::http::request::seen::Dependence;
+
+/// The meaning of a body. The head of a request shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Value,
+    MergePatch {
+        is_named: bool,
+    },
+    JsonPatch,
+    Operations,
+    /// DELETE has no body.
+    Removal,
+}
+
+/// A valid body.
+pub(crate) enum Action {
+    /// Makes a document or a part of it equal to a value.
+    Replace(Value),
+    MergePatch(MergePatch),
+    JsonPatch(JsonPatch),
+    /// Performs all operations or none.
+    Operations(Vec<Operation>),
+    Remove,
+}
+
+impl Form {
+    pub(crate) fn of(method: &Method, headers: &HeaderMap) -> Result<Self, Problem> {
+        if method == Method::DELETE {
+            return Ok(Self::Removal);
+        }
+        let media_type = media::json_type(method, headers)?;
+        Ok(match *method {
+            Method::PUT => Self::Value,
+            Method::PATCH if media_type == JSON_PATCH => Self::JsonPatch,
+            Method::PATCH => Self::MergePatch { is_named: media_type == MERGE_PATCH },
+            _ => Self::Operations,
+        })
+    }
+
+    /// Parses the body of a change at the pointer `at`. `most` is the limit of a request.
+    pub(crate) fn parse(self, bytes: &[u8], at: &str, most: usize) -> Result<Action, Problem> {
+        let value = || body::parse(bytes, at, most);
+        Ok(match self {
+            Self::Value => Action::Replace(value()?),
+            Self::MergePatch { is_named } => Action::MergePatch(MergePatch::parse(value()?, is_named)?),
+            Self::JsonPatch => Action::JsonPatch(JsonPatch::parse(value()?)?),
+            Self::Operations => Action::Operations(body::parse(bytes, at, most)?),
+            Self::Removal => Action::Remove,
+        })
+    }
+}
+
+impl Action {
+    /// Edits the value at the pointer `at`. `most` is the limit of a request.
+    pub(crate) fn perform(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), EditError> {
+        match self {
+            Self::Replace(value) => Ok(json.set_at(at, value.clone())?),
+            Self::MergePatch(patch) => patch.apply(json, at),
+            Self::JsonPatch(patch) => patch.apply(json, at, most),
+            Self::Operations(operations) => operation::perform(json.at(at)?, at, operations),
+            Self::Remove => Ok(json.remove_at(at)?),
+        }
+    }
+
+    /// Returns how much the action at a pointer depends on an earlier read.
+    pub(crate) fn dependence(&self, at: &str) -> Dependence {
+        match self {
+            Self::Replace(_) | Self::JsonPatch(_) => Dependence::Everything,
+            Self::MergePatch(_) | Self::Remove => Dependence::Fields,
+            Self::Operations(operations) => operation::dependence(operations, at),
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! Makes a change in memory, within its conditions, its idempotency key and the rules.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use crdt_core::json::{Kind, Value};
+use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
+use crdt_sync::proto::{Engine, Now, TryUpdateError};
+use crdt_sync::{Node, NodeError, TryError, Written};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::acknowledgement::{Applied, Pending};
+use super::action::Action;
+use super::change::Change;
+use super::edit_error::{Cause, EditError, refusal};
+use super::idempotency::Once;
+use super::{deletion, expiry};
+use crate::http::limits::heavy;
+use crate::http::message::conditions::{self, Digest, digest};
+use crate::http::message::problem::Problem;
+use crate::http::request::call::Call;
+use crate::http::request::seen::{self, Dependence, Read, Seen};
+use crate::rules::misfit;
+
+/// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
+const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
+/// The time in which a member that has just linked tells its features.
+const ANNOUNCEMENT: Duration = Duration::from_secs(2);
+
+/// The result of an edit.
+struct Outcome {
+    is_repeated: bool,
+    /// The hash of the new value, for a request with a condition.
+    digest: Option<Digest>,
+}
+
+impl Change {
+    /// Makes the change in memory. [`Pending::reply`] then waits until it is as safe as the client wants.
+    pub(crate) async fn begin(self) -> Result<Pending, Problem> {
+        let applied = match &self.action {
+            Action::Replace(value) if self.call.parameters.initial => Ok(Some(self.initialize(value).await?)),
+            Action::Remove => {
+                self.wait().await?;
+                match deletion::delete(&self).await {
+                    Ok(None) => self.apply().await,
+                    deleted => deleted,
+                }
+            }
+            _ => {
+                self.wait().await?;
+                self.apply().await
+            }
+        };
+        Ok(Pending { call: self.call, applied })
+    }
+
+    /// Waits until the host has the state that the client knows. Refuses features that a member lacks.
+    async fn wait(&self) -> Result<(), Problem> {
+        let host = self.call.app.documents.host();
+        let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
+        let end = Instant::now() + ANNOUNCEMENT;
+        while (has_new_kinds || self.call.parameters.expires.is_some())
+            && !host.all_members_have_0_1_2()
+            && Instant::now() < end
+        {
+            sleep(ANNOUNCEMENT / 100).await;
+        }
+        expiry::check_expiry(&self.call)?;
+        if has_new_kinds && !host.all_members_have_0_1_2() {
+            let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
+            return Err(Problem::new(StatusCode::CONFLICT, text));
+        }
+        self.call.wait_for_session().await?;
+        match &self.seen {
+            Some(Seen::Read(read)) => read.session.wait(&self.call.app, &self.call.name).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes a value if the document never had one.
+    async fn initialize(&self, value: &Value) -> Result<Applied, Problem> {
+        let Call { app, name, .. } = &self.call;
+        if !self.conditions.is_empty() || self.seen.is_some() {
+            let text =
+                "initial content has its own condition; leave out If-Match, If-None-Match and crdt-seen";
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+        }
+        let write =
+            |json: JsonEditor<'_>| Ok::<_, EditError>(json.with_kinds(&self.kinds).set(value.clone())?);
+        let locate = |error| self.locate(error, &Doc::new());
+        let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
+        self.wait().await?;
+        let (node, written) = loop {
+            let node = app.documents.open_draft(name).await?;
+            let initialize =
+                || node.initialize_if(content.clone(), |change, doc| self.check_rules(change, doc));
+            match heavy::run(self.is_heavy, initialize) {
+                Err(TryError::Node(NodeError::Deleted)) => {}
+                written => break (node, written.map_err(refusal)?),
+            }
+        };
+        let is_created = written.update.is_some();
+        let has_tombstone = is_created && expiry::set_expiry(&self.call).await?;
+        let update = Some((node, written.token));
+        Ok(Applied { update, has_tombstone, created: Some(is_created), ..Applied::default() })
+    }
+
+    /// Makes the change, when the host has the state that the client knows.
+    async fn apply(&self) -> Result<Option<Applied>, Problem> {
+        let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
+        // Without its key in the document, a repeat would run after the later changes of its batch.
+        let needs_key = self.once.is_some() && self.is_followed;
+        let (node, Written { value: outcome, token, .. }) = loop {
+            let node = if let Some(node) = app.documents.open_listed(name).await? {
+                node
+            } else if self.is_heavy {
+                // A trial would take as long as the change.
+                app.documents.open_draft(name).await?
+            } else if app.documents.host().contains(name) || self.changes_empty_document()? || needs_key {
+                app.documents.open(name).await?
+            } else if self.call.parameters.expires.is_some() {
+                return Err(Problem::absent());
+            } else {
+                return Ok(None);
+            };
+            // A small request can remove or compare much.
+            let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
+            match heavy::run(is_heavy, || self.update(&node)) {
+                // The change goes to the next document of the name.
+                Err(TryError::Node(NodeError::Deleted)) => {}
+                // The node asks its peers for rights.
+                Err(TryError::Closure(error))
+                    if error.cause == Cause::StockRights && Instant::now() < end =>
+                {
+                    let _ = timeout(RIGHTS.1, node.subscribe().changed()).await;
+                }
+                Err(TryError::Closure(error)) => {
+                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc)))?);
+                }
+                written => break (node, written.map_err(refusal)?),
+            }
+        };
+        // A repeat must not move a deadline that a later request has set.
+        let has_tombstone = !outcome.is_repeated && expiry::set_expiry(&self.call).await?;
+        let Outcome { is_repeated, digest } = outcome;
+        Ok(Some(Applied { update: Some((node, token)), has_tombstone, created: None, is_repeated, digest }))
+    }
+
+    fn update(&self, node: &Node<Json>) -> Result<Written<Outcome>, TryError<EditError>> {
+        let (at, plain) = (&self.call.parameters.at, |json: JsonEditor<'_>| self.edit(json));
+        let read = match &self.seen {
+            None => return self.try_update(node, None, |json| self.guard(json, &plain)),
+            Some(Seen::Dots(observed)) => {
+                return self.try_update(node, Some(observed), |json| self.guard(json, &plain));
+            }
+            Some(Seen::Read(read)) => read,
+        };
+        let observed = node.read(|doc| read.observed(doc)).map_err(TryError::Node)?;
+        let first = self.try_update(node, None, |json| {
+            self.guard(json, &|json| self.edit_present(json, read, observed.as_ref()))
+        });
+        let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
+        let Some(observed) = observed.filter(|_| is_stale) else { return first };
+        let as_read = |json: JsonEditor<'_>| {
+            let before = json.value();
+            if !read.is_intact((json, &before), at) {
+                return Err(EditError::stale());
+            }
+            self.edit(json)?;
+            let is_safe =
+                seen::keeps_additions(Some(&before), Some(&seen::present(json)), Some(&json.value()));
+            if is_safe { Ok(()) } else { Err(EditError::stale()) }
+        };
+        // The editor does not see the whole new value, so the answer has no `ETag`.
+        self.try_update(node, Some(&observed), |json| {
+            Ok(Outcome { digest: None, ..self.guard(json, &as_read)? })
+        })
+    }
+
+    /// Edits the present document for a client that has read an earlier state. Refuses if the difference matters.
+    fn edit_present(
+        &self,
+        json: JsonEditor<'_>,
+        read: &Read,
+        observed: Option<&Observed>,
+    ) -> Result<(), EditError> {
+        if read.is_current(json.before(), &self.call.parameters.at) {
+            return self.edit(json);
+        }
+        let dependence = self.action.dependence(&self.call.parameters.at);
+        self.edit(json).map_err(|error| match error.cause {
+            Cause::Mismatch if dependence == Dependence::Everything => EditError::stale(),
+            _ => error,
+        })?;
+        let (present, new) = (seen::present(json), json.value());
+        let observed = observed
+            .filter(|_| dependence == Dependence::Fields)
+            .map(|observed| json.observed_value(observed));
+        let is_safe = present == new
+            || dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
+            || observed.is_some() && seen::changes_only_read(observed.as_ref(), Some(&present), Some(&new));
+        if is_safe { Ok(()) } else { Err(EditError::stale()) }
+    }
+
+    /// Runs an edit, unless the request has run before or one of its conditions fails.
+    fn guard(
+        &self,
+        json: JsonEditor<'_>,
+        edit: &dyn Fn(JsonEditor<'_>) -> Result<(), EditError>,
+    ) -> Result<Outcome, EditError> {
+        let at = &self.call.parameters.at;
+        if let Some(Once { key, request }) = &self.once
+            && !json.once(key, request)?
+        {
+            return Ok(Outcome { is_repeated: true, digest: None });
+        }
+        self.conditions.check(json.before(), at)?;
+        edit(json)?;
+        let value = (!self.conditions.is_empty() && json.kind().is_some()).then(|| json.value());
+        let digest = value.and_then(|value| Some(digest(&conditions::json_of(value.pointer(at)?))));
+        Ok(Outcome { is_repeated: false, digest })
+    }
+
+    fn edit(&self, json: JsonEditor<'_>) -> Result<(), EditError> {
+        self.perform(json.with_kinds(&self.kinds))
+    }
+
+    fn perform(&self, json: JsonEditor<'_>) -> Result<(), EditError> {
+        let most = self.call.app.limits.request_bytes;
+        json.edit_at(&self.call.parameters.at, |json, at| self.action.perform(json, at, most))
+    }
+
+    /// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
+    /// or has no effect must not open it.
+    fn changes_empty_document(&self) -> Result<bool, Problem> {
+        self.conditions.check(None, "")?;
+        if matches!(self.seen, Some(Seen::Read(_))) {
+            return Err(seen::refusal());
+        }
+        let failed = |error: String| {
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
+        };
+        // The time only gives timestamps their usual size.
+        let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
+        let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
+        let mut engine = engine.map_err(|error| failed(error.to_string()))?;
+        match engine.try_update_if(now, |json| self.edit(json), |change, doc| self.check_rules(change, doc)) {
+            Ok(written) => Ok(written.update.is_some()),
+            Err(TryUpdateError::Closure(error)) => Err(self.locate(error, &Doc::new())),
+            Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
+            Err(error) => Err(failed(format!("{error:?}"))),
+        }
+    }
+
+    /// Runs an edit, and writes its change if the rules accept it.
+    fn try_update<R>(
+        &self,
+        node: &Node<Json>,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, EditError>,
+    ) -> Result<Written<R>, TryError<EditError>> {
+        let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| self.check_rules(change, doc);
+        // A rule needs copies of the removed entries. Documents without rules save that.
+        match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
+            (None, false) => node.try_update(edit),
+            (None, true) => node.try_update_if(edit, rule),
+            (Some(observed), false) => node.try_update_observed(observed, edit),
+            (Some(observed), true) => node.try_update_observed_if(observed, edit, rule),
+        }
+    }
+
+    fn check_rules(&self, change: &Offered<'_, Json>, doc: &Doc<Json>) -> Result<(), EditError> {
+        Ok(self
+            .call
+            .app
+            .rules
+            .check_change(&self.call.name, &self.call.caller.0, change, doc)
+            .map_err(Problem::from)?)
+    }
+
+    /// Adds the place to the problem of a value that does not fit its declared kind. The editor does not know it.
+    fn locate(&self, error: EditError, doc: &Doc<Json>) -> Problem {
+        let EditError { cause, problem } = error;
+        if cause != Cause::Misfit {
+            return problem;
+        }
+        let Some(kinds) = self.call.app.rules.kinds(&self.call.name) else { return problem };
+        let mut nobody = Replica::new(ReplicaId::from_u128(1));
+        let trial = doc.stage(&mut nobody, |json| self.perform(json));
+        let violation = trial.ok().and_then(|((), change)| misfit(&kinds, &doc.offered(&change), doc));
+        violation.map_or(problem, Problem::from)
+    }
+}
