@@ -5,9 +5,10 @@ mod cli;
 use std::path::Path;
 use std::process::ExitCode;
 
-use cli::args::{self, Invocation, Task};
+use cli::args::{self, Invocation};
+use cli::commands::Task;
 use cli::settings::Settings;
-use cli::{backup, certs, doctor, log, mirror, print, remote, run, status};
+use cli::{backup, certs, doctor, log, print, remote, run, status};
 use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
@@ -55,7 +56,7 @@ enum Failure {
 
 fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
     let done = match task {
-        Task::Help => print(&args::help()),
+        Task::Help(text) => print(&text),
         Task::Version => print(concat!("crdt-host ", env!("CARGO_PKG_VERSION"), "\n")),
         Task::Serve => run::run(settings),
         Task::Doctor => doctor::examine(settings),
@@ -71,9 +72,14 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         Task::Download { to } => backup::download(settings, to.as_ref()),
         Task::Restore { from } => backup::restore(settings, from.as_ref()),
         Task::Compact => backup::compact(settings),
+        #[cfg(not(feature = "mirror"))]
+        Task::Mirror => {
+            Err("this program was built without the mirror; build it with `--features mirror`".to_owned())
+        }
+        #[cfg(feature = "mirror")]
         Task::Mirror => {
             let database = settings.mirror.database.as_ref();
-            mirror::run(settings, database.ok_or(Failure::Usage("mirror needs --database URL"))?)
+            cli::mirror::run(settings, database.ok_or(Failure::Usage("mirror needs --database URL"))?)
         }
         Task::Status => status::show(settings),
         Task::Admin { command, .. } if command == "retire" && !settings.is_gone_for_good => {

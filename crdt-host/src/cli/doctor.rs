@@ -9,7 +9,7 @@ use crdt_host::jwt::Verifier;
 use crdt_sync::certs::Ca;
 
 use super::settings::{CLUSTER, Settings};
-use super::{backup, block_on, counted, print, text};
+use super::{backup, block_on, counted, options, print, text};
 
 /// The number of packets to a peer, and the wait for an answer to each.
 const PROBES: (u32, Duration) = (3, Duration::from_secs(1));
@@ -110,7 +110,7 @@ fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, Strin
 /// Starts a host without peers and store on a free port of this machine. It checks the limits, the networks and the
 /// signature of the certificate.
 fn options(settings: &Settings) -> Result<String, String> {
-    settings.check_limits()?;
+    options::check_limits(settings)?;
     let stand_in = || Ca::generate(settings.cluster.as_deref().unwrap_or(CLUSTER))?.issue(&settings.name);
     let identity = settings.identity().or_else(|_| stand_in()).map_err(text)?;
     let builder = settings.builder(identity)?.listen((Ipv4Addr::LOCALHOST, 0).into());

@@ -1,10 +1,29 @@
 //! The commands of the program.
 
+// The layers. Each one uses only those above it.
+// - `log`: the log of a running host
+// - `progress`: the progress of a long copy
+// - `settings`: the values of all options
+// - `options`: the table of options
+// - `commands`: the table of commands
+// - `help`: `--help` and `--help-all`
+// - `args`: reads the command line and the environment
+// - `remote`: requests to a running host
+// - `certs`: the command `certs`
+// - `backup`: the commands `backup`, `restore` and `compact`
+// - `status`: the command `status`
+// - `doctor`: the command `doctor`
+// - `mirror`: the command `mirror`
+// - `run`: a running host
+
 pub(crate) mod args;
 pub(crate) mod backup;
 pub(crate) mod certs;
+pub(crate) mod commands;
 pub(crate) mod doctor;
+mod help;
 pub(crate) mod log;
+#[cfg(feature = "mirror")]
 pub(crate) mod mirror;
 mod options;
 mod progress;

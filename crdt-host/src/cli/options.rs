@@ -16,6 +16,8 @@ pub(crate) struct Opt {
     /// The value in the help. It is empty for a flag, and ends with `...` if the option can be repeated.
     pub(crate) value: &'static str,
     pub(crate) help: &'static str,
+    /// Whether only `--help-all` shows it.
+    pub(crate) is_rare: bool,
     pub(crate) set: fn(&mut Settings, &OsStr) -> Result<(), String>,
 }
 
@@ -33,13 +35,15 @@ impl Opt {
     }
 }
 
-/// Makes a row for each `NAME VALUE, FIELD = PARSER, HELP;`. With `+=`, the option adds to a list.
+/// Makes a row for each `NAME VALUE, FIELD = PARSER, HELP;`. With `+=`, the option adds to a list. `#[rare]` before a
+/// row keeps it out of `--help`.
 macro_rules! options {
-    ($($name:literal $value:literal, $($field:ident).+ $(= $parse:ident)? $(+= $item:ident)?, $help:literal;)+) => {
+    ($($(#[$rare:ident])? $name:literal $value:literal, $($field:ident).+ $(= $parse:ident)? $(+= $item:ident)?, $help:literal;)+) => {
         &[$(Opt {
             name: $name,
             value: $value,
             help: $help,
+            is_rare: !stringify!($($rare)?).is_empty(),
             set: |settings, value| {
                 let field = &mut settings.$($field).+;
                 $(*field = $parse(value)?.into();)?
@@ -56,7 +60,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         "Data and HTTP",
         options! {
             "data" "DIR", data = path, "the directory for documents; default crdt-data";
-            "store-format" "FORMAT", config.store_format = store_format, "compact, or old for a way back to 0.1.1; default compact";
+            #[rare] "store-format" "FORMAT", config.store_format = store_format, "compact, or old for a way back to 0.1.1; default compact";
             "http" "ADDRESS", http = address, "where to serve HTTP; default 127.0.0.1:8080. Others than loopback need --tokens";
             "pages" "DIR", pages = path, "a folder with a web site. The host serves it to everybody who can connect";
             "tokens" "FILE", tokens = path, "the users; every request then needs a token";
@@ -67,11 +71,11 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "origin" "URL...", origins += origin, "a web site whose pages may send requests, or * for all if there are tokens";
             "trust-proxy" "", trusts_proxy = flag, "without tokens, give all rights to requests from a proxy that checks users";
             "commit" "now|gathered", commit = commit, "store a change before the answer, or later with others; default now";
-            "commit-interval" "SECONDS", commit_interval = seconds, "the longest wait for a gathered commit; default 2";
-            "keep-tombstones" "SECONDS", net.keep_tombstones = period, "how long a deletion is remembered; default 2592000, 30 days";
+            #[rare] "commit-interval" "SECONDS", commit_interval = seconds, "the longest wait for a gathered commit; default 2";
+            #[rare] "keep-tombstones" "SECONDS", net.keep_tombstones = period, "how long a deletion is remembered; default 2592000, 30 days";
             "log-format" "text|json", logs_json = is_json, "the form of log lines; default text. RUST_LOG sets the level";
-            "stop-notice" "SECONDS", stop_notice = seconds, "how long /ready gives 503 before the port closes; default 1";
-            "stop-timeout" "SECONDS", net.drain_timeout = seconds, "the time to hand all documents to a peer; default 5";
+            #[rare] "stop-notice" "SECONDS", stop_notice = seconds, "how long /ready gives 503 before the port closes; default 1";
+            #[rare] "stop-timeout" "SECONDS", net.drain_timeout = seconds, "the time to hand all documents to a peer; default 5";
         },
     ),
     (
@@ -82,11 +86,11 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "jwt-issuer" "TEXT", jwt.issuer = text, "the value of the claim `iss`; required";
             "jwt-audience" "TEXT...", jwt.audiences += text, "a value of the claim `aud`; required";
             "jwt-rights" "RIGHT...", jwt.rights += text, "a right of all users with a signed token, such as users/{user}/=write";
-            "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further rights, or a JSON Pointer; default rights";
-            "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the name of the user, or a JSON Pointer; default sub";
-            "jwt-algorithm" "NAME", jwt.algorithm = text, "for the secret, or for RSA keys without `alg`; default HS256 and RS256";
-            "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the tolerated difference between the clocks; default 5";
-            "jwt-ca" "FILE", jwt.ca = path, "the authorities for the URL; default /etc/ssl/certs/ca-certificates.crt";
+            #[rare] "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further rights, or a JSON Pointer; default rights";
+            #[rare] "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the name of the user, or a JSON Pointer; default sub";
+            #[rare] "jwt-algorithm" "NAME", jwt.algorithm = text, "for the secret, or for RSA keys without `alg`; default HS256 and RS256";
+            #[rare] "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the tolerated difference between the clocks; default 5";
+            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the authorities for the URL; default /etc/ssl/certs/ca-certificates.crt";
         },
     ),
     (
@@ -100,10 +104,10 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "must-join" "", must_join = flag, "an empty host is not ready until it has reached a peer";
             "advertise" "HOST:PORT...", config.advertise += text, "the address of this host for others, behind port forwarding";
             "allow-from" "NETWORK...", allowed += text, "accept links only from these networks, such as 10.0.0.0/8";
-            "revoke" "NAME...", revoked += text, "refuse the host with this name";
+            #[rare] "revoke" "NAME...", revoked += text, "refuse the host with this name";
             "placement" "FILE", placement = path, "which hosts hold which names, and their URLs; the same file on all hosts";
-            "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 50 hosts";
-            "only-peers" "", net.dial_members = negated_flag, "dial only the hosts of --peer, and no other members";
+            #[rare] "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 50 hosts";
+            #[rare] "only-peers" "", net.dial_members = negated_flag, "dial only the hosts of --peer, and no other members";
         },
     ),
     (
@@ -113,9 +117,9 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "max-rate" "NUMBER", limits.rate = rate, "requests per second and user; default 200";
             "max-connections" "NUMBER", limits.connections = places, "connections, with event streams and pages; default 2048";
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
-            "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
+            #[rare] "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
             "max-documents" "NUMBER", documents = positive, "documents with a value; default 10000";
-            "guest-quota" "BYTES", guest_quota = positive, "data from the checked pages of a user in one document; default 16777216";
+            #[rare] "guest-quota" "BYTES", guest_quota = positive, "data from the checked pages of a user in one document; default 16777216";
             "max-user-documents" "NUMBER", user_limits.documents = count, "documents that a user creates; default with JWT a tenth of all";
             "max-user-bytes" "BYTES", user_limits.bytes = count, "data of a user in all documents; default with JWT 104857600";
             "max-user-sockets" "NUMBER", user_limits.sockets = count, "event streams and pages of a user; default with JWT a tenth of all";
@@ -125,54 +129,57 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
     (
         "Limits for replication (logs write these names with `_`)",
         options! {
-            "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 16777216, or 8 times --max-request";
-            "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 1 MiB more than a change";
-            "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 4 changes";
-            "max-peers" "NUMBER", config.max_peers = count, "links; default 128";
-            "max-members" "NUMBER", config.max_members = count, "names of members, with retired ones; default 10000";
-            "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids in a document; default 16384";
-            "max-runs" "NUMBER", config.max_runs = count, "expected runs of update ids, at least --max-replicas; default 32768";
-            "max-donor-walks" "NUMBER", config.max_donor_walks = count, "outgoing state transfers of a document; default 4";
-            "max-chatter" "NUMBER", config.max_chatter = rate, "frames per second and peer without new data; default 20000";
-            "max-drift" "SECONDS", config.max_drift = seconds, "how far a timestamp may be ahead; default 60";
-            "log-bytes" "BYTES", config.log_bytes = count, "recent updates in memory; default 67108864";
-            "pinned-bytes" "BYTES", config.pinned_bytes = count, "further updates during a state transfer; default 67108864";
-            "awake-bytes" "BYTES", net.awake_bytes = count, "memory for documents that peers use; default 1073741824";
-            "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
-            "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "concurrent handshakes of one address; default 16";
-            "idle-timeout" "SECONDS", net.idle_timeout = seconds, "a silent link is lost after this time; default 10";
-            "keep-alive" "SECONDS", net.keep_alive = seconds, "at most half of --idle-timeout; default 5";
-            "missed-after" "SECONDS", config.missed_after = seconds, "a member without a link is missing after this; default 10";
+            #[rare] "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 16777216, or 8 times --max-request";
+            #[rare] "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 1 MiB more than a change";
+            #[rare] "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 4 changes";
+            #[rare] "max-peers" "NUMBER", config.max_peers = count, "links; default 128";
+            #[rare] "max-members" "NUMBER", config.max_members = count, "names of members, with retired ones; default 10000";
+            #[rare] "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids in a document; default 16384";
+            #[rare] "max-runs" "NUMBER", config.max_runs = count, "expected runs of update ids, at least --max-replicas; default 32768";
+            #[rare] "max-donor-walks" "NUMBER", config.max_donor_walks = count, "outgoing state transfers of a document; default 4";
+            #[rare] "max-chatter" "NUMBER", config.max_chatter = rate, "frames per second and peer without new data; default 20000";
+            #[rare] "max-drift" "SECONDS", config.max_drift = seconds, "how far a timestamp may be ahead; default 60";
+            #[rare] "log-bytes" "BYTES", config.log_bytes = count, "recent updates in memory; default 67108864";
+            #[rare] "pinned-bytes" "BYTES", config.pinned_bytes = count, "further updates during a state transfer; default 67108864";
+            #[rare] "awake-bytes" "BYTES", net.awake_bytes = count, "memory for documents that peers use; default 1073741824";
+            #[rare] "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
+            #[rare] "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "concurrent handshakes of one address; default 16";
+            #[rare] "idle-timeout" "SECONDS", net.idle_timeout = seconds, "a silent link is lost after this time; default 10";
+            #[rare] "keep-alive" "SECONDS", net.keep_alive = seconds, "at most half of --idle-timeout; default 5";
+            #[rare] "missed-after" "SECONDS", config.missed_after = seconds, "a member without a link is missing after this; default 10";
         },
     ),
 ];
 
 /// The options that only other commands have.
-pub(crate) const COMMANDS: (&str, &[Opt]) = (
-    "Other commands",
-    options! {
-        "url" "URL", url = text, "the running host; default the address of --http";
-        "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default /etc/ssl/certs/ca-certificates.crt";
-        "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
-        "token-file" "FILE", token_file = path, "a file with this token";
-        "database" "URL", mirror.database = text, "mirror: postgresql://USER@HOST/DATABASE, without a password";
-        "database-password-file" "FILE", mirror.password_file = path, "mirror: a file with the password; default PGPASSWORD";
-        "database-ca" "FILE", mirror.authorities = path, "mirror: the authorities of the database; default as for --url-ca";
-        "table" "NAME", mirror.table = text, "mirror: the table, or SCHEMA.TABLE; default documents";
-        "prefix" "START", mirror.prefix = text, "mirror: only documents whose names have this beginning";
-        "renew" "", renews = flag, "certs: replace the certificates of these names";
-        "gone-for-good" "", is_gone_for_good = flag, "retire: confirm that the host has stopped and never starts again";
-    },
-);
+pub(crate) const COMMANDS: &[Opt] = options! {
+    "url" "URL", url = text, "the running host; default the address of --http";
+    "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default /etc/ssl/certs/ca-certificates.crt";
+    "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
+    "token-file" "FILE", token_file = path, "a file with this token";
+    "database" "URL", mirror.database = text, "postgresql://USER@HOST/DATABASE, without a password";
+    "database-password-file" "FILE", mirror.password_file = path, "a file with the password; default PGPASSWORD";
+    "database-ca" "FILE", mirror.authorities = path, "the authorities of the database; default as for --url-ca";
+    "table" "NAME", mirror.table = text, "the table, or SCHEMA.TABLE; default documents";
+    "prefix" "START", mirror.prefix = text, "only documents whose names have this beginning";
+    "renew" "", renews = flag, "replace the certificates of these names";
+    "gone-for-good" "", is_gone_for_good = flag, "confirm that the host has stopped and never starts again";
+};
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Opt> {
-    HOST.into_iter().chain([COMMANDS]).flat_map(|(_, options)| options)
+    HOST.into_iter().flat_map(|(_, options)| options).chain(COMMANDS)
+}
+
+/// Checks the limits for replication against their ranges and each other.
+pub(crate) fn check_limits(settings: &Settings) -> Result<(), String> {
+    let checked = settings.config.validate().and_then(|()| settings.net.validate());
+    checked.map_err(|error| explain(error, settings))
 }
 
 /// Returns the error of a setting of the library, with the names of the options.
-pub(crate) fn explain(error: ConfigError) -> String {
+fn explain(error: ConfigError, settings: &Settings) -> String {
     let rule = match error.field {
-        "max_frame" if error.rule.starts_with("must hold") => {
+        "max_frame" if u32::try_from(settings.config.max_frame).is_ok() => {
             "is too small for max_update_bytes, max_replicas and max_runs; raise it, or lower them"
         }
         "log_bytes" => "must be at least max_update_bytes or 1048576",

@@ -14,9 +14,6 @@ use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
-use super::mirror::MirrorOptions;
-use super::options;
-
 /// The cluster in new certificates.
 pub(crate) const CLUSTER: &str = "crdt-host";
 
@@ -62,6 +59,23 @@ pub(crate) struct Settings {
     pub(crate) mirror: MirrorOptions,
     pub(crate) renews: bool,
     pub(crate) is_gone_for_good: bool,
+}
+
+/// The options of a mirror.
+#[derive(Clone, Default)]
+pub(crate) struct MirrorOptions {
+    /// It can contain a password.
+    pub(crate) database: Option<String>,
+    pub(crate) password_file: Option<PathBuf>,
+    pub(crate) authorities: Option<PathBuf>,
+    pub(crate) table: Option<String>,
+    pub(crate) prefix: String,
+}
+
+impl std::fmt::Debug for MirrorOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MirrorOptions").field("table", &self.table).finish_non_exhaustive()
+    }
 }
 
 impl Default for Settings {
@@ -201,11 +215,6 @@ impl Settings {
             default.max_chunk_bytes,
             config.max_update_bytes.saturating_mul(4),
         );
-    }
-
-    /// Checks the limits for replication against their ranges and each other.
-    pub(crate) fn check_limits(&self) -> Result<(), String> {
-        self.config.validate().and_then(|()| self.net.validate()).map_err(options::explain)
     }
 
     /// Returns the certificate for HTTPS, if there is one.

@@ -23,6 +23,7 @@ fn a_wrong_argument_is_named() {
             "--max-replicas 30000 --max-frame 2000000",
             "--max-frame is too small for --max-update-bytes, --max-replicas and",
         ),
+        ("--max-frame 5000000000", "--max-frame takes at most 4 GiB"),
         ("--stop-timeout -1", "use 0 to"),
         ("--origin https://a.org/app", "without a path"),
         ("--renew", "--renew has no effect"),
@@ -37,13 +38,66 @@ fn a_wrong_argument_is_named() {
         expect(&line.split(' ').collect::<Vec<_>>(), 2, named);
     }
     expect(&["--version"], 0, concat!("crdt-host ", env!("CARGO_PKG_VERSION")));
-    expect(&["doctor", "--help"], 0, "--max-peers NUMBER");
     let dir = Dir::new();
     expect(
         &["token", "--tokens", &dir.join("t"), "--name", "x", "ann", "*=read"],
         0,
         "warning: --name has no effect",
     );
+}
+
+/// Returns the options that a help lists, sorted.
+fn listed(line: &str) -> Vec<String> {
+    let help = expect(&line.split(' ').collect::<Vec<_>>(), 0, "");
+    let names = help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next());
+    let mut names: Vec<_> = names.map(str::to_owned).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn the_help_of_a_command_has_only_its_options() {
+    let remote = "http tls-cert token token-file url url-ca";
+    for (line, options) in [
+        ("compact --help", "data"),
+        ("--help restore", "data"),
+        ("--data x compact -h", "data"),
+        ("certs --help", "certs cluster renew"),
+        ("token --help-all", "tokens"),
+        ("status --help", remote),
+        ("remove-peer --help", remote),
+        ("backup --help", &format!("data {remote}")),
+        ("retire --help", &format!("gone-for-good {remote}")),
+        (
+            "mirror --help",
+            "database database-ca database-password-file http log-format prefix table tls-cert token token-file url url-ca",
+        ),
+    ] {
+        assert_eq!(listed(line).join(" "), options, "{line}");
+    }
+    expect(&["token", "--help"], 0, "PATTERN=write");
+    assert!(!expect(&["status", "--help"], 0, "crdt-host status").contains("crdt-host compact"));
+}
+
+#[test]
+fn only_help_all_has_the_rare_options() {
+    let (common, all) = (listed("--help"), listed("--help-all"));
+    assert_eq!((&common, &all), (&listed("doctor --help"), &listed("check --help-all")));
+    let has = |name: &str| [&common, &all].map(|options| options.iter().any(|option| option == name));
+    assert_eq!([has("data"), has("max-peers"), has("url")], [[true, true], [false, true], [false, false]]);
+    let help = expect(&["--help"], 0, &format!("--help-all also shows {} rare", all.len() - common.len()));
+    for command in ["doctor", "certs", "token", "backup", "restore", "compact", "status", "mirror", "heal"] {
+        assert!(help.contains(&format!("crdt-host {command}")), "{command}");
+    }
+}
+
+#[test]
+fn the_mirror_needs_its_feature() {
+    if cfg!(feature = "mirror") {
+        expect(&["mirror"], 2, "mirror needs --database URL");
+    } else {
+        expect(&["mirror"], 1, "build it with `--features mirror`");
+    }
 }
 
 #[test]

@@ -10,8 +10,8 @@ use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::{Client, Config, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::MirrorOptions;
 use super::failure::{Failure, describe};
+use crate::cli::settings::MirrorOptions;
 
 /// The time for a connection to one server, and for its first sign of life when it is quiet.
 const PATIENCE: Duration = Duration::from_secs(10);

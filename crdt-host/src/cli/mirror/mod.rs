@@ -16,7 +16,6 @@ mod source;
 mod table;
 
 use std::convert::Infallible;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crdt_host::signals::{Signal, Signals};
@@ -39,23 +38,6 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 const SWEEP: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// The interval in which the log repeats a failure.
 const REMINDER: Duration = Duration::from_secs(60);
-
-/// The options of a mirror.
-#[derive(Clone, Default)]
-pub(crate) struct MirrorOptions {
-    /// It can contain a password.
-    pub(crate) database: Option<String>,
-    pub(crate) password_file: Option<PathBuf>,
-    pub(crate) authorities: Option<PathBuf>,
-    pub(crate) table: Option<String>,
-    pub(crate) prefix: String,
-}
-
-impl std::fmt::Debug for MirrorOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MirrorOptions").field("table", &self.table).finish_non_exhaustive()
-    }
-}
 
 /// Runs a mirror until a signal stops it.
 pub(crate) fn run(settings: &Settings, url: &str) -> Result<(), String> {

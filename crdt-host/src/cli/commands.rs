@@ -1,0 +1,206 @@
+//! The table of all commands. It gives each one its options and its help.
+
+use super::options::{self, Opt};
+
+/// One command, or several with the same arguments.
+pub(crate) struct Command {
+    pub(crate) kind: Kind,
+    pub(crate) names: &'static [&'static str],
+    pub(crate) arguments: &'static str,
+    /// One line for the list of commands.
+    pub(crate) summary: &'static str,
+    /// Further lines for the help of this command.
+    pub(crate) details: &'static str,
+    /// The options besides those of its kind.
+    options: &'static [&'static str],
+}
+
+/// What a command works on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// It has all options of a host.
+    Host,
+    /// It writes files for a later start.
+    Setup,
+    Stopped,
+    Running,
+}
+
+/// The program without a command.
+pub(crate) const HOST: Command = Command::new(Kind::Host, &[], "[OPTION]...", "run a host; without options it runs alone")
+    .details("SIGTERM and Ctrl-C stop a host in order. SIGHUP makes it read its tokens, keys, rules, placement and certificates again.\n");
+
+/// The commands with a name, in the order of the help.
+pub(crate) const ALL: &[Command] = &[
+    Command::new(
+        Kind::Host,
+        &["doctor", "check"],
+        "[OPTION]...",
+        "check the options of a host before its start",
+    ),
+    Command::new(
+        Kind::Setup,
+        &["certs"],
+        "--dir DIR NAME...",
+        "make certificates for the hosts of a cluster",
+    )
+    .details("Copy ca.pem, NAME.pem and NAME.key to each host. --dir is another name of --certs.\n")
+    .options(&["certs", "cluster", "renew"]),
+    Command::new(Kind::Setup, &["token"], "--tokens FILE NAME RIGHT...", "add a user, and print the token")
+        .details(RIGHTS)
+        .options(&["tokens"]),
+    Command::new(Kind::Stopped, &["backup"], "FILE", "copy all documents to a new file"),
+    Command::new(Kind::Stopped, &["restore"], "FILE", "fill an empty data directory from a backup"),
+    Command::new(Kind::Stopped, &["compact"], "", "give unused space of the store back"),
+    Command::new(
+        Kind::Running,
+        &["status"],
+        "",
+        "show members, lag and problems; fails if the host is not ready",
+    ),
+    Command::new(
+        Kind::Running,
+        &["backup"],
+        "--url URL FILE",
+        "copy all documents of a running host to a new file",
+    ),
+    Command::new(
+        Kind::Running,
+        &["mirror"],
+        "--database URL",
+        "keep a table in PostgreSQL equal to the documents",
+    )
+    .options(&["database", "database-ca", "database-password-file", "table", "prefix", "log-format"]),
+    Command::new(
+        Kind::Running,
+        &["retire"],
+        "--gone-for-good NAME",
+        "make all hosts refuse a member forever",
+    )
+    .options(&["gone-for-good"]),
+    Command::new(
+        Kind::Running,
+        &["revoke", "reinstate"],
+        "NAME",
+        "make this host refuse a member, or accept it again",
+    ),
+    Command::new(
+        Kind::Running,
+        &["add-peer", "remove-peer"],
+        "HOST:PORT",
+        "dial a peer, or stop that, until the next start",
+    ),
+    Command::new(Kind::Running, &["cut"], "[NAME]", "block all links for a drill, or those to one member"),
+    Command::new(Kind::Running, &["heal"], "", "end all cuts"),
+];
+
+const RIGHTS: &str = "\
+A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
+and exact:NAME matches one. The right `operator` permits status and metrics, and `admin` also the other commands.
+{user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-*, and role:NAME is for --rules.
+";
+
+impl Command {
+    const fn new(
+        kind: Kind,
+        names: &'static [&'static str],
+        arguments: &'static str,
+        summary: &'static str,
+    ) -> Self {
+        Self { kind, names, arguments, summary, details: "", options: &[] }
+    }
+
+    const fn details(self, details: &'static str) -> Self {
+        Self { details, ..self }
+    }
+
+    const fn options(self, options: &'static [&'static str]) -> Self {
+        Self { options, ..self }
+    }
+
+    pub(crate) fn uses(&self, option: &Opt) -> bool {
+        let name = option.name;
+        self.options.contains(&name)
+            || match self.kind {
+                Kind::Host => options::COMMANDS.iter().all(|other| other.name != name),
+                Kind::Setup => false,
+                Kind::Stopped => name == "data",
+                Kind::Running => ["url", "url-ca", "token", "token-file", "http", "tls-cert"].contains(&name),
+            }
+    }
+}
+
+/// Returns the commands with a name. One can be for a stopped host, and one for a running host.
+pub(crate) fn named(name: &str) -> impl Iterator<Item = &'static Command> {
+    ALL.iter().filter(move |command| command.names.contains(&name))
+}
+
+/// Returns the command with a name. `has_url` decides between a stopped and a running host, if it has both forms.
+pub(crate) fn find(name: &str, has_url: bool) -> Option<&'static Command> {
+    named(name).max_by_key(|command| (command.kind == Kind::Running) == has_url)
+}
+
+/// The task of the program.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// The text of `--help` or `--help-all`.
+    Help(String),
+    Version,
+    Serve,
+    Doctor,
+    Certificates {
+        names: Vec<String>,
+    },
+    Token {
+        name: String,
+        rights: Vec<String>,
+    },
+    Backup {
+        to: String,
+    },
+    Download {
+        to: String,
+    },
+    Restore {
+        from: String,
+    },
+    Compact,
+    Status,
+    Mirror,
+    /// A command below `/admin`.
+    Admin {
+        command: String,
+        argument: Option<String>,
+    },
+}
+
+/// Returns the task of the arguments that are no options.
+pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
+    let Some((command, rest)) = words.split_first() else { return Ok(Task::Serve) };
+    Ok(match (command.as_str(), rest) {
+        ("doctor" | "check", []) => Task::Doctor,
+        ("status", []) => Task::Status,
+        ("mirror", []) => Task::Mirror,
+        ("mirror", _) => return Err("mirror takes only options, such as --database URL".to_owned()),
+        ("compact", []) => Task::Compact,
+        ("certs", [_, ..]) => Task::Certificates { names: rest.to_vec() },
+        ("token", [name, rights @ ..]) if !rights.is_empty() => {
+            Task::Token { name: name.clone(), rights: rights.to_vec() }
+        }
+        ("backup", [to]) if has_url => Task::Download { to: to.clone() },
+        ("backup", [to]) => Task::Backup { to: to.clone() },
+        ("restore", [from]) => Task::Restore { from: from.clone() },
+        ("retire" | "revoke" | "reinstate" | "add-peer" | "remove-peer" | "cut", [_])
+        | ("cut" | "heal", []) => Task::Admin { command: command.clone(), argument: rest.first().cloned() },
+        ("certs" | "retire" | "revoke" | "reinstate" | "cut", _) => {
+            return Err(format!("{command} needs the name of a host"));
+        }
+        ("add-peer" | "remove-peer", _) => return Err(format!("{command} needs one address")),
+        ("token", _) => return Err("token needs a name and a right".to_owned()),
+        ("backup" | "restore", _) => return Err(format!("{command} needs one file")),
+        ("doctor" | "check" | "status" | "compact" | "heal", [word, ..]) => {
+            return Err(format!("unexpected argument {word:?}"));
+        }
+        _ => return Err(format!("unexpected argument {command:?}")),
+    })
+}

@@ -1,0 +1,69 @@
+//! The texts of `--help` and `--help-all`.
+
+use super::commands::{self, Command, Kind};
+use super::options::{self, Opt};
+
+const TITLE: &str =
+    "crdt-host: holds JSON documents, keeps them equal on all hosts, and serves them over HTTP\n";
+
+const CLOSING: &str = "
+Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`
+can be repeated, and its variable takes a list with commas. The variable of a flag is true or false.
+The exit code is 2 for a wrong command, option or limit, and 1 if the command was tried and failed.
+";
+
+/// Returns the help of a command, or that of the program if no command has this name.
+pub(crate) fn text(name: Option<&str>, has_rare: bool) -> String {
+    let named: Vec<_> = commands::named(name.unwrap_or_default()).collect();
+    let (mut text, commands) = match named.is_empty() {
+        true => (overview(), vec![&commands::HOST]),
+        false => (format!("Usage:\n{}", named.iter().copied().map(usage).collect::<String>()), named),
+    };
+    for command in commands.iter().filter(|command| !command.details.is_empty()) {
+        text = text + "\n" + command.details;
+    }
+    let is_used = |option: &&Opt| commands.iter().any(|command| command.uses(option));
+    let topics = if commands[0].kind == Kind::Host {
+        options::HOST.map(|(topic, options)| (topic, options.iter().collect())).to_vec()
+    } else {
+        // The options of the command itself come first.
+        let of_host = options::HOST.into_iter().flat_map(|(_, options)| options);
+        vec![("Options", options::COMMANDS.iter().chain(of_host).filter(is_used).collect::<Vec<_>>())]
+    };
+    for (topic, options) in topics {
+        let rows: String =
+            options.into_iter().filter(|option| has_rare || !option.is_rare).map(row).collect();
+        if !rows.is_empty() {
+            text += &format!("\n{topic}:\n{rows}");
+        }
+    }
+    let rare = options::all().filter(is_used).filter(|option| option.is_rare).count();
+    if rare > 0 && !has_rare {
+        text +=
+            &format!("\n--help-all also shows {rare} rare options, such as the limits for replication.\n");
+    }
+    text + CLOSING
+}
+
+/// Lists all commands.
+fn overview() -> String {
+    let list = |kinds: &[Kind]| -> String {
+        commands::ALL.iter().filter(|command| kinds.contains(&command.kind)).map(usage).collect()
+    };
+    format!(
+        "{TITLE}\nUsage:\n{}{}\nFor a stopped host, with --data DIR:\n{}\nFor a running host, with --url URL and a token:\n{}\n\
+         `crdt-host COMMAND --help` or -h shows the options of a command, and --version or -V the version.\n",
+        usage(&commands::HOST),
+        list(&[Kind::Host, Kind::Setup]),
+        list(&[Kind::Stopped]),
+        list(&[Kind::Running]),
+    )
+}
+
+fn usage(Command { names, arguments, summary, .. }: &Command) -> String {
+    format!("  crdt-host {:<34} {summary}\n", format!("{} {arguments}", names.join("|")).trim())
+}
+
+fn row(Opt { name, value, help, .. }: &Opt) -> String {
+    format!("  {:<29} {help}\n", format!("--{name} {value}"))
+}
