@@ -4,6 +4,7 @@
 //! a node can use [`certificates`], [`figures`], [`health`] and [`signals`] too.
 
 // The layers. Each one uses only those above it.
+// - `equality`: the equality of JSON values in schemas and patches
 // - `signals`: signals of the operating system
 // - `figures`: metrics in the format of Prometheus
 // - `health`: the state of a node as text and JSON
@@ -23,6 +24,7 @@ pub mod access;
 pub mod certificates;
 pub mod client;
 pub mod documents;
+mod equality;
 pub mod figures;
 pub mod health;
 pub mod http;

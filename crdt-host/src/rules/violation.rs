@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crdt_core::json::{Content, Kind, Kinds, Step, Value};
+use crdt_core::json::{Content, Kind, Kinds, Step, Value, escape_key};
 use crdt_core::{Json, Offered};
 
 /// The longest key and the longest pointer in a reason, in characters.
@@ -72,7 +72,7 @@ pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
     let (mut pointer, mut json) = (String::new(), Some(doc));
     for step in steps {
         let (text, below) = match *step {
-            Step::Key(key) => (escaped(&short(key, SHOWN.0)), json.and_then(|json| json.get(key))),
+            Step::Key(key) => (escape_key(&short(key, SHOWN.0)), json.and_then(|json| json.get(key))),
             Step::Item(item) => match json.and_then(|json| json.index_of(item)) {
                 Some(index) => (index.to_string(), json.and_then(|json| json.item(index))),
                 None => ("-".to_owned(), None),
@@ -82,11 +82,6 @@ pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
         json = below;
     }
     format!("{:?}", short(&pointer, SHOWN.1))
-}
-
-/// Returns the step of a JSON Pointer for a key.
-pub(super) fn escaped(key: &str) -> String {
-    key.replace('~', "~0").replace('/', "~1")
 }
 
 pub(super) fn short(text: &str, characters: usize) -> String {

@@ -106,7 +106,7 @@ pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
                 place = place.item(index).ok()?;
             } else {
                 ids.push(Value::Null);
-                place = place.get(&step.replace("~1", "/").replace("~0", "~"))?;
+                place = place.get(&crdt_core::json::unescape_step(step).ok()?)?;
             }
             rest = below;
         }

@@ -4,6 +4,7 @@ use axum::body::Bytes;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use crdt_core::json::pointer_steps;
 use tokio::time::Instant;
 
 use crate::access::Right;
@@ -15,14 +16,13 @@ use crate::http::request::call::Call;
 use crate::http::request::seen;
 use crate::http::request::session::{self, After};
 use crate::http::write::change::Head;
-use crate::http::write::json_patch::check_pointer;
 
 /// Returns a document or a part of it, or the conflicts in it.
 pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
     let Call { app, name, parameters, .. } = &call;
     call.caller.check(name, Right::Read)?;
     let (at, conditions) = (&parameters.at, Conditions::from_headers(&headers)?);
-    check_pointer(at)?;
+    pointer_steps(at)?;
     call.wait_for_session().await?;
     let Some(node) = app.documents.find(name).await? else {
         return Ok(call.with_session(Err(Problem::absent())).await);

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
+use crdt_core::json::pointer_steps;
 use crdt_sync::{Node, Subscription};
 use futures_util::stream::unfold;
 use tokio::time::sleep;
@@ -21,7 +22,6 @@ use crate::http::event_source::{Cursor, News};
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
-use crate::http::write::json_patch::check_pointer;
 
 /// The shortest time between two events. Changes in between become one event.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -39,7 +39,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, P
     check_name(&call.name)?;
     call.wait_for_session().await?;
     let Call { app, caller, name, parameters, .. } = call;
-    check_pointer(&parameters.at)?;
+    pointer_steps(&parameters.at)?;
     let most = app.quotas.sockets(&caller.0, app.limits.followers);
     let permit =
         app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {

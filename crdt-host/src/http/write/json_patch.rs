@@ -5,11 +5,13 @@
 
 use axum::http::StatusCode;
 use crdt_core::JsonEditor;
-use crdt_core::json::{self, Kind, Kinds, Number, Value};
+use crdt_core::json::{self, Kind, Kinds, Value, pointer_steps, step_index};
 
 use super::edit_error::EditError;
+use crate::equality::canonical;
 use crate::http::limits::heavy;
 use crate::http::message::body::check_paths;
+use crate::http::message::conditions::json_of;
 use crate::http::message::media::invalid;
 use crate::http::message::problem::Problem;
 
@@ -134,8 +136,7 @@ impl Operation {
 
 impl Pointer {
     fn parse(text: String) -> Result<Self, String> {
-        check_pointer(&text).map_err(|error| error.to_string())?;
-        let steps = text.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
+        let steps = pointer_steps(&text).map_err(|error| error.to_string())?;
         Ok(Self { text, steps })
     }
 
@@ -159,7 +160,7 @@ impl<'a> Target<'a> {
             Action::Move(from) if self.move_in_place(from, path)? => Ok(()),
             Action::Move(from) => self.copy(from, path, true),
             Action::Copy(from) => self.copy(from, path, false),
-            Action::Test(value) if is_equal(&self.find(path)?.value(), value) => Ok(()),
+            Action::Test(value) if canonical(&self.find(path)?.value()) == canonical(value) => Ok(()),
             Action::Test(_) => {
                 let text = format!("the test failed: \"{:.200}\" has another value", path.text);
                 Err(conflict(text))
@@ -177,7 +178,7 @@ impl<'a> Target<'a> {
         self.edit(&parent, |parent| {
             write(match parent.kind() {
                 Some(Kind::List) if last == "-" => parent.push()?,
-                Some(Kind::List) => parent.insert(index(last).ok_or_else(|| path.leads_nowhere())?)?,
+                Some(Kind::List) => parent.insert(step_index(last).ok_or_else(|| path.leads_nowhere())?)?,
                 Some(_) => parent.entry(last)?,
                 None => return Err(path.leads_nowhere()),
             })
@@ -220,8 +221,8 @@ impl<'a> Target<'a> {
             if list.kind() != Some(Kind::List) {
                 return Ok(false);
             }
-            let new = if new == "-" { list.size().checked_sub(1) } else { index(new) };
-            let (old, new) = index(old).zip(new).ok_or_else(|| to.leads_nowhere())?;
+            let new = if new == "-" { list.size().checked_sub(1) } else { step_index(new) };
+            let (old, new) = step_index(old).zip(new).ok_or_else(|| to.leads_nowhere())?;
             list.move_item(old, new)?;
             Ok(true)
         })
@@ -230,7 +231,7 @@ impl<'a> Target<'a> {
     fn copy(&mut self, from: &Pointer, to: &Pointer, is_move: bool) -> Result<(), EditError> {
         let source = self.find(from)?;
         let value = source.value();
-        self.copied_bytes += to_json(&value).len();
+        self.copied_bytes += json_of(&value).len();
         if self.copied_bytes > self.most {
             return Err(too_much("copies and moves", self.most));
         }
@@ -246,7 +247,7 @@ impl<'a> Target<'a> {
 
     /// Counts the paths of a new value.
     fn count(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
-        let json = to_json(value);
+        let json = json_of(value);
         let above = (json.len() / 2).saturating_mul(self.at_bytes + path.text.len());
         self.path_bytes =
             self.path_bytes.saturating_add(above).saturating_add(heavy::nesting(&json).copied_bytes);
@@ -276,7 +277,7 @@ impl<'a> Target<'a> {
         }
         let whole = place.value();
         if matches!(whole, Value::Map(_) | Value::List(_)) {
-            self.whole_bytes += to_json(&whole).len();
+            self.whole_bytes += json_of(&whole).len();
             if self.whole_bytes / WHOLE > self.most {
                 return Err(too_much(
                     "rewrites values of the kind `whole` with",
@@ -288,7 +289,7 @@ impl<'a> Target<'a> {
             return Ok(Found::Place(place));
         }
         let part = steps.try_fold(&whole, |value, step| match value {
-            Value::List(items) => items.get(index(step)?),
+            Value::List(items) => items.get(step_index(step)?),
             _ => value.get(step),
         });
         part.cloned().map(Found::Part).ok_or_else(|| path.leads_nowhere())
@@ -357,45 +358,6 @@ fn too_much(work: &str, most: usize) -> EditError {
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into()
 }
 
-pub(crate) fn check_pointer(text: &str) -> Result<(), json::Error> {
-    let has_valid_escapes = text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
-    if has_valid_escapes && (text.is_empty() || text.starts_with('/')) {
-        Ok(())
-    } else {
-        Err(json::Error::Pointer)
-    }
-}
-
 fn child<'a>(place: JsonEditor<'a>, step: &str) -> Option<JsonEditor<'a>> {
-    if place.kind() == Some(Kind::List) { place.item(index(step)?).ok() } else { place.get(step) }
-}
-
-/// An index has no sign and no leading zero.
-fn index(step: &str) -> Option<usize> {
-    step.parse().ok().filter(|index: &usize| index.to_string() == step)
-}
-
-fn to_json(value: &Value) -> Vec<u8> {
-    serde_json::to_vec(value).expect("JSON values have string keys and finite numbers")
-}
-
-/// Compares as section 4.6 of the standard does: `1` equals `1.0`.
-fn is_equal(one: &Value, other: &Value) -> bool {
-    let integer = |number: Number| {
-        let double = number.as_f64();
-        number.as_integer().or((double.fract() == 0.0 && double.abs() < 1e30).then_some(double as i128))
-    };
-    match (one, other) {
-        (Value::Number(one), Value::Number(other)) => {
-            one == other || integer(*one).is_some_and(|one| Some(one) == integer(*other))
-        }
-        (Value::List(one), Value::List(other)) => {
-            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_equal(one, other))
-        }
-        (Value::Map(one), Value::Map(other)) => {
-            one.keys().eq(other.keys())
-                && one.values().zip(other.values()).all(|(one, other)| is_equal(one, other))
-        }
-        _ => one == other,
-    }
+    if place.kind() == Some(Kind::List) { place.item(step_index(step)?).ok() } else { place.get(step) }
 }

@@ -23,6 +23,6 @@ mod edit_error;
 mod expiry;
 mod growth;
 pub(super) mod idempotency;
-pub(super) mod json_patch;
+mod json_patch;
 mod merge_patch;
 mod operation;

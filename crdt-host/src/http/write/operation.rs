@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use crdt_core::JsonEditor;
-use crdt_core::json::Value;
+use crdt_core::json::{Value, unescape_step};
 use serde::Deserialize;
 
 use super::edit_error::EditError;
@@ -139,7 +139,7 @@ fn insert<'a>(list: JsonEditor<'a>, at: &str) -> Result<JsonEditor<'a>, EditErro
     let index = at.rsplit_once('/').map_or("", |(_, index)| index);
     let index = match index {
         "-" => Ok(list.size()),
-        _ if index.contains('=') => Ok(list.index(&index.replace("~1", "/").replace("~0", "~"))?),
+        _ if index.contains('=') => Ok(list.index(&unescape_step(index)?)?),
         _ => index.parse(),
     };
     let text = "an insertion takes the index of a list item, such as `/cards/0`, or `/cards/-` for the end";

@@ -4,11 +4,7 @@ use std::cmp::Ordering;
 
 use crdt_core::json::{Number, Value};
 
-/// Returns the integer that a number equals, if it has fewer than 31 digits.
-pub(super) fn integer(number: Number) -> Option<i128> {
-    let double = number.as_f64();
-    number.as_integer().or((double.fract() == 0.0 && double.abs() < 1e30).then_some(double as i128))
-}
+use crate::equality::integer;
 
 /// Returns a whole number that is not negative.
 pub(in crate::rules) fn count(value: &Value) -> Option<usize> {

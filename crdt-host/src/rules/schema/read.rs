@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use crdt_core::json::Value;
+use crdt_core::json::{Value, escape_key};
 
-use super::validate::canonical;
 use super::{Bound, Id, Keyword, Node, Type, count, pattern};
-use crate::rules::violation::{escaped, short};
+use crate::equality::canonical;
+use crate::rules::violation::short;
 
 /// Keywords without an effect on values.
 const ANNOTATIONS: [&str; 7] =
@@ -89,7 +89,7 @@ impl Reader<'_> {
 
     /// Reads a keyword. It puts the subschemas for keys and items into the node, and returns an assertion.
     fn keyword(&mut self, node: &mut Node, name: &str, value: &Value) -> Result<Option<Keyword>, String> {
-        let (root, at) = (self.root, format!("{}/{}", node.place, escaped(name)));
+        let (root, at) = (self.root, format!("{}/{}", node.place, escape_key(name)));
         let sibling =
             |name: &str| Some(format!("{}/{name}", node.place)).filter(|at| root.pointer(at).is_some());
         match name {
@@ -140,7 +140,7 @@ impl Reader<'_> {
 
     fn map(&mut self, at: &str, value: &Value) -> Result<Vec<(String, Id)>, &'static str> {
         let Value::Map(all) = value else { return Err("needs an object of schemas") };
-        Ok(all.keys().map(|key| (key.clone(), self.id(format!("{at}/{}", escaped(key))))).collect())
+        Ok(all.keys().map(|key| (key.clone(), self.id(format!("{at}/{}", escape_key(key))))).collect())
     }
 
     fn reference(&mut self, value: &Value) -> Result<Id, String> {

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use crdt_core::json::Value;
 
 use super::{Bound, Id, Keyword, Node, Schema, Type, numbers};
+use crate::equality::canonical;
 use crate::rules::violation::Fault;
 
 /// A validation may apply each subschema this often to each part of a value, on average. Alternatives that contain each other
@@ -134,23 +135,5 @@ fn parts(value: &Value) -> usize {
         Value::List(items) => 1 + items.iter().map(parts).sum::<usize>(),
         Value::Map(map) => 1 + map.len() + map.values().map(parts).sum::<usize>(),
         _ => 1,
-    }
-}
-
-/// Returns a text that is equal exactly for the values that the standard calls equal.
-pub(super) fn canonical(value: &Value) -> String {
-    match value {
-        Value::Null => "null".to_owned(),
-        Value::Bool(value) => value.to_string(),
-        Value::Number(number) => {
-            numbers::integer(*number).map_or_else(|| number.to_string(), |integer| integer.to_string())
-        }
-        Value::String(text) => format!("{text:?}"),
-        Value::List(items) => format!("[{}]", items.iter().map(canonical).collect::<Vec<_>>().join(",")),
-        Value::Map(map) => {
-            let pairs: Vec<String> =
-                map.iter().map(|(key, value)| format!("{key:?}:{}", canonical(value))).collect();
-            format!("{{{}}}", pairs.join(","))
-        }
     }
 }
