@@ -5,6 +5,7 @@
 
 // The layers. Each one uses only those above it.
 // - `equality`: the equality of JSON values in schemas and patches
+// - `file`: replaces a small file safely
 // - `signals`: signals of the operating system
 // - `figures`: metrics in the format of Prometheus
 // - `health`: the state of a node as text and JSON
@@ -26,6 +27,7 @@ pub mod client;
 pub mod documents;
 mod equality;
 pub mod figures;
+mod file;
 pub mod health;
 pub mod http;
 pub mod jwt;

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -13,6 +13,7 @@ use std::time::Instant;
 use super::rate::Rates;
 use super::usage::Usage;
 use crate::access::User;
+use crate::file::replace;
 
 /// The default limits of a user with a signed token: a share of the host's places, bytes, and changes per second.
 const SHARE: usize = 10;
@@ -169,12 +170,7 @@ impl Quotas {
         let mut has_failed = lock(&self.saving);
         let Some(file) = &self.file else { return };
         let Some(rows) = lock(&self.usage).take_unsaved() else { return };
-        let new = file.with_extension("new");
-        let written = std::fs::File::create(&new).and_then(|mut out| {
-            out.write_all(&serde_json::to_vec(&rows)?)?;
-            out.sync_all()?;
-            std::fs::rename(&new, file)
-        });
+        let written = serde_json::to_vec(&rows).map_err(Into::into).and_then(|json| replace(file, &json));
         if let Err(error) = &written {
             lock(&self.usage).mark_unsaved();
             if !*has_failed {

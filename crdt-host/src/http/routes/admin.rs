@@ -1,7 +1,7 @@
 //! Commands that change the cluster.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path};
@@ -12,6 +12,7 @@ use crdt_sync::{GoneForGood, Host};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
+use crate::file::replace;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
@@ -73,7 +74,8 @@ impl Command {
                 names.remove(&name);
             }
             let text: String = names.into_iter().map(|name| name + "\n").collect();
-            replace(&file, &text).map_err(|error| format!("cannot write {}: {error}", file.display()))
+            replace(&file, text.as_bytes())
+                .map_err(|error| format!("cannot write {}: {error}", file.display()))
         });
         kept.await.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
             Problem::new(
@@ -143,13 +145,4 @@ pub(crate) async fn cut(command: Command, name: Option<Path<String>>) -> Result<
 pub(crate) async fn heal(command: Command) -> Response {
     command.host().heal();
     command.done("no link is cut")
-}
-
-/// Replaces a file, so that a crash leaves the old or the new text.
-fn replace(file: &std::path::Path, text: &str) -> io::Result<()> {
-    let next = file.with_extension("new");
-    let mut written = std::fs::File::create(&next)?;
-    written.write_all(text.as_bytes())?;
-    written.sync_all()?;
-    std::fs::rename(next, file)
 }
