@@ -78,7 +78,7 @@ pub fn trusting(authorities: &Path, option: &str) -> Result<ClientConfig, String
     roots.add_parsable_certificates(
         certs.map_err(|error| format!("{option} {}: {error}", authorities.display()))?,
     );
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(crate::tls::provider());
     let config = config.with_safe_default_protocol_versions().map_err(text)?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
@@ -48,10 +48,19 @@ fn read(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
     let chain = CertificateDer::pem_file_iter(cert).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let chain = chain.map_err(|error| fault(cert, &error))?;
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| fault(key, &error))?;
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+    let config = ServerConfig::builder_with_provider(provider());
     let config = config.with_protocol_versions(&[&TLS13]).map_err(|error| error.to_string())?;
     let config = config.with_no_client_auth().with_single_cert(chain, secret);
     let mut config = config.map_err(|error| fault(cert, &error))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
+}
+
+/// Returns the cryptography for HTTPS, as a server and as a client.
+#[allow(
+    deprecated,
+    reason = "rustls deprecates it from 0.23.48 on, since ring has no post-quantum algorithms"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
