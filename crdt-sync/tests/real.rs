@@ -1,4 +1,5 @@
 //! The tests with real clocks, sockets and files.
 
 mod net;
+mod size;
 mod store;

@@ -4,8 +4,6 @@
 mod layering;
 mod proto;
 mod sim;
+mod size;
 
-/// Returns the full size of a test with the feature `exhaustive`, and the small one without it.
-const fn size<T: Copy>(small: T, full: T) -> T {
-    if cfg!(feature = "exhaustive") { full } else { small }
-}
+use size::size;

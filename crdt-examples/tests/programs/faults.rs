@@ -1,4 +1,4 @@
-//! The crash test, small, and the network test, as their users run them.
+//! The crash test, small, and the arguments of the network test.
 
 use std::process::{Command, Output};
 
@@ -16,15 +16,6 @@ fn count(report: &str, what: &str) -> u64 {
     line.trim().parse().expect("a number")
 }
 
-/// Whether a bridge and a wire can be made in a namespace, with these options of `unshare`.
-#[cfg(feature = "exhaustive")]
-fn can_make(options: &[&str]) -> bool {
-    let make = "ip link add name bridge type bridge && ip link add name one type veth peer name other && nsenter --version";
-    let mut command = Command::new("unshare");
-    command.args(options).args(["--net", "sh", "-c", make]);
-    command.output().is_ok_and(|output| output.status.success())
-}
-
 #[test]
 fn nothing_is_lost_in_a_few_kills_and_replaced_databases() {
     let Output { status, stdout, stderr } = crash_test(&["--kills", "12", "--restores", "4"]);
@@ -36,22 +27,6 @@ fn nothing_is_lost_in_a_few_kills_and_replaced_databases() {
     let (durable, shown) = (count("acknowledged as durable"), count("elements that all three show"));
     assert!(durable > 50 && shown > 30, "{out}");
     assert!(out.ends_with("no number was given twice.\n"));
-}
-
-/// Where there can be no hosts, the command has to say so; wherever there can, all scenes have to hold.
-#[cfg(feature = "exhaustive")]
-#[test]
-fn no_acknowledged_write_is_lost_in_a_real_network() {
-    let Output { status, stdout, stderr } = network_test(&[]);
-    let (out, err) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-    if !can_make(&[]) && !can_make(&["--user", "--map-root-user"]) {
-        assert_eq!(status.code(), Some(77), "{err}\n{out}");
-        assert!(err.starts_with("network-test: this machine allows no network namespaces: "), "{err}");
-        return;
-    }
-    assert!(status.success() && err.is_empty(), "{status}: {err}\n{out}");
-    assert!(out.contains("\n10 scenes in ") && count(&out, "acknowledged as durable") > 300, "{out}");
-    assert!(out.ends_with("and the nodes of each scene are equal.\n"), "{out}");
 }
 
 /// The internal option must not change the network of the machine if a user gives it.

@@ -147,12 +147,12 @@ fn a_node_finds_rights_at_a_member_without_a_link() {
 /// The seed has room for a third of them at a time. The small size has fewer nodes.
 #[test]
 fn a_hundred_nodes_that_start_at_once_need_few_frames() {
-    const NODES: u64 = crate::size(36, 100);
+    let nodes: u64 = crate::size(36, 100);
     let cluster =
-        cluster_with::<OrSet<u64>>(NODES as usize, 6, |config| config.engine.max_peers = crate::size(12, 32));
+        cluster_with::<OrSet<u64>>(nodes as usize, 6, |config| config.engine.max_peers = crate::size(12, 32));
     check_tables(&cluster);
     let traffic = cluster.traffic();
-    assert!(traffic.frames < NODES * 300 && traffic.frame_bytes < NODES * 20_000, "{traffic:?}");
+    assert!(traffic.frames < nodes * 300 && traffic.frame_bytes < nodes * 20_000, "{traffic:?}");
 }
 
 #[test]

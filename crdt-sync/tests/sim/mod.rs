@@ -240,16 +240,16 @@ fn groups_on_disks_that_crash_and_fail_lose_nothing_acknowledged() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    const SEEDS: u64 = size(5, 20);
+    let seeds: u64 = size(5, 20);
     let trace = |seed: u64| {
         let mut history = History::new(cluster(seed, SimConfig::hostile(0), SHORT), seed);
         history.play(&Plan::default());
         history.cluster.trace_hash()
     };
-    let traces: Vec<u64> = (0..SEEDS).map(trace).collect();
-    assert_eq!(traces, (0..SEEDS).map(trace).collect::<Vec<_>>());
+    let traces: Vec<u64> = (0..seeds).map(trace).collect();
+    assert_eq!(traces, (0..seeds).map(trace).collect::<Vec<_>>());
     let different: BTreeSet<u64> = traces.into_iter().collect();
-    assert_eq!(different.len() as u64, SEEDS, "other seeds give other traces");
+    assert_eq!(different.len() as u64, seeds, "other seeds give other traces");
 }
 
 /// Two of four nodes are cut off from the others. Faults and writes on the others must not change the events

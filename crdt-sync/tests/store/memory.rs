@@ -20,7 +20,9 @@ type Map = Engine<LwwMap<u64, String>>;
 const CHILD: &str = "CRDT_SYNC_MEMORY_CHILD";
 const TEST: &str = "store::memory::a_start_from_a_store_takes_little_more_memory_than_the_data";
 
-const KEYS: u64 = size(6_000, 24_000);
+fn keys() -> u64 {
+    size(6_000, 24_000)
+}
 
 fn config() -> Config {
     let mut config = Config::new("memory");
@@ -34,9 +36,9 @@ fn value(key: u64) -> String {
 }
 
 fn fill(engine: &mut Map, mut after_each: impl FnMut(&mut Map)) {
-    for key in 0..KEYS {
+    for key in 0..keys() {
         engine.update(Now::default(), |map| map.insert(key, value(key))).expect("a small write");
-        if key % 512 == 0 || key + 1 == KEYS {
+        if key % 512 == 0 || key + 1 == keys() {
             after_each(engine);
         }
     }
@@ -68,11 +70,11 @@ async fn child(from: &str) {
     }
     let node = builder.start().await.expect("a node starts");
     if from.is_empty() {
-        for key in 0..KEYS {
+        for key in 0..keys() {
             node.update(|map| map.insert(key, value(key))).expect("a small write");
         }
     }
-    assert_eq!(node.read(|map| map.len() as u64), Ok(KEYS));
+    assert_eq!(node.read(|map| map.len() as u64), Ok(keys()));
     println!("resident {}", resident());
 }
 

@@ -19,7 +19,4 @@ mod stocks;
 mod torn;
 mod types;
 
-/// Returns the full size of a test with the feature `exhaustive`, and the small one without it.
-const fn size<T: Copy>(small: T, full: T) -> T {
-    if cfg!(feature = "exhaustive") { full } else { small }
-}
+use crate::size::size;
