@@ -1,11 +1,13 @@
 //! Hosts with large documents: they keep them with their type, and serve other documents meanwhile.
 
-use std::sync::mpsc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use crdt_core::{Crdt, Json, OrSet, PnCounter};
 use crdt_sync::certs::Ca;
-use crdt_sync::store::{FaultyStore, Store};
+use crdt_sync::proto::{Batch, Stored};
+use crdt_sync::store::{DocumentInfo, FaultyStore, NamedBatch, Store, StoreError};
 
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, eager, pace, until};
@@ -63,5 +65,63 @@ fn a_long_change_does_not_stall_other_documents() {
         is_done.recv_timeout(LIMIT)
     });
     assert!(matches!(change.unwrap().value, Ok(Ok(()))));
+    runtime.block_on(host.shutdown());
+}
+
+/// A store that keeps nothing. It announces each transaction, and then waits for the lock.
+struct Gated {
+    begins: mpsc::Sender<()>,
+    gate: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Store for Gated {
+    fn place(&self) -> String {
+        "gated".to_owned()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        Ok(Stored::default())
+    }
+
+    fn commit(&mut self, _: &Batch) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
+        Ok(Some(BTreeMap::new()))
+    }
+
+    fn commit_documents(&mut self, _: &[NamedBatch]) -> Result<(), StoreError> {
+        let _ = self.begins.send(());
+        drop(self.gate.blocking_lock());
+        Ok(())
+    }
+}
+
+#[test]
+fn a_long_change_that_begins_during_a_commit_does_not_stall_the_store() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let ((begins, has_begun), gate) = (mpsc::channel(), Arc::new(tokio::sync::Mutex::new(())));
+    let mut net = eager();
+    net.block_in_place = true;
+    let store = Gated { begins, gate: gate.clone() };
+    let host = builder(&Ca::generate("test").unwrap(), "a", &[]).net(net).store(store);
+    let host = runtime.block_on(host.start()).unwrap();
+    let closed = gate.blocking_lock();
+    let busy = runtime.block_on(host.open::<Set>("busy")).unwrap();
+    let first = add(&busy, "is in the commit");
+    has_begun.recv_timeout(LIMIT).unwrap();
+
+    let ((done, is_done), same_host) = (mpsc::channel(), host.clone());
+    let change = busy.update(|_| {
+        drop(closed);
+        runtime.spawn(async move {
+            let other = same_host.open::<Set>("other").await.unwrap();
+            done.send(other.durable(&add(&other, "x"), LIMIT).await)
+        });
+        is_done.recv_timeout(LIMIT)
+    });
+    assert_eq!(change.unwrap().value, Ok(Ok(())));
+    assert_eq!(runtime.block_on(busy.durable(&first, LIMIT)), Ok(()));
     runtime.block_on(host.shutdown());
 }

@@ -187,8 +187,7 @@ impl<T: Replicated> Node<T> {
             if !std::ptr::eq(present, &raw const **self.loaded()) {
                 return false;
             }
-            present.await_engine();
-            let engine = self.typed().engine.write();
+            let engine = present.write_lock(&self.typed().engine);
             let holds = condition(engine.doc());
             if holds {
                 present.mark_deleted();

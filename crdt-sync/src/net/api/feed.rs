@@ -181,8 +181,7 @@ impl<'a> Feed<'a> {
         let hub = self.host.hub();
         let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
         let document = downcast::<T>(&*typed)?;
-        guard.await_engine();
-        let engine = document.engine.read();
+        let engine = guard.read_lock(&document.engine);
         let untyped: &Machine = &*engine;
         if untyped.is_partial() || untyped.is_frozen() {
             return None;

@@ -270,8 +270,7 @@ impl<T: Replicated> Node<T> {
         hub.check_running()?;
         loaded.check_open()?;
         loaded.visited();
-        loaded.await_engine();
-        let engine = self.inner.document.engine.write();
+        let engine = loaded.write_lock(&self.inner.document.engine);
         loaded.check_present()?;
         Ok(loaded.drive(hub, (engine, Machine::any_mut), Unlock::Fast, write))
     }
@@ -283,8 +282,7 @@ impl<T: Replicated> Node<T> {
     pub(super) fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
         let _inside = Inside::enter(self.loaded())?;
         self.loaded().visited();
-        self.loaded().await_engine();
-        Ok(read(&self.inner.document.engine.read()))
+        Ok(read(&self.loaded().read_lock(&self.inner.document.engine)))
     }
 
     /// Reads the document. Keep the closure short, because writes wait for it.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
@@ -18,10 +18,13 @@ use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
 use crate::net::status::totals::Totals;
 use crate::proto::Status;
-use crate::proto::{Machine, ParkedWriter, PeerError, PeerId, Token, UpdateError};
+use crate::proto::{Document, Machine, ParkedWriter, PeerError, PeerId, Token, UpdateError};
 
 /// The time for which an ordinary change can lock an engine.
 const MOMENT: Duration = Duration::from_millis(2);
+
+/// An engine that is locked for a change.
+pub(in crate::net) type WriteLock<'a> = RwLockWriteGuard<'a, Machine<dyn Document + Send + Sync>>;
 
 /// The other end of one peer of an engine, such as a QUIC link.
 pub(in crate::net) trait PeerSink: Send + Sync {
@@ -58,6 +61,8 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_draft: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
+    /// Whether the last commit has succeeded, if the engine was busy then and does not know it yet.
+    pub(in crate::net) late_result: Mutex<Option<bool>>,
     /// The value of [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
     pub(in crate::net) blocks_in_place: AtomicBool,
     /// The number of updates that the backlogs of the peers include.
@@ -121,6 +126,7 @@ impl Loaded {
             is_quiet: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
+            late_result: Mutex::default(),
             blocks_in_place: AtomicBool::new(false),
             tracked: Mutex::default(),
             at_stop: OnceLock::new(),
@@ -304,24 +310,36 @@ impl Loaded {
 
     /// Reads the engine.
     pub(in crate::net) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
-        self.await_engine();
-        read(&*self.engine.read())
+        read(&*self.read_lock(&self.engine))
     }
 
-    /// Returns whether a change of the engine does not end within a moment.
-    pub(in crate::net) fn is_busy(&self) -> bool {
-        self.engine.is_locked_exclusive() && self.engine.try_read_for(MOMENT).is_none()
+    /// Locks the engine of this document for a read. The argument has the type that the caller needs.
+    pub(in crate::net) fn read_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockReadGuard<'a, M> {
+        self.lock(|| engine.try_read_for(MOMENT), || engine.read())
     }
 
-    /// Waits for the end of a long change, without blocking other tasks. Call it before locking the engine.
-    pub(in crate::net) fn await_engine(&self) {
-        let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-        if self.blocks_in_place.load(Ordering::Relaxed)
-            && self.is_busy()
-            && Handle::try_current().is_ok_and(has_threads)
-        {
-            tokio::task::block_in_place(|| drop(self.engine.read()));
+    /// Locks the engine of this document for a change.
+    pub(in crate::net) fn write_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
+        self.lock(|| engine.try_write_for(MOMENT), || engine.write())
+    }
+
+    /// Takes a lock. If that takes more than a moment, the runtime moves its other tasks to another thread.
+    fn lock<G>(&self, for_a_moment: impl FnOnce() -> Option<G>, wait: impl FnOnce() -> G) -> G {
+        if !self.blocks_in_place.load(Ordering::Relaxed) {
+            return wait();
         }
+        let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+        match for_a_moment() {
+            Some(guard) => guard,
+            None if Handle::try_current().is_ok_and(has_threads) => tokio::task::block_in_place(wait),
+            None => wait(),
+        }
+    }
+
+    /// Locks the engine for a change, or returns `None` if another change does not end within a moment. It waits for
+    /// readers, because they can overlap without an end.
+    pub(in crate::net) fn write_lock_unless_busy(&self) -> Option<WriteLock<'_>> {
+        self.engine.try_upgradable_read_for(MOMENT).map(RwLockUpgradableReadGuard::upgrade)
     }
 
     /// Reads the engine, or returns `None` if its lock is not free within the limit.

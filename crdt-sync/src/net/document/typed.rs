@@ -53,7 +53,7 @@ impl<T: Replicated> Document<T> {
 
 impl<T: Replicated> AnyDocument for Document<T> {
     fn examine_conflicts(&self) -> bool {
-        look_at_some(&self.loaded.conflicts, &self.engine, &self.journal)
+        look_at_some(&self.loaded.conflicts, || self.loaded.read_lock(&self.engine), &self.journal)
     }
 
     fn park_conflicts(&self) -> Option<(Box<dyn Any + Send>, usize)> {
@@ -82,8 +82,7 @@ pub(in crate::net) fn make<T: Replicated>(
 pub(in crate::net) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> ValueCheck {
     Box::new(move |document, tell| {
         if let Some(document) = (document as &dyn Any).downcast_ref::<Document<T>>() {
-            document.loaded.await_engine();
-            let engine = document.engine.read();
+            let engine = document.loaded.read_lock(&document.engine);
             tell(has_value(engine.doc()));
         }
     })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
-use crate::net::document::loaded::{Loaded, PeerSink, Unlock};
+use crate::net::document::loaded::{Loaded, PeerSink, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::residence::Reach;
 use crate::proto::{DeletionMark, Event, Machine, MemberState, Now, PeerError, PeerId, WalkRole};
@@ -91,9 +91,18 @@ impl Loaded {
     pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         let engine = self.engine.try_write().unwrap_or_else(|| {
             let _waits = hub.inbound.wait();
-            self.await_engine();
-            self.engine.write()
+            self.write_lock(&self.engine)
         });
+        self.input_locked(hub, engine, input)
+    }
+
+    /// Like [`input`](Loaded::input), for a caller that has locked the engine.
+    pub(in crate::net) fn input_locked<R>(
+        &self,
+        hub: &Hub,
+        engine: WriteLock<'_>,
+        input: impl FnOnce(&mut Machine, Now) -> R,
+    ) -> R {
         self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
     }
 
@@ -172,8 +181,16 @@ impl Loaded {
 
     /// Takes an output from the engine. A waiting thread gets the lock next.
     pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
-        self.await_engine();
-        let mut guard = self.engine.write();
+        self.output_locked(hub, self.write_lock(&self.engine), output)
+    }
+
+    /// Like [`output`](Loaded::output), for a caller that has locked the engine.
+    pub(in crate::net) fn output_locked<R>(
+        &self,
+        hub: &Hub,
+        mut guard: WriteLock<'_>,
+        output: impl FnOnce(&mut Machine, Now) -> R,
+    ) -> R {
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());
         self.publish(hub, engine);

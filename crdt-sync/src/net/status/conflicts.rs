@@ -6,13 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use crdt_core::codec::Writer;
 use crdt_core::{Conflict, Doc, Dot};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::net::env;
-use crate::net::replicated::{Replicated, SharedMachine};
-use crate::proto::Typed;
+use crate::net::replicated::Replicated;
+use crate::proto::{Machine, Typed};
 
 /// Conflicts that are kept in full.
 const KEPT: usize = 256;
@@ -239,13 +239,13 @@ impl ConflictWatch {
 }
 
 /// Examines new conflicts, and the unsettled ones again. Returns whether there are more.
-pub(in crate::net) fn look_at_some<T: Replicated>(
+pub(in crate::net) fn look_at_some<'a, T: Replicated>(
     watch: &ConflictWatch,
-    engine: &SharedMachine<Typed<T>>,
+    lock_engine: impl FnOnce() -> RwLockReadGuard<'a, Machine<Typed<T>>>,
     journal: &ConflictLog<T>,
 ) -> bool {
     let found = watch.take();
-    let engine = engine.read();
+    let engine = lock_engine();
     let entries: Vec<_> = found.iter().map(|found| look(engine.doc(), *found)).collect();
     let mut counts = watch.counts();
     let before = counts.unseen;

@@ -47,8 +47,7 @@ pub(in crate::net) fn delete<'a>(
 
 /// The verdict without a condition.
 pub(in crate::net) fn always(document: &Loaded) -> bool {
-    document.await_engine();
-    let _engine = document.engine.write();
+    let _engine = document.write_lock(&document.engine);
     document.mark_deleted();
     true
 }
@@ -195,8 +194,7 @@ fn update(hub: &Hub, key: Key, edit: impl FnOnce(&mut Tombstone)) -> Option<Chan
 fn settle(hub: &Hub, key: Key, name: &str, document: Option<&Arc<Loaded>>, change: Option<&Change>) -> bool {
     hub.each_link(|link| deletion::interrupt(&mut hub.port(link), name));
     if let Some((document, change)) = document.zip(change) {
-        document.await_engine();
-        let engine = document.engine.write();
+        let engine = document.write_lock(&document.engine);
         if change.buries(
             &Machine::lineage_with_peers(&*engine),
             document.has_handles() || document.is_draft.load(Ordering::Acquire),

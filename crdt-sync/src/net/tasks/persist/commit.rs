@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::net::document::loaded::Loaded;
+use crate::net::document::loaded::{Loaded, WriteLock};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{is_volatile, panicked};
 use crate::net::hub::Hub;
@@ -15,38 +15,72 @@ use crate::store::{Store, StoreError, inherit};
 /// The pauses between attempts to write to a failing store.
 pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
+/// A long change holds the engine of a named document. The store serves the other documents meanwhile.
+pub(super) struct Busy;
+
+/// Locks an engine for the store. Only the root and the last commits of a host wait for a long change.
+fn lock<'a>(hub: &Hub, document: &'a Loaded) -> Result<WriteLock<'a>, Busy> {
+    match document.write_lock_unless_busy() {
+        Some(engine) => Ok(engine),
+        None if document.is_root() || *hub.ended().borrow() => Ok(document.write_lock(&document.engine)),
+        None => Err(Busy),
+    }
+}
+
 /// Returns the next batch of a document, and its state hash if the store then has everything, or 0. Releases the engine's
 /// lock between two pieces of a state.
-pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Option<(Batch, u64)> {
-    if document.read(Machine::needs_listing) {
-        list_start(hub, document).await;
+pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<Option<(Batch, u64)>, Busy> {
+    let late_result = document.late_result.lock().take();
+    if let Some(is_written) = late_result {
+        report(hub, document, is_written)?;
+        if is_written && !is_volatile(&document.name) {
+            note(hub, None);
+        }
+    }
+    if Machine::needs_listing(&*lock(hub, document)?) {
+        list_start(hub, document).await?;
     }
     let is_roster_only = document.is_root() && !hub.has_root;
     let hash =
         |engine: &mut Machine| if document.is_root() { 0 } else { engine.hash_in_flight().unwrap_or(0) };
-    let (mut batch, mut state) = document.output(hub, |engine, _| {
+    let first = document.output_locked(hub, lock(hub, document)?, |engine, _| {
         let batch = if is_roster_only { engine.poll_roster() } else { engine.poll_persist() };
         Some((batch?, hash(engine)))
-    })?;
-    while document.output(hub, |engine, _| {
+    });
+    let Some((mut batch, mut state)) = first else { return Ok(None) };
+    // If a long change begins, the next batch gets the remaining pieces.
+    let mut extend = |engine: &mut Machine, _| {
         let more = engine.extend_persist(&mut batch);
         state = hash(engine);
         more
-    }) {
+    };
+    while lock(hub, document).is_ok_and(|engine| document.output_locked(hub, engine, &mut extend)) {
         tokio::task::coop::consume_budget().await;
     }
-    Some((batch, state))
+    Ok(Some((batch, state)))
 }
 
 /// Lists this start in the store, for a document that has got its first rights.
-async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) {
+async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> {
     let (here, loaded) = (hub.clone(), document.clone());
     let list = move |store: &mut dyn Store| {
-        loaded.input(&here, |engine, now| inherit(engine, store, (&loaded.name, loaded.is_struct), now))
+        let list = |engine: &mut Machine, now| inherit(engine, store, (&loaded.name, loaded.is_struct), now);
+        Ok(loaded.input_locked(&here, lock(&here, &loaded)?, list))
     };
-    if let Some(Err(error)) = hub.store_of(&document.name).with(list).await {
+    if let Some(Err(error)) = hub.store_of(&document.name).with(list).await.transpose()? {
         tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
     }
+    Ok(())
+}
+
+/// Tells an engine the result of its commit. A busy engine gets it before its next batch.
+fn report(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), Busy> {
+    let engine = lock(hub, document).inspect_err(|Busy| *document.late_result.lock() = Some(is_written))?;
+    document.input_locked(hub, engine, |engine, now| match is_written {
+        true => engine.persisted(now),
+        false => engine.persist_failed(now),
+    });
+    Ok(())
 }
 
 /// Runs a commit for documents of one store, and tells their engines the result.
@@ -63,10 +97,9 @@ pub(super) async fn commit(
     let write = move |store: &mut dyn Store| {
         let result = write(store);
         for document in documents {
-            document.input(&here, |engine, now| match &result {
-                Ok(()) => engine.persisted(now),
-                Err(_) => engine.persist_failed(now),
-            });
+            if report(&here, &document, result.is_ok()).is_err() {
+                here.dirty.add(&document, true);
+            }
         }
         result
     };

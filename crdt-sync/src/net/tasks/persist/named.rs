@@ -82,14 +82,15 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
         let deleted = deletions::write(hub).await;
         for name in names {
             let Some(document) = hub.find(&name) else { continue };
-            // A long change of one document must not delay the others.
-            if bytes > BYTES || !*hub.ended().borrow() && document.is_busy() {
+            document.is_dirty.store(false, Ordering::Release);
+            let next = if bytes > BYTES { None } else { next_batch(hub, &document).await.ok() };
+            // The batch is full, or the document is busy.
+            let Some(next) = next else {
                 hub.dirty.put_back(name);
                 has_rest = true;
                 continue;
-            }
-            document.is_dirty.store(false, Ordering::Release);
-            let Some((batch, state)) = next_batch(hub, &document).await else { continue };
+            };
+            let Some((batch, state)) = next else { continue };
             bytes += size(&batch);
             let batches = if is_volatile(&name) { &mut volatile } else { &mut durable };
             batches

@@ -140,7 +140,7 @@ async fn gather(hub: &Hub, until: Instant) {
 /// a slow disk would write all the time. Returns the number of batches.
 async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut batches = 0;
-    while let Some((batch, _)) = next_batch(hub, &hub.root).await {
+    while let Ok(Some((batch, _))) = next_batch(hub, &hub.root).await {
         commit(hub, vec![DocumentGuard::new(hub.root.clone())], move |store| store.commit(&batch)).await?;
         batches += 1;
         if hub.read(Machine::may_gather) {
