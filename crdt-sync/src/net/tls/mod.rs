@@ -9,3 +9,15 @@ pub mod certs;
 pub(super) mod files;
 pub(super) mod validity;
 pub(super) mod verifier;
+
+use rustls::crypto::{CryptoProvider, ring};
+
+/// Returns the cryptography of every connection. It does not depend on the process-wide default of `rustls`:
+/// a program that enables two providers has no default until it installs one.
+#[allow(
+    deprecated,
+    reason = "rustls deprecates it from 0.23.48 on, since ring has no post-quantum algorithms"
+)]
+fn provider() -> CryptoProvider {
+    ring::default_provider()
+}

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
+
+use super::provider;
 
 /// The last second that a certificate can name: the end of the year 9999.
 const LAST: Duration = Duration::from_secs(253_402_300_799);
@@ -48,7 +49,7 @@ impl Validity {
         let anchors: Vec<_> =
             authorities.iter().filter_map(|cert| anchor_from_trusted_cert(cert).ok()).collect();
         let time = UnixTime::since_unix_epoch(self.from.duration_since(UNIX_EPOCH).unwrap_or_default());
-        let algorithms = ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = provider().signature_verification_algorithms.all;
         [KeyUsage::client_auth(), KeyUsage::server_auth()]
             .into_iter()
             .all(|usage| cert.verify_for_usage(algorithms, &anchors, others, time, usage, None, None).is_ok())

@@ -10,7 +10,7 @@ use quinn::Side;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
@@ -20,6 +20,7 @@ use rustls::{
 };
 
 use super::certs::{Identity, node_of};
+use super::provider;
 use crate::net::env;
 
 /// The only protocol name that both sides accept.
@@ -54,16 +55,6 @@ impl Tls {
             check,
         })
     }
-}
-
-/// Returns the cryptography of every connection. It does not depend on the process-wide default of `rustls`:
-/// a program that enables two providers has no default until it installs one.
-#[allow(
-    deprecated,
-    reason = "rustls deprecates it from 0.23.48 on, since ring has no post-quantum algorithms"
-)]
-fn provider() -> CryptoProvider {
-    ring::default_provider()
 }
 
 fn server(
