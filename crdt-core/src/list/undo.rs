@@ -52,7 +52,7 @@ impl<V: Crdt> ListEditor<'_, V> {
                     .is_none_or(|(_, stored)| stored.value.is_empty() && !stored.value.is_leftover())
             {
                 lost.push((item, part));
-            } else if was_removed || change.has_emptied() {
+            } else if was_removed || change.has_emptied() || is_withdrawn(item, part) {
                 // The item has no insertion. It shows again through its content, under the same id.
                 V::take_back(&self.item(item), &content);
                 if part[1].is_some() && !V::reads_empty(&self.item(item)) {
@@ -183,6 +183,13 @@ fn is_created<V>(part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
     let Some((added, list)) = part[0].zip(change.added()) else { return false };
     added.inserted.is_some()
         || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot)))
+}
+
+/// Returns whether the change took a [named](Dot::is_name) item out of the list. Such an item has no insertion, so the change
+/// removed its move. This needs no [observed](crate::UndoStep::observe) step.
+fn is_withdrawn<V>(item: Dot, [added, removed, ..]: Part<'_, V>) -> bool {
+    let has_moves = |part: Option<&Item<V>>| part.is_some_and(|part| part.moves.values().next().is_some());
+    item.is_name() && has_moves(removed) && !has_moves(added)
 }
 
 fn value<V>(item: Option<&Item<V>>) -> Option<&V> {

@@ -4,6 +4,7 @@ mod alone;
 mod cost;
 mod examples;
 mod merged;
+mod released;
 mod several;
 mod together;
 
