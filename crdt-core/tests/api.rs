@@ -15,4 +15,5 @@ mod text;
 mod timing;
 mod types;
 mod undo;
+#[cfg(feature = "exhaustive")]
 mod upgrade;

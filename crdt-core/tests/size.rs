@@ -1,7 +1,8 @@
 //! The two sizes of the tests.
 //!
 //! Each document type takes about a second to compile. If a test repeats one check for many types, it takes a
-//! selection by default. The feature `exhaustive` adds the other types, and four times as many random cases.
+//! selection by default. The feature `exhaustive` adds the other types, and four times as many random cases. It also
+//! adds the modules that need many types of their own: `upgrade`, and most of `bounds`.
 
 use crdt_core::laws::Histories;
 use proptest::test_runner::{Config, RngSeed};

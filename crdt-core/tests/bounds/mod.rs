@@ -2,13 +2,18 @@
 //! time is checked.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+#[cfg(feature = "exhaustive")]
 mod crowds;
 mod heap;
 mod hostile;
 mod ranges;
+#[cfg(feature = "exhaustive")]
 mod replicas;
+#[cfg(feature = "exhaustive")]
 mod room;
 mod samples;
 mod text;
 
-use heap::{held, requested};
+#[cfg(feature = "exhaustive")]
+use heap::held;
+use heap::requested;
