@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::replicas::{connect, open, refusal};
 use crate::sign_in::{signed, start};
@@ -94,8 +94,11 @@ fn bytes_are_freed_by_overwriting_removal_and_deletion_and_survive_a_crash() {
     host.check(&bob, "DELETE /documents/a?at=/b", "", OK);
     host.check(&ann, "PATCH /documents/a", r#"{"a": null}"#, OK);
     host.check(&ann, "PUT /documents/last", &object("a", 7000), OK);
+    // The row of a new document can reach the file before its bytes.
+    let has_bytes = |row: &Value| row["document"] == "last" && row["bytes"]["ann"].as_u64() >= Some(7000);
     until("the file", || {
-        std::fs::read_to_string(dir.join("usage.json")).is_ok_and(|file| file.contains("last"))
+        let file = std::fs::read(dir.join("usage.json")).unwrap_or_default();
+        serde_json::from_slice::<Vec<Value>>(&file).is_ok_and(|rows| rows.iter().any(has_bytes))
     });
     drop(host);
 
