@@ -1,46 +1,68 @@
 # shellcheck shell=bash
-# The functions that `.ci/run` and `.ci/releases` share. The step NAME is the function `step_NAME`.
+# The functions that the scripts in `.ci` share. The step NAME is the function `step_NAME`.
 
 # Tools that the machine lacks are installed here, for all clones.
 readonly TOOLS="${XDG_CACHE_HOME:-$HOME/.cache}/crdt-ci"
+readonly ROOT="$PWD"
 export CARGO_TERM_COLOR=never
 
 scratch="$(mktemp -d)"
-current=''
+trap 'rm -rf "$scratch"' EXIT
 
-finish() {
-    local status=$?
-    if ((status != 0)) && [[ -n "$current" ]]; then
-        echo "ci: FAILED in step '$current' (exit status $status)" >&2
-    fi
-    rm -rf "$scratch"
+# steps_of [NAME]: prints the steps of a group or the step with this name, or all steps. A row of STEP_GROUPS is `GROUP: STEP...`.
+steps_of() {
+    local row step
+    for row in "${STEP_GROUPS[@]}"; do
+        for step in ${row#*:}; do
+            if [[ $# == 0 || "$1" == "$step" || "$1" == "${row%%:*}" ]]; then
+                echo "$step"
+            fi
+        done
+    done
 }
-trap finish EXIT
 
-# run_steps ARGUMENT...: runs the steps with these names, or all of STEPS, and prints their durations.
+# run_steps NAME...: runs these steps and groups, or all steps, and prints their durations. A failed step does not stop the others.
 run_steps() {
-    local name begin
+    local name begin status steps=() failed=()
     if [[ "$*" == --list ]]; then
-        printf '%s\n' "${STEPS[@]}"
+        steps_of
         return
     fi
     for name in "$@"; do
-        if ! declare -F "step_$name" >/dev/null; then
-            echo "ci: there is no step '$name'; the steps are: ${STEPS[*]}" >&2
+        if [[ -z "$(steps_of "$name")" ]]; then
+            echo "ci: $0 has no step or group '$name'. .ci/run and .ci/full have different steps. This script has:" >&2
+            printf '  %s\n' "${STEP_GROUPS[@]}" >&2
             exit 2
         fi
+        mapfile -t -O "${#steps[@]}" steps < <(steps_of "$name")
     done
     if (($# == 0)); then
-        set -- "${STEPS[@]}"
+        mapfile -t steps < <(steps_of)
     fi
-    for current in "$@"; do
+    for name in "${steps[@]}"; do
         begin=$SECONDS
-        echo "ci: == $current"
-        "step_$current"
-        printf 'ci: %-10s %4d s\n' "$current" $((SECONDS - begin)) | tee -a "$scratch/durations"
+        echo "ci: == $name"
+        # In a condition, Bash would ignore the failures inside the step.
+        set +e
+        (
+            set -e
+            "step_$name"
+        )
+        status=$?
+        set -e
+        if ((status != 0)); then
+            failed+=("$name")
+            echo "ci: FAILED in step '$name' (exit status $status)" >&2
+        fi
+        printf 'ci: %-10s %4d s\n' "$name" $((SECONDS - begin)) | tee -a "$scratch/durations"
     done
-    echo "ci: $# of ${#STEPS[@]} steps ran and passed in $SECONDS s"
+    echo "ci: ${#steps[@]} of $(steps_of | wc -l) steps ran in $SECONDS s"
     cat "$scratch/durations"
+    if ((${#failed[@]} > 0)); then
+        echo "ci: FAILED: ${failed[*]}" >&2
+        exit 1
+    fi
+    echo 'ci: all passed'
 }
 
 skip() {
@@ -108,4 +130,30 @@ node_tools() {
 # compiles nothing. Another set of packages or features would compile the libraries again.
 programs() {
     cargo test --locked --quiet --workspace --no-run
+}
+
+# Builds the module of the npm package, once in a run.
+npm_package() {
+    if [[ ! -e "$scratch/npm-package" ]]; then
+        bash crdt-web/build.sh
+        touch "$scratch/npm-package"
+    fi
+}
+
+# web_tests ARGUMENT...: runs tests of the npm package, with the programs in target/debug.
+web_tests() {
+    local status=0
+    debian_tool npm npm
+    if ! rustup target add wasm32-unknown-unknown >"$scratch/rustup" 2>&1; then
+        skip "wasm32-unknown-unknown cannot be installed here: $(tail -n 1 "$scratch/rustup")"
+        return
+    fi
+    npm_package
+    BUILD=no PROGRAMS="$ROOT/target/debug" WORK="$ROOT/target" bash crdt-web/tests/browser/run.sh "$@" 2>"$scratch/web" || status=$?
+    cat "$scratch/web" >&2
+    if ((status == 77)); then
+        skip "$(tail -n 1 "$scratch/web")"
+        return
+    fi
+    return "$status"
 }

@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "0 3 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.ref }}-${{ github.event_name }}
   cancel-in-progress: true
 
 defaults:
@@ -17,20 +20,28 @@ defaults:
     shell: bash
 
 jobs:
-  # `.ci/run` installs Debian's packages, as root.
-  linux:
-    runs-on: ubuntu-24.04
-    container: rust:1-bookworm
-    timeout-minutes: 120
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
-      - run: git config --global --add safe.directory '*'
-      - run: bash .ci/run
+  # Each change gets `.ci/run`.
+  run:
+    strategy:
+      fail-fast: false
+      matrix:
+        group: [sources, programs]
+    uses: ./.github/workflows/group.yml
+    with:
+      script: run
+      group: ${{ matrix.group }}
+
+  # `.ci/full` runs each night, and on request.
+  full:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        group: [files, guides, large, releases, builds, fuzzing, rivals]
+    uses: ./.github/workflows/group.yml
+    with:
+      script: full
+      group: ${{ matrix.group }}
 
   # Many tests of nodes and programs need Linux.
   others:

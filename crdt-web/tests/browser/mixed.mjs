@@ -1,7 +1,7 @@
 // Hosts and pages of an earlier release and of this commit edit one document. Then the earlier host is upgraded,
 // and goes back.
 //
-//   node mixed.mjs RELEASED_HOST RELEASED_PACKAGE CURRENT_HOST CURRENT_PACKAGE
+//   node mixed.mjs VERSION RELEASED_HOST RELEASED_PACKAGE CURRENT_HOST CURRENT_PACKAGE
 //
 // A host is the program `crdt-host`, and a package is a built `crdt-web/npm`. `bash .ci/releases hosts` builds all four.
 
@@ -24,7 +24,9 @@ const WebSocket = createRequire(import.meta.url)("ws");
 const LIMIT = 60_000;
 const DOCUMENT = "boards/42";
 
-const [releasedHost, releasedPackage, currentHost, currentPackage] = process.argv.slice(2).map((path) => resolve(path));
+/** Version 0.1.1 has no compact format, checked pages, stock, idempotency keys or deletions, and shows fragments. */
+const isFirst = process.argv[2] === "0.1.1";
+const [releasedHost, releasedPackage, currentHost, currentPackage] = process.argv.slice(3).map((path) => resolve(path));
 const dir = mkdtempSync(join(tmpdir(), "crdt-mixed-"));
 const children = [];
 process.on("exit", () => {
@@ -52,6 +54,12 @@ async function startHost(program, name, options = []) {
       const answer = await fetch(url, { method, headers, body: JSON.stringify(body) });
       assert.equal(answer.status, 200, await answer.text());
     },
+    /** Sends a request for any document. Returns the status and the body of the answer. */
+    async ask(method, path, body, headers) {
+      const request = { method, headers: { "content-type": "application/json", ...headers }, body: JSON.stringify(body) };
+      const answer = await fetch(`http://${http}/documents/${path}`, request);
+      return [answer.status, await answer.json()];
+    },
     async stop() {
       child.kill("SIGTERM");
       assert.deepEqual(await once(child, "exit"), [0, null]);
@@ -73,6 +81,29 @@ async function assertAllShow(replicas, expected) {
       assert.ok(Date.now() < deadline, `${name} shows ${JSON.stringify(value)}, not ${JSON.stringify(expected)}`);
       await sleep(50);
     }
+  }
+}
+
+/** Stock, an idempotency key, a deletion and a deadline begin on one host, and count on the other. */
+async function assertShopWorks(one, other) {
+  const [shelf, cart, session] = ["shelves", "carts", "sessions"].map((folder) => `${folder}/${one.name}`);
+  const status = async (answer) => (await answer)[0];
+  const sell = (host, key) => host.ask("POST", `${shelf}?copies=1`, [{ op: "add", at: "/pens", amount: -2 }], { "idempotency-key": key });
+  const assertBothAnswer = (path, read, expected) =>
+    assertAllShow([one, other].map(({ name, ask }) => ({ name: `${path} at ${name}`, read: async () => read(await ask("GET", path)) })), expected);
+
+  assert.equal(await status(one.ask("PUT", `${shelf}?copies=1`, { pens: 5 }, { "crdt-kinds": '{"/pens": "stock"}' })), 200);
+  assert.equal(await status(sell(one, "first")), 200);
+  assert.equal((await sell(other, "first"))[1].repeated, true);
+  assert.equal(await status(sell(other, "second")), 200);
+  assert.equal(await status(sell(one, "third")), 409);
+  await assertBothAnswer(shelf, ([, value]) => value, { pens: 1 });
+
+  assert.equal(await status(other.ask("PUT", `${cart}?copies=1`, { tea: 1 })), 200);
+  assert.equal(await status(one.ask("DELETE", `${cart}?copies=1`)), 200);
+  assert.equal(await status(one.ask("PUT", `${session}?copies=1&expires=2`, { user: "ann" })), 200);
+  for (const name of [cart, session]) {
+    await assertBothAnswer(name, ([status]) => status, 404);
   }
 }
 
@@ -114,10 +145,18 @@ await oslo.write("POST", ["/visits", "/plain"].map((at) => ({ op: "add", at, amo
 Object.assign(expected, { plain: 6, named: [{ id: 1, tags: ["a", "a"] }] });
 await assertAllShow([tokyo, oslo, ...pages], expected);
 
-// The released host has created the document, so a fragment shows everywhere, also after the upgrade.
+if (!isFirst) {
+  await assertShopWorks(tokyo, oslo);
+  await assertShopWorks(oslo, tokyo);
+}
+
+// If version 0.1.1 has created the document, a fragment shows everywhere, also after the upgrade.
 pages[0].document.remove("/page0");
 pages[3].document.set("/page0/done", true);
 expected.page0 = { done: true };
+if (!isFirst) {
+  delete expected.page0;
+}
 await assertAllShow([tokyo, oslo, ...pages], expected);
 
 // The upgraded host has no peer at first, so its value comes from its data directory.
@@ -132,19 +171,21 @@ await assertAllShow([upgraded, page], { ...expected, visits: 111 });
 await page.document.close();
 await upgraded.stop();
 
-const converting = await startHost(currentHost, "tokyo", ["--store-format", "old"]);
-await converting.stop();
+if (isFirst) {
+  const converting = await startHost(currentHost, "tokyo", ["--store-format", "old"]);
+  await converting.stop();
+}
 const back = await startHost(releasedHost, "tokyo");
 assert.deepEqual(await back.read(), { ...expected, visits: 111 });
 
-// At a host that checks, a released page only reads. A released host keeps the receipts, and its pages get the changes.
+// At a host that checks, a page of 0.1.1 only reads. A released host keeps the receipts, and its pages get the changes.
 const checking = await startHost(currentHost, "oslo", ["--guests", "checked", "--peer", back.links]);
 const last = [await openPage(releasedPackage, checking), await openPage(currentPackage, checking), await openPage(releasedPackage, back)];
 last[1].document.add("/visits", 1);
 last[1].document.splice("/note", 0, 1, "A");
 last[2].document.add("/visits", 10);
 await assertAllShow([back, checking, ...last], { ...expected, visits: 122, note: expected.note.replace("a", "A") });
-assert.deepEqual(last.map(({ document }) => document.status.access), ["read", "write", "write"]);
+assert.deepEqual(last.map(({ document }) => document.status.access), [isFirst ? "read" : "write", "write", "write"]);
 await Promise.all(last.map(({ document }) => document.close()));
 await checking.stop();
 await back.stop();

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Tests the npm package, its example and the page of `gossip-demo --web`: `bash crdt-web/tests/browser/run.sh [FILE]...`.
 #
-# A file is named from `crdt-web/tests`, such as `browser/react.test.mjs`. Without one, all tests of `node/` and `browser/`
-# run. Arguments that start with `--` go to Node.js, such as `--test-name-pattern=undo`.
+# A file is named from `crdt-web/tests`, such as `browser/react.test.mjs`. `node` and `browser` name all tests of a folder, and
+# are the default. Arguments that start with `--` go to Node.js, such as `--test-name-pattern=undo`.
 #
 # It installs missing tools. Exit status 77 means that this machine cannot install one of them. The last line of the
 # error output names it.
@@ -53,9 +53,27 @@ finish() {
 }
 trap finish EXIT
 
-CHROMIUM="$(browser chromium "${CHROMIUM:-}" chromium chromium-browser google-chrome)" ||
-    skip 'there is no Chromium, and it cannot be installed here'
-FIREFOX="$(browser firefox-esr "${FIREFOX:-}" firefox-esr firefox)" || skip 'there is no Firefox, and it cannot be installed here'
+options=()
+files=()
+for argument in "$@"; do
+    if [[ "$argument" == --* ]]; then
+        options+=("$argument")
+    else
+        files+=("$argument")
+    fi
+done
+if ((${#files[@]} == 0)); then
+    files=(node browser)
+fi
+read -ra files <<<"$(cd crdt-web/tests && for file in "${files[@]}"; do
+    if [[ -d "$file" ]]; then printf '%s ' "$file"/*test.mjs; else printf '%s ' "$file"; fi
+done)"
+
+if [[ "${files[*]}" == *browser/* ]]; then
+    CHROMIUM="$(browser chromium "${CHROMIUM:-}" chromium chromium-browser google-chrome)" ||
+        skip 'there is no Chromium, and it cannot be installed here'
+    FIREFOX="$(browser firefox-esr "${FIREFOX:-}" firefox-esr firefox)" || skip 'there is no Firefox, and it cannot be installed here'
+fi
 command -v npm >/dev/null || skip 'there is no npm'
 if [[ "${BUILD:-}" != no ]]; then
     rustup target add wasm32-unknown-unknown >"$scratch/rustup" 2>&1 ||
@@ -85,17 +103,4 @@ done
 export CHROMIUM FIREFOX CRDT_HOST="$PROGRAMS/crdt-host" CRDT_WEB="$work/node_modules/crdt-web" DEMO="$page" REPOSITORY="$PWD"
 
 cd "$work"
-options=()
-files=()
-for argument in "$@"; do
-    if [[ "$argument" == --* ]]; then
-        options+=("$argument")
-    else
-        files+=("$argument")
-    fi
-done
-if ((${#files[@]} == 0)); then
-    shopt -s nullglob
-    files=(node/*.test.mjs browser/test.mjs browser/*.test.mjs)
-fi
 timeout 1500 node --test --test-concurrency=1 --test-reporter=spec "${options[@]}" "${files[@]}"

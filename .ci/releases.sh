@@ -1,0 +1,140 @@
+# shellcheck shell=bash
+# The steps of `.ci/releases`, which are steps of `.ci/full` too.
+
+# Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
+declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2)
+readonly VERSIONS=(0.1.0 0.1.1 0.1.2)
+readonly HOST_VERSIONS=("${VERSIONS[@]:1}")
+# A release never changes, so all clones share its programs and its npm package.
+readonly BUILT="$TOOLS/releases"
+
+# unpack VERSION FOLDER: puts the sources of a release there. With the times of the archive, Cargo would take one
+# release's results for the other's.
+unpack() {
+    if ! git cat-file -e "${COMMITS[$1]}^{commit}" 2>/dev/null; then
+        echo "ci: this clone lacks the release $1; run 'git fetch --unshallow'" >&2
+        return 1
+    fi
+    mkdir -p "$2"
+    git archive "${COMMITS[$1]}" | tar -x --touch -C "$2"
+}
+
+# in_release VERSION COMMAND...: runs a command in the sources of a release. The releases share their compiled dependencies.
+in_release() {
+    rm -rf target/releases/sources
+    unpack "$1" target/releases/sources
+    (cd target/releases/sources && CARGO_TARGET_DIR="$ROOT/target/releases/build" "${@:2}")
+}
+
+# released_programs VERSION: puts gossip-node and crdt-host of a release into $BUILT/VERSION. Optimisation would take longer than
+# the programs run.
+released_programs() {
+    local programs=(gossip-node)
+    if [[ "$1" != 0.1.0 ]]; then
+        programs+=(crdt-host)
+    fi
+    if [[ ! -e "$BUILT/$1/${programs[-1]}" ]]; then
+        in_release "$1" cargo build --locked --workspace "${programs[@]/#/--bin=}" --config 'profile.dev.lto="off"' \
+            --config profile.dev.package.crdt-core.opt-level=0 --config profile.dev.package.crdt-sync.opt-level=0
+        mkdir -p "$BUILT/$1"
+        cp "${programs[@]/#/target/releases/build/debug/}" "$BUILT/$1"
+    fi
+}
+
+# released_package VERSION: puts the npm package of a release into $BUILT/VERSION/npm, also without optimisation.
+released_package() {
+    if [[ ! -e "$BUILT/$1/npm" ]]; then
+        in_release "$1" env CARGO_PROFILE_WEB_OPT_LEVEL=0 CARGO_PROFILE_WEB_LTO=off CARGO_PROFILE_WEB_CODEGEN_UNITS=16 \
+            bash crdt-web/build.sh
+        mkdir -p "$BUILT/$1"
+        cp -RL target/releases/sources/crdt-web/npm "$BUILT/$1"
+    fi
+}
+
+# The examples, programs and tests in `crdt-examples` of each release run with the libraries of this commit. They check their values.
+step_callers() {
+    local version
+    programs
+    for version in "${VERSIONS[@]}"; do
+        echo "ci: the callers of $version"
+        (run_callers "$version")
+    done
+}
+
+# The released packages replace `crdt-examples` in a copy of this workspace. The libraries keep their paths and their features, so
+# Cargo reuses their build.
+run_callers() {
+    local file tests=()
+    rm -rf target/releases/callers
+    unpack "$1" "target/releases/callers/$1"
+    cd target/releases/callers || return
+    rm "$1/Cargo.toml"
+    ln -s "$ROOT"/{benches,crdt-core,crdt-host,crdt-sync,crdt-web} .
+    cp "$ROOT/Cargo.lock" .
+    sed "s#\"crdt-examples#\"$1/crdt-examples#" "$ROOT/Cargo.toml" >Cargo.toml
+    if [[ ! -d "$1/crdt-examples/servers" ]]; then
+        sed -i '\#crdt-examples/servers#d' Cargo.toml
+    fi
+    export CARGO_BUILD_BUILD_DIR="$ROOT/target" CARGO_TARGET_DIR="$PWD/target"
+    cargo build --quiet --workspace --examples
+    for file in "$1"/crdt-examples/examples/*.rs; do
+        echo "ci: example $(basename "$file" .rs)"
+        "target/debug/examples/$(basename "$file" .rs)" >/dev/null
+    done
+    for file in "$1"/crdt-examples/tests/*; do
+        if [[ "$file" == *.rs || -e "$file/main.rs" ]]; then
+            tests+=("--test=$(basename "$file" .rs)")
+        fi
+    done
+    # The first of these takes a minute, and the step `network` has it. The others read only the pages of the release.
+    cargo test --quiet --workspace "${tests[@]}" -- --skip real_network --skip every_use_case --skip every_link
+}
+
+# Nodes of each release and of this commit in one cluster, through an upgrade and back.
+step_nodes() {
+    local version
+    programs
+    for version in "${VERSIONS[@]}"; do
+        released_programs "$version"
+        timeout 300 target/debug/upgrade-test "$BUILT/$version/gossip-node" target/debug/gossip-node
+    done
+}
+
+# Hosts and pages of each release in one cluster with those of this commit.
+step_hosts() {
+    local version
+    programs
+    node_tools
+    npm_package
+    for version in "${HOST_VERSIONS[@]}"; do
+        released_programs "$version"
+        released_package "$version"
+        NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
+            "$version" "$BUILT/$version/crdt-host" "$BUILT/$version/npm" target/debug/crdt-host crdt-web/npm
+    done
+}
+
+# A tool compares all public items.
+step_api() {
+    local version packages=(-p crdt-core -p crdt-sync)
+    cargo_tool cargo-semver-checks
+    for version in "${VERSIONS[@]}"; do
+        cargo semver-checks --baseline-rev "${COMMITS[$version]}" --release-type minor "${packages[@]}"
+        packages=(-p crdt-core -p crdt-sync -p crdt-web -p crdt-host)
+    done
+}
+
+# A separate workspace. Its tests run every scenario with every crate, at a small size. Measure its times on a
+# quiet machine only.
+step_peers() {
+    rust_component clippy clippy
+    cargo clippy --locked --manifest-path benches/peers/Cargo.toml --all-targets -- -D warnings
+    cargo test --locked --manifest-path benches/peers/Cargo.toml
+}
+
+# A short run also compares the values of all three engines with a plain map.
+step_engines() {
+    rust_component clippy clippy
+    cargo clippy --locked --release --manifest-path benches/engines/Cargo.toml -- -D warnings
+    python3 benches/evidence.py engines --quick
+}
