@@ -6,9 +6,7 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
-use crdt_core::{
-    Delta, Doc, Dot, Journal, Observed, Offered, Past, Replica, ReplicaId, Span, UndoStep, Walk,
-};
+use crdt_core::{Delta, Doc, Dot, Journal, Observed, Past, Replica, ReplicaId, Span, Walk};
 
 use super::guest_changes::GuestChanges;
 use super::{Chunk, Document, Drawn, Form, MaxChunk, TransferId, is_tree, merge_staged};
@@ -103,23 +101,23 @@ impl<T: Wire> Typed<T> {
         self.staged = self.doc.news_in(delta);
     }
 
-    /// Stages the result of an edit, or an empty delta if the edit returns false. `edit` is called once.
+    /// Stages the result of an edit, or an empty delta if `edit` or `accepts` returns false. Each is called at most once.
     pub(crate) fn edit(
         &mut self,
         writer: &mut Replica,
         observed: Option<&Observed>,
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+        accepts: &mut dyn FnMut(&Delta<T>, &Doc<T>) -> bool,
     ) -> Vec<Drawn> {
-        let mut drawn = Vec::new();
+        let (doc, mut drawn, mut is_refused) = (&self.doc, Vec::new(), false);
         let mut note = |at: T::Entry, lacking| drawn.extend(place::<T>(&at).map(|place| (place, lacking)));
         self.staged = Delta::default();
-        self.doc.stage_by(writer, observed, &mut self.staged, &mut note, edit);
-        drawn
-    }
-
-    /// Returns the staged edit as a step of an undo log.
-    pub(crate) fn staged_step(&self) -> UndoStep<T> {
-        UndoStep::new(&self.doc, &self.staged)
+        doc.stage_if(writer, observed, &mut self.staged, &mut note, edit, &mut |delta| {
+            is_refused = !delta.is_empty() && !accepts(delta, doc);
+            !is_refused
+        });
+        // A refused edit has used no rights, and must not attract any.
+        if is_refused { Vec::new() } else { drawn }
     }
 
     /// Returns the number of current state transfers.
@@ -370,12 +368,17 @@ impl<T: Wire> Document for Typed<T> {
         each: &mut dyn FnMut(usize, &dyn Rights),
     ) -> Vec<Drawn> {
         let entries: Vec<_> = places.iter().map(|place| entry_at::<T>(place, limits).ok()).collect();
-        self.edit(writer, None, &mut |editor| {
-            for (index, at) in entries.iter().enumerate() {
-                at.iter().for_each(|at| T::rights(&editor, at, &mut |rights| each(index, rights)));
-            }
-            true
-        })
+        self.edit(
+            writer,
+            None,
+            &mut |editor| {
+                for (index, at) in entries.iter().enumerate() {
+                    at.iter().for_each(|at| T::rights(&editor, at, &mut |rights| each(index, rights)));
+                }
+                true
+            },
+            &mut |_, _| true,
+        )
     }
 }
 
@@ -406,25 +409,4 @@ fn join_all<T: Wire>(mut deltas: Vec<Delta<T>>) -> Delta<T> {
         deltas = pairs.collect();
     }
     deltas.pop().unwrap_or_default()
-}
-
-impl<T: Wire> Typed<T> {
-    /// Stages an edit like [`edit`](Self::edit), or an empty delta if `accepts` returns false for its change.
-    pub(crate) fn edit_if(
-        &mut self,
-        writer: &mut Replica,
-        observed: Option<&Observed>,
-        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
-        accepts: &mut dyn FnMut(&Offered<'_, T>, &Doc<T>) -> bool,
-    ) -> Vec<Drawn> {
-        let (doc, mut drawn, mut is_refused) = (&self.doc, Vec::new(), false);
-        let mut note = |at: T::Entry, lacking| drawn.extend(place::<T>(&at).map(|place| (place, lacking)));
-        self.staged = Delta::default();
-        doc.stage_if(writer, observed, &mut self.staged, &mut note, edit, &mut |delta| {
-            is_refused = !delta.is_empty() && !accepts(&doc.offered(delta), doc);
-            !is_refused
-        });
-        // A refused edit has used no rights, and must not attract any.
-        if is_refused { Vec::new() } else { drawn }
-    }
 }

@@ -39,13 +39,17 @@ impl<T: Wire> Machine<Typed<T>> {
         observed: Option<&Observed>,
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
-        let (mut edit, mut result) = (Some(edit), None);
-        let update = self.write(now, observed, &mut |editor| {
-            result = edit.take().map(|edit| edit(editor));
-            matches!(result, Some(Ok(_)))
-        })?;
-        let value = result.expect("the closure of an edit runs once").map_err(TryUpdateError::Closure)?;
-        Ok(Written::new(value, self.any().token(), update))
+        self.write_if(now, observed, edit, |_, _| Ok(()))
+    }
+
+    pub(crate) fn try_update_if<R, E>(
+        &mut self,
+        now: Now,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
+    ) -> Result<Written<R>, TryUpdateError<E>> {
+        self.write_if(now, observed, edit, |delta, doc| rule(&doc.offered(delta), doc))
     }
 
     pub(crate) fn initialize(&mut self, now: Now, content: Delta<T>) -> Result<Written<()>, UpdateError> {
@@ -53,6 +57,19 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.writing().0.stage_initial(content);
         let update = self.any_mut().finish_edit(Vec::new(), false, now)?;
         Ok(Written::new((), self.any().token(), update))
+    }
+
+    pub(crate) fn initialize_if<E>(
+        &mut self,
+        now: Now,
+        content: Delta<T>,
+        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
+    ) -> Result<Written<()>, TryUpdateError<E>> {
+        let doc = self.doc();
+        if doc.is_new() && !content.is_empty() {
+            rule(&doc.offered(&content), doc).map_err(TryUpdateError::Closure)?;
+        }
+        Ok(self.initialize(now, content)?)
     }
 
     pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
@@ -69,18 +86,44 @@ impl<T: Wire> Machine<Typed<T>> {
         journal.replace(Box::default()).map(|journal| *journal)
     }
 
-    /// Makes a write. It is compiled once per document type, not for each closure. `edit` is called once and
-    /// returns whether it succeeded.
+    /// Writes the change of a closure, unless the closure or the rule fails.
+    fn write_if<R, E>(
+        &mut self,
+        now: Now,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+        rule: impl FnOnce(&Delta<T>, &Doc<T>) -> Result<(), E>,
+    ) -> Result<Written<R>, TryUpdateError<E>> {
+        let (mut edit, mut result) = (Some(edit), None);
+        let (mut rule, mut refusal) = (Some(rule), None);
+        let mut edit = |editor: T::Editor<'_>| {
+            result = edit.take().map(|edit| edit(editor));
+            matches!(result, Some(Ok(_)))
+        };
+        let mut accepts = |delta: &Delta<T>, doc: &Doc<T>| {
+            refusal = rule.take().and_then(|rule| rule(delta, doc).err());
+            refusal.is_none()
+        };
+        let update = self.write(now, observed, false, &mut edit, &mut accepts)?;
+        let result = result.expect("the closure of an edit runs once");
+        let value = refusal.map_or(result, Err).map_err(TryUpdateError::Closure)?;
+        Ok(Written::new(value, self.any().token(), update))
+    }
+
+    /// Makes each edit of the application. It is compiled once per document type, not for each closure. `edit` returns
+    /// whether it succeeded. `accepts` gets a change that is not empty, and the document before it.
     fn write(
         &mut self,
         now: Now,
         observed: Option<&Observed>,
+        restores: bool,
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
+        accepts: &mut dyn FnMut(&Delta<T>, &Doc<T>) -> bool,
     ) -> Result<Option<Dot>, UpdateError> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
-        let drawn = doc.edit(writer, observed, edit);
-        self.any_mut().finish_edit(drawn, false, now)
+        let drawn = doc.edit(writer, observed, edit, accepts);
+        self.any_mut().finish_edit(drawn, restores, now)
     }
 }
 
@@ -189,50 +232,7 @@ impl Machine {
     }
 }
 
-impl<T: Wire> Machine<Typed<T>> {
-    pub(crate) fn try_update_if<R, E>(
-        &mut self,
-        now: Now,
-        observed: Option<&Observed>,
-        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<R>, TryUpdateError<E>> {
-        let (mut edit, mut result) = (Some(edit), None);
-        let (mut rule, mut refusal) = (Some(rule), None);
-        self.any_mut().begin_write(now)?;
-        let (doc, writer) = self.state.writing();
-        let drawn = doc.edit_if(
-            writer,
-            observed,
-            &mut |editor| {
-                result = edit.take().map(|edit| edit(editor));
-                matches!(result, Some(Ok(_)))
-            },
-            &mut |change, doc| {
-                refusal = rule.take().and_then(|rule| rule(change, doc).err());
-                refusal.is_none()
-            },
-        );
-        let update = self.any_mut().finish_edit(drawn, false, now)?;
-        let result = result.expect("the closure of an edit runs once");
-        let value = refusal.map_or(result, Err).map_err(TryUpdateError::Closure)?;
-        Ok(Written::new(value, self.any().token(), update))
-    }
-
-    pub(crate) fn initialize_if<E>(
-        &mut self,
-        now: Now,
-        content: Delta<T>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<()>, TryUpdateError<E>> {
-        let doc = self.doc();
-        if doc.is_new() && !content.is_empty() {
-            rule(&doc.offered(&content), doc).map_err(TryUpdateError::Closure)?;
-        }
-        Ok(self.initialize(now, content)?)
-    }
-}
-
+/// Writes that the user can undo.
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn update_undoable<R>(
         &mut self,
@@ -295,11 +295,12 @@ impl<T: Wire> Machine<Typed<T>> {
         is_undo: bool,
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
     ) -> Result<(UndoStep<T>, Option<Dot>), UpdateError> {
-        self.any_mut().begin_write(now)?;
-        let (doc, writer) = self.state.writing();
-        let drawn = doc.edit(writer, None, edit);
-        let mut step = doc.staged_step();
-        let update = self.any_mut().finish_edit(drawn, is_undo, now)?;
+        let mut step = None;
+        let update = self.write(now, None, is_undo, edit, &mut |delta, doc| {
+            step = Some(UndoStep::new(doc, delta));
+            true
+        })?;
+        let mut step = step.unwrap_or_else(|| UndoStep::new(self.doc(), &Delta::default()));
         step.observe(self.doc());
         Ok((step, update))
     }
