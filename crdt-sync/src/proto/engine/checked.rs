@@ -23,12 +23,14 @@ impl<T: Wire> Engine<T> {
 
     /// Reports that this member started from an empty or copied store. Call it before the first link. Changes of checked guests
     /// then wait until [`check_sure`](Self::check_sure) has returned true.
+    #[doc(hidden)]
     pub fn lose_certainty(&mut self) {
         self.machine.any_mut().set_sure(false);
     }
 
     /// Returns whether this member knows that it has lost no data. That needs all data of one member that knows it, or of
     /// all members. After a restart, call [`lose_certainty`](Self::lose_certainty) again unless the store had that data.
+    #[doc(hidden)]
     pub fn check_sure(&mut self) -> bool {
         self.machine.any_mut().check_sure(true, &|_| (true, true))
     }
@@ -40,22 +42,26 @@ impl<T: Wire> Engine<T> {
     ///
     /// With `makes_changes`, a write creates no update but a [change](Self::poll_change). The store of the engine need not
     /// have it. A later call can alter this setting.
+    #[doc(hidden)]
     pub fn use_keys(&mut self, makes_changes: bool) {
         self.machine.any_mut().use_keys(makes_changes);
     }
 
     /// Returns the key under which the last write was made.
     #[must_use]
+    #[doc(hidden)]
     pub fn key(&self) -> Option<GuestKey> {
         self.machine.any().key()
     }
 
     /// Lets the next write draw a new key. A host accepts each key from one user only.
+    #[doc(hidden)]
     pub fn renew_key(&mut self) {
         self.machine.any_mut().renew_key();
     }
 
     /// Returns the bytes of the next change that a write has made.
+    #[doc(hidden)]
     pub fn poll_change(&mut self) -> Option<Vec<u8>> {
         self.machine.any_mut().poll_change()
     }
@@ -64,6 +70,7 @@ impl<T: Wire> Engine<T> {
     ///
     /// # Errors
     /// If the bytes are no delta of this type.
+    #[doc(hidden)]
     pub fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
         self.machine.any_mut().merge_change(change, now)
     }
@@ -72,12 +79,14 @@ impl<T: Wire> Engine<T> {
     ///
     /// # Errors
     /// If the bytes are no delta of this type.
+    #[doc(hidden)]
     pub fn publish(&mut self, change: &[u8], now: Now) -> Result<(), UpdateError> {
         self.machine.any_mut().publish(change, now)
     }
 
     /// Returns whether the node at the other end accepts changes and no updates.
     #[must_use]
+    #[doc(hidden)]
     pub fn is_checked_at(&self, peer: PeerId) -> bool {
         self.machine.any().is_checked_at(peer)
     }
@@ -86,21 +95,25 @@ impl<T: Wire> Engine<T> {
     ///
     /// Repeat a change byte for byte: other bytes under its dots remove them. At most
     /// [`MAX_UNANSWERED`](crate::proto::MAX_UNANSWERED) changes may wait for their verdicts.
+    #[doc(hidden)]
     pub fn offer_change(&mut self, peer: PeerId, keys: &[GuestKey], change: &[u8]) {
         self.machine.any_mut().offer_change(peer, keys, change);
     }
 
     /// Returns the next answer of the host.
+    #[doc(hidden)]
     pub fn poll_answer(&mut self) -> Option<Answer> {
         self.machine.any_mut().poll_answer()
     }
 
     /// Reports whether the document has changes that the host has not taken. The engine then compares no fingerprints.
+    #[doc(hidden)]
     pub fn set_ahead(&mut self, is_ahead: bool) {
         self.machine.any_mut().set_ahead(is_ahead);
     }
 
     /// Returns the seed for another engine.
+    #[doc(hidden)]
     pub fn draw_seed(&mut self) -> [u8; 32] {
         self.machine.any_mut().draw_seed()
     }

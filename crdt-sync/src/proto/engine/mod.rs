@@ -195,6 +195,7 @@ impl<T: Wire> Engine<T> {
 
     /// Reports the address at which the driver sees `peer`. If the peer listens and dials with one socket,
     /// other members can dial this address, and the engine tells them.
+    #[doc(hidden)]
     pub fn saw(&mut self, peer: PeerId, address: String, now: Now) {
         self.machine.any_mut().saw(peer, address, now);
     }

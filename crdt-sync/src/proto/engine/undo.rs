@@ -31,6 +31,7 @@ impl<T: Wire> Engine<T> {
     /// # Errors
     ///
     /// As [`update`](Self::update).
+    #[doc(hidden)]
     pub fn update_as_step(
         &mut self,
         now: Now,
