@@ -119,7 +119,7 @@ pub use net::{
 #[cfg(feature = "quic")]
 pub use proto::{
     Blocker, Checks, Config, Event, GoneForGood, Member, MemberState, PeerState, PeerStatus, Placement,
-    PlacementError, RetireError, Status, StoreFormat, Token, UpdateError, Written,
+    PlacementError, RetireError, Silent, Status, StoreFormat, Token, UpdateError, Written,
 };
 
 #[cfg(doctest)]

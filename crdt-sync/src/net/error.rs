@@ -194,6 +194,17 @@ pub enum OpenError {
         /// The name of the document.
         name: String,
     },
+    /// The document has [expired](crate::Host::expire), and a member that may have extended its deadline has not answered within
+    /// ten seconds. Nothing was changed. [`Host::delete`](crate::Host::delete) frees the name without an answer.
+    #[error(
+        "the document {name:?} has expired unless another member has extended it, and {silent}; try again, or delete it"
+    )]
+    Expired {
+        /// The name of the document.
+        name: String,
+        /// The members without an answer.
+        silent: crate::proto::Silent,
+    },
     /// The store has no room for named documents. Use [`RedbStore`](crate::store::RedbStore), for example.
     #[error("{place}: this store holds one document, without a name; use `RedbStore` for more")]
     OneDocument {

@@ -125,8 +125,6 @@ pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
-#[cfg(feature = "quic")]
-pub(crate) use machine::handover::Handover;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::{Machine, ParkedWriter};
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -138,16 +136,19 @@ pub(crate) use membership::roster::lags::StoredLag;
 pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::digest::{Digest, Key, key_of};
+pub use multidoc::keepers::Silent;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Report, Terms, in_frame};
-#[cfg(feature = "quic")]
+#[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::placement;
 pub use multidoc::placement::{Placement, PlacementError};
 pub use multidoc::tombstones::DeletionMark;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::{backlog::Backlog, deletion, policy, residence, tombstone, tombstones};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use multidoc::{certainty, join, keepers, moves, question, review, site, upkeep};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};

@@ -20,23 +20,23 @@ use crate::net::document::typed::{Document, Make};
 use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::StartError;
-use crate::net::hub::{Hub, Running, spawn};
+use crate::net::hub::{Hub, Parts, Running, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
-use crate::net::status::join::Join;
 use crate::net::tasks::count_conflicts::count_conflicts;
 use crate::net::tasks::dial::dial_too;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
 use crate::net::tasks::presence;
-use crate::net::tasks::reaper;
 use crate::net::tasks::{accept, evict, handover, timers};
+use crate::net::tasks::{expiry, keepers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::quic::Liveness;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
+use crate::proto::certainty::{Certainty, Start};
 use crate::proto::{Config, Machine, Now, Placement, PlacementError, Typed};
 use crate::store::Store;
 
@@ -271,25 +271,31 @@ impl Settings {
         let opened = socket::open(listen, quic, server);
         let (endpoint, replacement) =
             opened.map_err(|error| StartError::Listen { address: listen, error })?;
-        let hub = Arc::new(Hub::new(
-            identity.name(),
+        let (name, net, keeps_all, access) =
+            (identity.name().to_owned(), self.net, self.keeps_all, self.access);
+        let parts = Parts {
+            name,
             engine,
-            (self.net, allowed),
-            (endpoint, trust),
-            (store_handle, tombstones),
-            (has_root, self.keeps_all, self.access),
-        ));
+            has_root,
+            net,
+            allowed,
+            endpoint,
+            trust,
+            store_handle,
+            tombstones,
+            keeps_all,
+            access,
+        };
+        let hub = Arc::new(Hub::new(parts));
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
-        *hub.join.lock() = Join::new(is_empty, self.must_join);
-        let is_sure = !is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
-        hub.is_sure.store(is_sure, Ordering::Release);
-        hub.input(|engine, _| engine.set_sure(is_sure));
+        let start =
+            Start { must_join: self.must_join, placement: self.placement, is_empty, ..Start::default() };
+        recover_certainty(&hub, start, &history).await;
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
         hub.documents.assume(self.kept_type, self.value_check);
         if let Some(make) = self.assumed_type {
             spawn(&hub, count_conflicts(hub.clone(), make));
         }
-        recover_placement(&hub, self.placement, &history, is_empty);
         hub.recall_lags();
         hub.shows(identity.validity());
         if self.frozen {
@@ -298,12 +304,9 @@ impl Settings {
         hub.store.opened(has_store);
         tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
         spawn(&hub, evict::sweep(hub.clone()));
-        spawn(&hub, reaper::run(hub.clone()));
         spawn(&hub, presence::refresh(hub.clone()));
         spawn(&hub, monitor::expire(hub.clone()));
         spawn(&hub, monitor::guard(hub.clone(), replacement));
-        spawn(&hub, accept::accept(hub.clone()));
-        spawn(&hub, link_members(hub.clone()));
         // A node that starts with data, or without peers, has no data to wait for.
         let has_data = hub.read(|engine| engine.status().updates > 0 && !engine.is_partial());
         hub.root.joined.store(has_data || self.peers.is_empty(), Ordering::Relaxed);
@@ -311,6 +314,10 @@ impl Settings {
             dial_too(&hub, peer);
         }
         // These tasks check the readiness. Without its peers, the node would take itself for the first of a cluster.
+        spawn(&hub, accept::accept(hub.clone()));
+        spawn(&hub, link_members(hub.clone()));
+        spawn(&hub, keepers::run(hub.clone()));
+        spawn(&hub, expiry::run(hub.clone()));
         monitor::spawn(&hub);
         spawn(&hub, handover::run(hub.clone(), history));
         #[cfg(feature = "metrics")]
@@ -320,15 +327,27 @@ impl Settings {
     }
 }
 
-fn recover_placement(hub: &Hub, placement: Placement, history: &[u8], is_empty: bool) {
-    // A store with documents and without a history had no placement, if it can keep one.
-    let is_unknown = history.is_empty() && (is_empty || !hub.tombstones.lock().is_enabled());
-    if is_unknown && !placement.is_empty() {
-        hub.placed.recover(Placement::nobody().to_string().as_bytes());
-    } else {
-        hub.placed.recover(history);
-    }
-    hub.placed.set(placement);
+/// Finds out how far the host can rely on its store. `start` has the facts that the hub lacks.
+async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
+    let is_confirmed =
+        !start.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
+    let (is_enabled, was_sure) = hub.edit_tombstones(|known| {
+        if is_confirmed {
+            known.note_sure();
+        }
+        (known.is_enabled(), known.was_sure())
+    });
+    *hub.placed.certainty.write() = Certainty::new(Start {
+        name: &hub.name,
+        keeps_all: hub.keeps_all,
+        few_links: hub.few_links,
+        has_fixed_peers: !hub.net.dial_members,
+        history: is_enabled.then_some(history),
+        is_confirmed,
+        was_sure,
+        ..start
+    });
+    hub.input(|engine, _| engine.set_sure(is_confirmed));
 }
 
 fn networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {

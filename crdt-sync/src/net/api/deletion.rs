@@ -12,10 +12,10 @@ use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::error::{DeleteError, WaitError};
 use crate::net::replicated::Replicated;
-use crate::net::tasks::deletions::{self, Round};
-use crate::net::tasks::persist;
 use crate::net::tasks::wait::within;
-use crate::proto::{DeletionMark, Machine};
+use crate::net::tasks::{deletions, keepers, persist};
+use crate::proto::question::Question;
+use crate::proto::{DeletionMark, Machine, Silent};
 
 /// The interval between two checks whether a deletion has arrived.
 const POLL: Duration = Duration::from_millis(5);
@@ -57,9 +57,9 @@ impl Host {
 
     /// Lets a document expire after this time, or never. Returns whether this host has the document.
     ///
-    /// The call replaces the deadlines that this host knows. Of concurrent deadlines, the latest one counts. Each host
-    /// compares it with its own clock, and no longer lists the document afterwards. A host [deletes](Host::delete) an
-    /// expired document when all members are linked, or when a program opens its name.
+    /// The call replaces the deadlines that this host knows. Of concurrent deadlines, the latest one counts. Hosts compare it
+    /// with the median of their clocks, and no longer list the document afterwards. A host [deletes](Host::delete) an expired
+    /// document when all members that can have it have answered. From its question on, the call returns `false`.
     ///
     /// # Errors
     /// As [`delete`](Host::delete).
@@ -124,11 +124,12 @@ impl Host {
         if count > most {
             return Err(WaitError::TooManyReplicas { wanted: count, most });
         }
-        let round = Round::until(hub, |answered| {
-            replicas = answered.len();
-            replicas >= count
+        let mut question = Question::default();
+        let stored = keepers::until(hub, limit, |site| {
+            replicas = question.poll(site).stored.len();
+            if replicas >= count { Ok(()) } else { Err(Silent::default()) }
         });
-        if within(limit, round).await.is_some() {
+        if stored.await.is_ok() {
             return Ok(());
         }
         Err(WaitError::NotReplicated {

@@ -16,8 +16,8 @@ use crate::net::status::report::{DrainReport, NodeStatus};
 use crate::net::status::store_health::Health;
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
-use crate::net::tasks::deletions;
 use crate::net::tasks::documents;
+use crate::net::tasks::expiry;
 use crate::net::tasks::readiness;
 use crate::net::tasks::shutdown;
 use crate::net::tls::certs::Identity;
@@ -88,7 +88,8 @@ impl Host {
     /// The content is lost when all hosts that have it have stopped.
     ///
     /// # Errors
-    /// If the name is not possible, the document is open with another type, or the host was shut down.
+    /// If the name is not possible, the document is open with another type, or the host was shut down. If the document has
+    /// [expired](Host::expire), the call waits for the members that may have extended it, and fails after ten seconds.
     pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
         self.open_as(name, false).await
     }
@@ -121,7 +122,7 @@ impl Host {
     }
 
     async fn open_as<T: Replicated>(&self, name: &str, as_draft: bool) -> Result<Node<T>, OpenError> {
-        deletions::delete_if_expired(self.hub(), name).await?;
+        expiry::clear(self.hub(), name).await?;
         let (in_use, document) = documents::open(self.hub(), name, make::<T>, as_draft).await?;
         let document: Arc<dyn Any + Send + Sync> = document;
         let document = document.downcast().map_err(|_| OpenError::OtherType { name: name.to_owned() })?;

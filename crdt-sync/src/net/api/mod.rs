@@ -11,7 +11,7 @@
 //! - `deletion`: deletion and expiry of named documents
 //! - `feed`: the feed of changed documents
 //! - `placement`: placement of named documents on some of the hosts
-//! - `catch_up`: the wait for the updates of all members
+//! - `keepers`: the waits for the answers of other members
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests
 //! - `presence`: the presence of guests
@@ -19,11 +19,11 @@
 pub(super) mod admin;
 pub(super) mod backup;
 pub(super) mod builder;
-pub(super) mod catch_up;
 pub(super) mod deletion;
 pub(super) mod feed;
 pub(super) mod host;
 pub(super) mod host_builder;
+pub(super) mod keepers;
 pub(super) mod node;
 pub(super) mod pipe;
 pub(super) mod placement;

@@ -1,7 +1,7 @@
 //! Placement of named documents on some of the hosts.
 
 use super::host::Host;
-use crate::proto::{Placement, PlacementError};
+use crate::proto::{Placement, PlacementError, moves};
 
 impl Host {
     /// Replaces the setting of [`HostBuilder::placement`](crate::HostBuilder::placement). If it is another one, the host makes
@@ -32,13 +32,13 @@ impl Host {
     /// does not give it the name.
     #[must_use]
     pub fn other_holders(&self, name: &str) -> Vec<String> {
-        self.hub().other_holders(name)
+        self.hub().survey().other_holders(&&**self.hub(), name)
     }
 
     /// Returns whether the placement has newly given a name to this host, and its document may still be on other hosts only.
     /// A read would then miss it. A write is not lost, but is concurrent with the whole document.
     #[must_use]
     pub fn is_arriving(&self, name: &str) -> bool {
-        self.hub().is_arriving(name)
+        moves::is_arriving(&mut &**self.hub(), name)
     }
 }

@@ -1,7 +1,7 @@
 //! One loaded document, and the table of all documents. Nothing here uses a connection or starts a task.
 //!
 //! - `access`: the rights of peers for documents
-//! - `placed`: the placement of the host, and the settings before it
+//! - `placed`: the placement of the host with its certainty
 //! - `store`: the open store of a host
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents that wait for the store

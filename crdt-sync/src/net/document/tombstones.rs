@@ -1,18 +1,18 @@
 //! The tombstones of a host, and the deletions that wait for its store.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::placed::HISTORY;
 use super::store::{StoreHandle, panicked};
 use crate::proto::Key;
-use crate::proto::tombstones::Tombstones;
+use crate::proto::certainty::HISTORY;
+use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 
-/// The tombstones of a host. No other lock is taken while that of `all` or `unsaved` is held.
+/// The tombstones of a host. No other lock is taken while that of `unsaved` is held, and only that one within `all`.
 #[derive(Default)]
 pub(in crate::net) struct SharedTombstones {
     all: Mutex<Tombstones>,
@@ -24,8 +24,6 @@ pub(in crate::net) struct SharedTombstones {
     pub(in crate::net) saving: AtomicU64,
     /// The number of documents that the store has removed.
     pub(in crate::net) removed: AtomicU64,
-    /// Whether the store lacks members that can delete. A host without named documents does not store them.
-    pub(in crate::net) has_new_members: AtomicBool,
 }
 
 impl SharedTombstones {
@@ -49,6 +47,16 @@ impl SharedTombstones {
 
     pub(in crate::net) fn unsaved(&self) -> MutexGuard<'_, DeletionBatch> {
         self.unsaved.lock()
+    }
+
+    /// Changes the tombstones. If `change` returns true as its second result, the store gets the head with its next batch.
+    pub(in crate::net) fn edit<R>(&self, change: impl FnOnce(&mut Tombstones) -> (R, bool)) -> (R, bool) {
+        let mut all = self.lock();
+        let (result, has_new_head) = change(&mut all);
+        if has_new_head {
+            self.unsaved().tombstones.insert(HEAD, all.row(&HEAD));
+        }
+        (result, has_new_head)
     }
 
     /// Returns the hash of a document's deletions for the terms of a substream.

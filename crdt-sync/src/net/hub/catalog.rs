@@ -8,7 +8,6 @@ use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile};
-use crate::net::env;
 use crate::proto::{Digest, Key, Machine, Terms, key_of};
 
 impl Hub {
@@ -22,12 +21,14 @@ impl Hub {
     }
 
     pub(in crate::net) fn is_expired(&self, key: &Key) -> bool {
-        self.tombstones.lock().is_expired(key, env::wall_ms())
+        let (now, known) = (self.now(), self.tombstones.lock());
+        known.is_due(key, known.early(now))
     }
 
     /// Returns the keys of the documents whose deadline has passed.
     pub(in crate::net) fn expired(&self) -> BTreeSet<Key> {
-        self.tombstones.lock().expired(env::wall_ms()).collect()
+        let (now, known) = (self.now(), self.tombstones.lock());
+        known.due(known.early(now)).map(|(_, key)| key).collect()
     }
 
     /// Returns a loaded document.

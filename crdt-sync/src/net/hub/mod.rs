@@ -2,17 +2,17 @@
 //!
 //! - `catalog`: finds documents by name
 //! - `placement`: the consequences of the placement for the links
-//! - `guests`: the facts about a whole host that its checked guests need
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `port`: one link as the policy sees it; opens and ends substreams
+//! - `site`: the whole host as the rule for keepers sees it
 
 mod backlogs;
 mod catalog;
 mod engine;
-mod guests;
 mod placement;
 mod port;
+mod site;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,7 +43,6 @@ use super::link::table::{GOOD_LINK, Links};
 use super::replicated::SharedMachine;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
-use super::status::join::Join;
 use super::status::notice::Notice;
 use super::status::store_health::StoreHealth;
 use super::tls::validity::Validity;
@@ -108,9 +107,6 @@ pub(super) struct Hub {
     /// Whether an operator has confirmed that all earlier starts of this node have ended.
     pub(super) reclaims_rights: AtomicBool,
     pub(super) is_stop_announced: AtomicBool,
-    pub(super) join: Mutex<Join>,
-    /// Whether the host knows that it has lost no data.
-    pub(super) is_sure: AtomicBool,
     pub(super) had_checked_guests: AtomicBool,
     links: Mutex<Links>,
     /// The backlogs of former peers, by name.
@@ -127,16 +123,28 @@ pub(super) struct Hub {
     retry_now: watch::Sender<()>,
 }
 
+/// The parts of a host that its builder makes. The fields are those of [`Hub`].
+pub(super) struct Parts {
+    pub(super) name: String,
+    /// The engine of the document of the empty name.
+    pub(super) engine: Arc<SharedMachine>,
+    pub(super) has_root: bool,
+    pub(super) net: NetConfig,
+    /// The networks from which the host accepts connections.
+    pub(super) allowed: Vec<Network>,
+    pub(super) endpoint: quinn::Endpoint,
+    pub(super) trust: Trust,
+    pub(super) store_handle: Arc<StoreHandle>,
+    pub(super) tombstones: SharedTombstones,
+    pub(super) keeps_all: bool,
+    pub(super) access: Option<Rule>,
+}
+
 impl Hub {
     /// Must be called on a tokio runtime.
-    pub(super) fn new(
-        name: &str,
-        engine: Arc<SharedMachine>,
-        (net, allowed): (NetConfig, Vec<Network>),
-        (endpoint, trust): (quinn::Endpoint, Trust),
-        (store_handle, tombstones): (Arc<StoreHandle>, SharedTombstones),
-        (has_root, keeps_all, access): (bool, bool, Option<Rule>),
-    ) -> Self {
+    pub(super) fn new(parts: Parts) -> Self {
+        let Parts { name, engine, has_root, net, allowed, endpoint, trust, .. } = parts;
+        let Parts { store_handle, tombstones, keeps_all, access, .. } = parts;
         let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
         let root = Arc::new(Loaded::new("", false, engine));
         root.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
@@ -145,7 +153,7 @@ impl Hub {
         let keeps_all = keeps_all || few_links && store_handle.has_names;
         let begin = Now { mono: Duration::ZERO, wall_ms: env::wall_ms() };
         Self {
-            name: name.to_owned(),
+            name,
             cluster: config.cluster,
             incarnation: env::random(),
             admission: Admission::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
@@ -175,10 +183,8 @@ impl Hub {
             retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
-            is_sure: AtomicBool::new(false),
             had_checked_guests: AtomicBool::new(false),
             is_stop_announced: AtomicBool::new(false),
-            join: Mutex::default(),
             links: Mutex::default(),
             absent: Mutex::default(),
             started: env::instant(),
@@ -238,7 +244,16 @@ impl Hub {
 
     /// Closes a link whose peer broke a rule, unless it is closed already.
     pub(super) fn refuse_link(&self, link: &Link, error: LinkError) {
-        self.close_link(link, Close::refusal(&error), error);
+        let (close, error) = match error {
+            LinkError::Protocol(PeerError::OutdatedStore { is_ours: true }) => {
+                (Close::OwnStoreOutdated, LinkError::OutdatedStore { name: self.name.clone() })
+            }
+            LinkError::Protocol(PeerError::OutdatedStore { is_ours: false }) => {
+                (Close::StoreOutdated, LinkError::OutdatedStore { name: link.name.clone() })
+            }
+            error => (Close::refusal(&error), error),
+        };
+        self.close_link(link, close, error);
     }
 
     /// Closes a link because of an error, unless it is closed already.
@@ -289,6 +304,9 @@ impl Hub {
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
             self.root.input(self, |engine, now| engine.refused_as_double(name, now));
         }
+        if matches!(&error, LinkError::OutdatedStore { name } if *name == self.name) {
+            self.placed.certainty.write().refuse();
+        }
         if error.is_refusal() {
             self.notify(&Notice::Refused { name: name.to_owned(), address, error });
         }
@@ -323,6 +341,7 @@ impl Hub {
 
     pub(super) fn links_changed(&self) {
         self.link_changes.send_modify(|count| *count = count.wrapping_add(1));
+        self.placed.needs_review.notify_one();
     }
 
     /// Returns a receiver that sees every request to dial at once from now on.

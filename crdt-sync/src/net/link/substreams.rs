@@ -12,8 +12,7 @@ use crate::net::document::access::Access;
 use crate::net::document::loaded::PeerSink;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::transport::socket::canonical;
-use crate::proto::placement::Progress;
-use crate::proto::{Backlog, CloseReason, Mux, PeerError, PeerId, Placement};
+use crate::proto::{Backlog, CloseReason, Mux, PeerError, PeerId};
 
 /// The substreams on one link.
 pub(in crate::net) struct Substreams {
@@ -21,8 +20,8 @@ pub(in crate::net) struct Substreams {
     name: String,
     connection: Connection,
     mux: Mutex<Mux<Arc<Substream>>>,
+    /// It can be locked while the mux is, and not the other way round.
     pub(in crate::net) backlog: Mutex<Backlog>,
-    pub(in crate::net) placement: Mutex<Settings>,
     pub(in crate::net) wake: Notify,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
@@ -30,16 +29,6 @@ pub(in crate::net) struct Substreams {
     pub(in crate::net) is_resuming: AtomicBool,
     /// The number of the peer's last *sync* without an answer, or 0.
     pub(in crate::net) sync: AtomicU64,
-}
-
-/// The placements on both sides of a link.
-#[derive(Default)]
-pub(in crate::net) struct Settings {
-    pub(in crate::net) ours: Arc<Placement>,
-    pub(in crate::net) theirs: Arc<Placement>,
-    /// The progress of the peer's handover, and the one that this host has told it.
-    pub(in crate::net) progress: Progress,
-    pub(in crate::net) told: Progress,
 }
 
 /// One substream. It is a peer of the document's engine.
@@ -68,7 +57,6 @@ impl Substreams {
             connection: connection.clone(),
             mux: Mutex::new(Mux::new(dialled, keeps_all, max_frame)),
             backlog: Mutex::default(),
-            placement: Mutex::default(),
             wake: Notify::new(),
             waiting: AtomicUsize::new(0),
             is_resuming: AtomicBool::new(false),

@@ -84,6 +84,17 @@ impl Links {
         target.expected.is_none() && self.live.values().any(|link| Some(link.address()) == target.address)
     }
 
+    /// Returns whether the last error of a configured peer shows that it runs, and that one side rejects the other.
+    pub(in crate::net) fn is_rejected(&self) -> bool {
+        let is_rejection = |failure: &Option<super::peer_table::Failure>| {
+            failure.as_ref().is_some_and(|it| it.error.is_rejection())
+        };
+        self.peers.targets().filter(|target| target.phase != Phase::Own).any(|target| {
+            let met = target.name.as_ref().and_then(|name| self.peers.met().get(name));
+            is_rejection(&target.failure) || met.is_some_and(|met| is_rejection(&met.failure))
+        })
+    }
+
     /// Makes the node dial one of the targets without a link.
     pub(in crate::net) fn visit(&mut self, random: u64) {
         let unlinked =

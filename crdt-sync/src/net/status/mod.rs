@@ -6,14 +6,12 @@
 //! - `totals`: sums over documents
 //! - `store_health`: whether the store works
 //! - `readiness`: the problems of a node
-//! - `join`: whether a host has the documents of its peers
 //! - `notice`: the messages to subscribers
 //! - `report`: peers, connections and traffic
 
 pub(super) mod clock;
 pub(super) mod conflicts;
 pub(super) mod inbound;
-pub(super) mod join;
 pub(super) mod notice;
 pub(super) mod readiness;
 pub(super) mod report;

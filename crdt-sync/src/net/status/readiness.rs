@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::net::transport::link_error::LinkError;
+use crate::proto::Silent;
 use crate::store::StoreError;
 
 /// Whether a node can do its work, and everything that is wrong with it, from
@@ -183,6 +184,17 @@ pub enum Reason {
         /// The holders that have no link or another placement.
         awaited: Vec<String>,
     },
+    /// The host may lack documents that it holds, because its store was empty or restored, or because of a new placement. It
+    /// needs the data of one holder that has lost nothing, or of all members. Retire those that do not return.
+    AwaitsKeepers {
+        /// The prefixes of these documents in the placement. The empty one stands for all other names.
+        prefixes: Vec<String>,
+        /// The members whose data is missing.
+        silent: Silent,
+    },
+    /// The store is older than the tombstones of the cluster, so peers refuse it. It can have deleted documents. Start the host
+    /// with an empty store. **Not ready.**
+    StoreRefused,
 }
 
 impl Reason {
@@ -197,6 +209,7 @@ impl Reason {
                 | Self::Busy
                 | Self::Frozen { .. }
                 | Self::Retired
+                | Self::StoreRefused
         );
         refuses
             || matches!(
@@ -234,6 +247,8 @@ impl Reason {
             Self::RightsStranded { .. } => "rights_stranded",
             Self::PlacementDiffers { .. } => "placement_differs",
             Self::HandingOver { .. } => "handing_over",
+            Self::AwaitsKeepers { .. } => "awaits_keepers",
+            Self::StoreRefused => "store_refused",
         }
     }
 
@@ -251,6 +266,7 @@ impl Reason {
                 | Self::CatchingUp
                 | Self::GuestsWait
                 | Self::HandingOver { .. }
+                | Self::AwaitsKeepers { .. }
         )
     }
 }
@@ -292,6 +308,19 @@ fn handing_over(f: &mut fmt::Formatter<'_>, documents: usize, awaited: &[String]
     write!(f, "the host still has documents of other holders ({documents})")?;
     if awaited.is_empty() { Ok(()) } else { write!(f, ", and waits for {}", awaited.join(", ")) }
 }
+
+fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Silent) -> fmt::Result {
+    f.write_str("the host may lack documents that it holds")?;
+    if prefixes != [""] {
+        let shown: Vec<&str> =
+            prefixes.iter().take(8).map(|it| if it.is_empty() { "*" } else { it }).collect();
+        write!(f, " ({}{})", shown.join(", "), if shown.len() < prefixes.len() { ", and more" } else { "" })?;
+    }
+    write!(f, ", and {silent}; start them, or retire those that are gone for good")
+}
+
+const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones; start this host with an \
+                       empty store, or restore it with `--as-new`";
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -355,6 +384,8 @@ impl fmt::Display for Reason {
             ),
             Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
             Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
+            Self::AwaitsKeepers { prefixes, silent } => awaits_keepers(f, prefixes, silent),
+            Self::StoreRefused => f.write_str(REFUSED),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

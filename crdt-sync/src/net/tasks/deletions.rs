@@ -6,27 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use super::documents::{check_name, load_any};
 use super::persist;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
-use crate::net::env::{self, Boxed};
+use crate::net::env::Boxed;
 use crate::net::error::{DeleteError, NodeError, OpenError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
-use crate::net::link::substreams::Substream;
-use crate::proto::tombstone::{NEVER, Tombstone};
-use crate::proto::tombstones::{Change, HEAD, Horizon};
-use crate::proto::{Key, Machine, Mux, Report, deletion};
-
-/// The interval between two checks whether the peers have answered a *sync*.
-const SYNC_POLL: Duration = Duration::from_millis(5);
-
-/// With fewer peers than this, a host passes on each new member at once.
-const FEW_PEERS: usize = 9;
+use crate::proto::tombstone::Tombstone;
+use crate::proto::tombstones::{Change, HEAD, Times, Traits};
+use crate::proto::{Key, Machine, Report, deletion, question, upkeep};
 
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
 pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
@@ -41,7 +32,7 @@ pub(in crate::net) fn delete<'a>(
     Box::pin(async move {
         check_allowed(hub, name)?;
         let _loading = hub.documents.loading.lock().await;
-        Ok(delete_locked(hub, name, env::wall_ms(), verdict).await?)
+        Ok(delete_locked(hub, name, verdict).await?)
     })
 }
 
@@ -52,30 +43,20 @@ pub(in crate::net) fn always(document: &Loaded) -> bool {
     true
 }
 
-/// Deletes a document whose deadline has passed. All hosts give this deletion the same stamp.
-#[inline(never)]
-pub(in crate::net) fn delete_if_expired<'a>(
-    hub: &'a Arc<Hub>,
-    name: &'a str,
-) -> Boxed<'a, Result<(), OpenError>> {
-    Box::pin(async move {
-        let key = hub.key_of(name);
-        if !hub.is_expired(&key) {
-            return Ok(());
-        }
-        hub.check_running()?;
-        let _loading = hub.documents.loading.lock().await;
-        let deadline = hub.tombstones.lock().record(&key).deadline();
-        let Some(deadline) = deadline.filter(|deadline| *deadline <= env::wall_ms()) else { return Ok(()) };
-        if !delete_locked(hub, name, deadline, Box::new(always)).await? {
-            // The document has not arrived here. Its deadline must not end the next one.
-            apply(hub, key, Some(name), |record| record.delete_unseen(deadline)).await;
-        }
-        Ok(())
-    })
+/// Deletes a document if its deadline has passed at this time. Call it only after its keepers have answered.
+pub(super) async fn delete_if_due(hub: &Arc<Hub>, name: &str, time_ms: u64) -> Result<(), OpenError> {
+    hub.check_running()?;
+    let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
+    let is_due = hub.tombstones.lock().is_due(&key, time_ms);
+    if is_due && !delete_locked(hub, name, Box::new(always)).await? {
+        // The document has not arrived here. Its deadline must not end the next one.
+        let stamp = stamp(hub);
+        apply(hub, key, Some(name), |record| record.delete_unseen(stamp)).await;
+    }
+    Ok(())
 }
 
-/// Sets the deadline of a document that this host has. Returns whether it has one.
+/// Sets the deadline of a document that this host has. Returns whether it has one whose deadline can still change.
 #[inline(never)]
 pub(in crate::net) fn expire<'a>(
     hub: &'a Arc<Hub>,
@@ -85,14 +66,12 @@ pub(in crate::net) fn expire<'a>(
     Box::pin(async move {
         check_allowed(hub, name)?;
         let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
-        if !hub.documents.contains(&key) {
-            return Ok(false);
+        let now = hub.now();
+        let is_set = hub.documents.contains(&key) && hub.tombstones.lock().expire(key, after, now).is_some();
+        if is_set {
+            publish(hub, key, Some(name), false, false);
         }
-        let now_ms = env::wall_ms();
-        let after_ms = after.and_then(|after| u64::try_from(after.as_millis()).ok());
-        let deadline = after_ms.map_or(NEVER, |after_ms| now_ms.saturating_add(after_ms));
-        apply(hub, key, Some(name), |record| record.expire(deadline, now_ms)).await;
-        Ok(true)
+        Ok(is_set)
     })
 }
 
@@ -103,7 +82,7 @@ pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
     if !tombstones.is_enabled() {
         return vec![hub.name.clone()];
     }
-    names.retain(|name| !tombstones.has_member(name));
+    names.retain(|name| !tombstones.traits(name).has(Traits::DELETES));
     names
 }
 
@@ -120,12 +99,7 @@ fn check_allowed(hub: &Hub, name: &str) -> Result<(), DeleteError> {
     if names.is_empty() { Ok(()) } else { Err(DeleteError::OldMembers { names }) }
 }
 
-async fn delete_locked(
-    hub: &Arc<Hub>,
-    name: &str,
-    now_ms: u64,
-    verdict: Verdict<'_>,
-) -> Result<bool, OpenError> {
+async fn delete_locked(hub: &Arc<Hub>, name: &str, verdict: Verdict<'_>) -> Result<bool, OpenError> {
     let key = hub.key_of(name);
     if !hub.documents.contains(&key) {
         return Ok(false);
@@ -135,10 +109,17 @@ async fn delete_locked(
         return Ok(false);
     }
     let copy = document.read(Machine::lineage);
-    let change = update(hub, key, |record| record.delete(&copy, now_ms));
+    let stamp = stamp(hub);
+    let change = update(hub, key, |record| record.delete(&copy, stamp));
     settle(hub, key, name, Some(&document), change.as_ref());
     forget_volatile(hub, name).await;
     Ok(true)
+}
+
+/// Returns the time for a new deletion. The caller has the lock for loading, so no question of a peer passes it.
+fn stamp(hub: &Hub) -> u64 {
+    let now = hub.now();
+    hub.tombstones.lock().stamp(now)
 }
 
 async fn find(hub: &Arc<Hub>, name: &str) -> Result<DocumentGuard, OpenError> {
@@ -154,7 +135,7 @@ pub(in crate::net) async fn merge(hub: &Arc<Hub>, link: &Link, theirs: &Report) 
     let name = theirs.name.clone().or_else(|| hub.documents.name_of(&key));
     let is_allowed = key != HEAD && hub.may_delete(&link.name, name.as_deref());
     if is_allowed {
-        apply(hub, key, name.as_deref(), |ours| ours.merge(&theirs.record)).await;
+        apply(hub, key, name.as_deref(), |ours| ours.absorb(&theirs.record)).await;
     }
     drop(loading);
     deletion::received(&mut hub.port(link), theirs, is_allowed);
@@ -237,41 +218,11 @@ async fn forget_volatile(hub: &Hub, name: &str) {
     }
 }
 
-/// Notes a link to a member that keeps tombstones.
-pub(in crate::net) fn note_contact(hub: &Hub, theirs: Horizon) {
-    hub.tombstones.lock().note_contact(theirs, env::wall_ms());
-    if has_documents(hub) {
-        hub.tombstones.save(HEAD, None);
-        hub.dirty.wake();
-    }
-}
-
-/// A node without named documents leaves its store alone.
-fn has_documents(hub: &Hub) -> bool {
-    hub.keeps_all || hub.documents.len() > 0 || hub.tombstones.lock().len() > 0
-}
-
-/// Notes that these members keep tombstones.
-pub(in crate::net) fn note_members(hub: &Hub, names: Vec<String>) {
-    let mut tombstones = hub.tombstones.lock();
-    if !tombstones.add_members(names) {
-        return;
-    }
-    drop(tombstones);
-    hub.tombstones.has_new_members.store(true, Ordering::SeqCst);
-    // In a large cluster, the next tick sends all news at once.
-    if hub.links().live.len() < FEW_PEERS && !hub.few_links {
-        publish_members(hub);
-    }
-}
-
-/// Stores and sends the members that keep tombstones, if there are new ones.
-pub(super) fn publish_members(hub: &Hub) {
-    if has_documents(hub) && hub.tombstones.has_new_members.swap(false, Ordering::SeqCst) {
-        hub.tombstones.save(HEAD, None);
-        hub.dirty.wake();
-        let names = hub.tombstones.lock().members();
-        hub.each_link(|link| tell(link, |mux| mux.tell_members(names.clone())));
+/// Takes over the times of a peer's question. A deadline that was set before is then on its way to that peer.
+pub(in crate::net) async fn adopt(hub: &Hub, theirs: Times) {
+    if !hub.tombstones.lock().has_times(theirs) {
+        let _loading = hub.documents.loading.lock().await;
+        hub.edit_tombstones(|known| known.adopt(theirs));
     }
 }
 
@@ -285,9 +236,9 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
         let (sync, mut number) = (&link.substreams.sync, number);
         loop {
             // The peer may purge tombstones after the answer.
-            note_contact(&here, Horizon::default());
+            upkeep::note_contact(&mut &*here, &here.survey());
             if persist::deletions::write(&here).await.is_ok() {
-                tell(&link, |mux| mux.answer_sync(number));
+                question::answer(&mut &*here, link.peer.0, number);
             }
             match sync.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst) {
                 Ok(_) => return,
@@ -297,62 +248,18 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
     });
 }
 
-fn tell<R>(link: &Link, say: impl FnOnce(&mut Mux<Arc<Substream>>) -> R) -> R {
-    let result = say(&mut link.substreams.mux());
-    link.substreams.wake.notify_one();
-    result
-}
-
-/// A request to all linked peers to store the tombstones that they have received.
-#[derive(Default)]
-pub(in crate::net) struct Round {
-    asked: Vec<(Arc<Link>, u64)>,
-}
-
-impl Round {
-    /// Waits until `is_done` accepts the names of the peers that have answered. Includes peers that link meanwhile.
-    pub(in crate::net) async fn until(hub: &Hub, mut is_done: impl FnMut(&[String]) -> bool) {
-        let mut round = Self::default();
-        while !is_done(&round.poll(hub)) {
-            sleep(SYNC_POLL).await;
-        }
-    }
-
-    fn poll(&mut self, hub: &Hub) -> Vec<String> {
-        let mut answered = Vec::new();
-        hub.each_link(|link| match self.asked.iter().find(|(asked, _)| Arc::ptr_eq(asked, link)) {
-            Some((_, number)) if link.substreams.mux().is_synced(*number) => answered.push(link.name.clone()),
-            Some(_) => {}
-            // The comparison brings the tombstones from before the link.
-            None if has_compared(link) => {
-                self.asked.extend(tell(link, Mux::sync).map(|number| (link.clone(), number)))
-            }
-            None => {}
-        });
-        answered
-    }
-}
-
-fn has_compared(link: &Link) -> bool {
-    let backlog = link.substreams.backlog.lock();
-    backlog.is_compared() && backlog.missing() == 0
-}
-
 /// Waits until all linked peers have stored the tombstones of this host.
 pub(super) async fn hand_over(hub: &Arc<Hub>) {
-    publish_members(hub);
+    super::keepers::publish_members(hub);
     // The end of the host tries it again, and the health of the store reports the error.
     let _ = persist::deletions::write(hub).await;
     // A peer that never answers must not delay the stop of a host that has nothing for it.
     if hub.tombstones.lock().len() == 0 {
         return;
     }
-    Round::until(hub, |answered| {
-        let mut is_done = true;
-        hub.each_link(|link| {
-            is_done &= !link.substreams.mux().shares_deletions() || answered.contains(&link.name);
-        });
-        is_done
+    let mut question = question::Question::default();
+    let _ = super::keepers::until(hub, Duration::MAX, |site| {
+        if question.poll(site).are_pending() { Err(Default::default()) } else { Ok(()) }
     })
     .await;
 }

@@ -11,7 +11,7 @@ use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
 use crate::proto::Machine;
-use crate::proto::placement::Progress;
+use crate::proto::keepers::Survey;
 use crate::proto::policy;
 use crate::proto::residence::{SWEEP, Usage};
 
@@ -22,13 +22,12 @@ const SWEEP_EACH: Duration = Duration::from_micros(30);
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     loop {
         let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);
-        let clear =
-            if hub.placed.current().is_empty() { Vec::new() } else { hub.placed_peers(Progress::Clear) };
+        let mut survey = None;
         while let Some((key, document)) = hub.documents.next_loaded(from) {
             from = Bound::Excluded(key);
             count += 1;
             bytes += document.measure();
-            excuse(&hub, &document, &clear);
+            name_keepers(&hub, survey.get_or_insert_with(|| hub.survey()), &document);
             evict_if_idle(&hub, document);
             tokio::task::coop::consume_budget().await;
         }
@@ -40,23 +39,17 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     }
 }
 
-/// Leaves those hosts out of the agreements about a document that do not hold it, and have dropped all such documents.
-fn excuse(hub: &Hub, document: &DocumentGuard, clear: &[String]) {
-    let names: Vec<String> =
-        clear.iter().filter(|name| !hub.placed.holds(name, &document.name)).cloned().collect();
-    if document.read(|engine| engine.excused() != names) {
-        document.input(hub, |engine, now| engine.excuse(names, now));
-    }
+/// Tells the engine of a document which members its agreements need.
+pub(super) fn name_keepers(hub: &Hub, survey: &Survey, document: &DocumentGuard) {
+    let (needs_keepers, excused) =
+        document.read(|engine| (engine.needs_keepers(), engine.excused().to_vec()));
+    survey.instruct(&mut &*hub, &document.name, needs_keepers, &excused);
 }
 
 fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
     let retired = hub.retired().clone();
     if document.read(|engine| engine.lacks_retired(&retired)) {
         document.input(hub, |engine, now| engine.retire_all(&retired, now));
-    }
-    if document.read(Machine::needs_keepers) {
-        let keepers = hub.keepers(&document.name);
-        document.output(hub, |engine, _| engine.set_keepers(keepers));
     }
     hub.track(&document);
     let name = document.name.as_str();

@@ -13,20 +13,18 @@ use super::documents::{find_or_load, has_untyped_rights};
 use super::persist;
 use super::wait::within;
 use crate::net::document::loaded::Loaded;
-use crate::net::document::placed::HISTORY;
 use crate::net::document::registry::DocumentGuard;
-use crate::net::env;
 use crate::net::hub::Hub;
+use crate::proto::certainty::HISTORY;
+use crate::proto::moves::{self, Departure};
 use crate::proto::placement::Progress;
-use crate::proto::{CloseReason, Handover, Machine, Placement, Terms};
+use crate::proto::{CloseReason, Placement, Terms};
 
 /// The pauses between two rounds: after news, and the longest one.
 const SHORT_PAUSE: Duration = Duration::from_millis(50);
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 /// The number of documents in a handover at the same time.
 const AT_ONCE: usize = 64;
-/// The time for one attempt. The exchange of a large document continues after it.
-const ATTEMPT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
 /// The number of checks whether the last task has let go of a document.
 const REMOVALS: usize = 10;
@@ -37,19 +35,17 @@ pub(in crate::net) async fn run(hub: Arc<Hub>, mut stored: Vec<u8>) {
         let placement = hub.placed.current();
         let (mut leaving, mut pause) = (leaving(&hub, &placement).await, SHORT_PAUSE);
         while hub.placed.is_current(&placement) {
-            if !hub.placed.is_settled() && hub.has_all_placed() {
-                hub.placed.settle(&placement);
-            }
-            count(&hub, &placement, &leaving);
+            count(&hub, &leaving);
+            let is_settled = !hub.placed.certainty.read().is_in_doubt();
             // After a restart, the host must know which names it has given up.
             let is_stored = store_history(&hub, &mut stored).await;
             if is_stored && !placement.is_empty() && !hub.is_stopping() {
                 round(&hub, &placement, &mut leaving).await;
-                count(&hub, &placement, &leaving);
+                count(&hub, &leaving);
                 let progress = leaving.values().copied().min().unwrap_or(Progress::Clear);
-                hub.announce_progress(&placement, progress);
+                moves::tell_progress(&mut &*hub, &placement, progress);
             }
-            if is_stored && leaving.is_empty() && hub.placed.is_settled() {
+            if is_stored && leaving.is_empty() && is_settled {
                 hub.placed.changed.notified().await;
             } else {
                 let has_news = within(pause, hub.placed.changed.notified()).await.is_some();
@@ -69,16 +65,15 @@ async fn leaving(hub: &Hub, placement: &Placement) -> BTreeMap<String, Progress>
     names.filter(|name| !placement.holds(&hub.name, name)).map(|name| (name, Progress::Pending)).collect()
 }
 
-fn count(hub: &Hub, placement: &Placement, leaving: &BTreeMap<String, Progress>) {
-    let linked = hub.placed_peers(Progress::Pending);
-    let holders = leaving.keys().filter_map(|name| placement.holders(name)).flatten();
-    let awaited: BTreeSet<&String> = holders.filter(|holder| !linked.contains(holder)).collect();
+fn count(hub: &Hub, leaving: &BTreeMap<String, Progress>) {
+    let survey = hub.survey();
+    let awaited: BTreeSet<&String> = leaving.keys().flat_map(|name| survey.awaited(name)).collect();
     *hub.placed.awaited.lock() = awaited.into_iter().cloned().collect();
     hub.placed.leaving.store(leaving.len(), Ordering::Relaxed);
 }
 
 async fn store_history(hub: &Arc<Hub>, stored: &mut Vec<u8>) -> bool {
-    let history = hub.placed.history();
+    let history = hub.placed.certainty.read().history();
     if history == *stored || !hub.tombstones.lock().is_enabled() {
         return true;
     }
@@ -92,10 +87,8 @@ async fn store_history(hub: &Arc<Hub>, stored: &mut Vec<u8>) -> bool {
 /// Tries each document whose holders are all linked, with the same setting.
 async fn round(hub: &Arc<Hub>, placement: &Arc<Placement>, leaving: &mut BTreeMap<String, Progress>) {
     leaving.retain(|name, _| hub.documents.name_of(&hub.key_of(name)).is_some());
-    let linked = hub.placed_peers(Progress::Pending);
-    let is_ready = |name: &&String| {
-        placement.holders(name).is_some_and(|holders| holders.iter().all(|holder| linked.contains(holder)))
-    };
+    let survey = hub.survey();
+    let is_ready = |name: &&String| survey.awaited(name).next().is_none();
     let mut ready: Vec<String> = leaving.keys().filter(is_ready).cloned().collect();
     let mut attempts = JoinSet::new();
     loop {
@@ -130,52 +123,24 @@ async fn attempt(hub: &Arc<Hub>, placement: &Arc<Placement>, name: &str) -> Prog
     if document.has_handles() || has_untyped_rights(hub, name).await {
         return Progress::Pending;
     }
-    let holders = placement.holders(name).unwrap_or_default();
-    // Another former holder can have an update that gives rights to this host.
-    let delivered = hub.placed_peers(Progress::Delivered);
-    let has_all_rights = |engine: &Machine| {
-        let is_known = |member: &String| holders.contains(member) || delivered.contains(member);
-        !engine.lists_starts() || engine.others().iter().all(is_known)
+    let mut departure = Departure::begin(&mut &**hub, placement, name);
+    let is_stored = loop {
+        match departure.poll(&mut &**hub) {
+            None => sleep(POLL).await,
+            Some(is_stored) => break is_stored && !document.is_deleted(),
+        }
     };
-    let had_all_rights = document.read(has_all_rights);
-    let mut progress = Progress::Pending;
+    let is_dispensable = |document: &Loaded| {
+        document.opened() == opened
+            && hub.placed.is_current(placement)
+            && document.try_read(Duration::ZERO, |engine| departure.is_dispensable(engine)) == Some(true)
+    };
     let loaded = Arc::clone(&document);
-    if let Some(handover) = deliver(hub, placement, &document).await {
-        let is_dispensable = |document: &Loaded| {
-            let is_done = |engine: &Machine| engine.is_handed_over(&handover) && has_all_rights(engine);
-            document.opened() == opened
-                && hub.placed.is_current(placement)
-                && document.try_read(Duration::ZERO, is_done) == Some(true)
-        };
-        if had_all_rights && is_dispensable(&loaded) && remove(hub, document, is_dispensable).await {
-            return Progress::Clear;
-        }
-        if loaded.opened() == opened {
-            progress = Progress::Delivered;
-        }
+    if is_stored && is_dispensable(&loaded) && remove(hub, document, is_dispensable).await {
+        return Progress::Clear;
     }
     loaded.input(hub, |engine, now| engine.stay(now));
-    progress
-}
-
-/// Waits until all holders have stored the document.
-async fn deliver(hub: &Hub, placement: &Arc<Placement>, document: &Loaded) -> Option<Handover> {
-    let holders = placement.holders(&document.name)?;
-    let (mut handover, begun) = (Handover::default(), env::instant());
-    loop {
-        hub.offer(&document.name);
-        let is_stored = document.input(hub, |engine, now| engine.deliver_to(&mut handover, holders, now));
-        // A holder with another setting may be about to hand the document to this host.
-        let linked = hub.placed_peers(Progress::Pending);
-        let are_linked = holders.iter().all(|holder| linked.contains(holder));
-        if !are_linked || !hub.placed.is_current(placement) || document.is_deleted() {
-            return None;
-        }
-        if is_stored || begun.elapsed() > ATTEMPT {
-            return is_stored.then_some(handover);
-        }
-        sleep(POLL).await;
-    }
+    if is_stored && loaded.opened() == opened { Progress::Delivered } else { Progress::Pending }
 }
 
 /// Removes a document from memory and from the store, if nothing uses it and the check still holds.

@@ -5,9 +5,11 @@
 //! - `persist`: writes to the store
 //! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
+//! - `keepers`: reviews the links, and waits for the answers of other members
 //! - `handover`: hands over and drops the documents that the host no longer holds
 //! - `deletions`: deletes named documents, and merges the tombstones of peers
-//! - `reaper`: deletes expired documents, purges tombstones, and shrinks the store
+//! - `purge`: purges tombstones, and shrinks the store
+//! - `expiry`: deletes expired documents
 //! - `named_stream`: moves the frames of named documents
 //! - `presence`: exchanges the presence of guests
 //! - `stream`: moves the frames of the document without a name
@@ -31,17 +33,19 @@ pub(super) mod deletions;
 pub(super) mod dial;
 pub(super) mod documents;
 pub(super) mod evict;
+pub(super) mod expiry;
 pub(super) mod feed;
 pub(super) mod handover;
 pub(super) mod handshake;
+pub(super) mod keepers;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;
 pub(super) mod monitor;
 pub(super) mod named_stream;
 pub(super) mod persist;
 pub(super) mod presence;
+mod purge;
 pub(super) mod readiness;
-pub(super) mod reaper;
 pub(super) mod shutdown;
 pub(super) mod stream;
 pub(super) mod timers;

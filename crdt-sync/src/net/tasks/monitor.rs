@@ -12,7 +12,6 @@ use super::readiness;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
-use crate::net::status::store_health::Health;
 use crate::net::transport::socket::Replacement;
 use crate::proto::policy;
 
@@ -51,21 +50,17 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
 
 async fn look_after(hub: &Hub) {
     let mut told = Told::default();
-    let (mut is_confirmed, mut was_sure) = (hub.is_sure.load(Ordering::Acquire), false);
     loop {
         told.tell(hub, &readiness::readiness(hub));
-        // The store has had a whole pass for the data that made the host sure.
-        if !is_confirmed && was_sure && matches!(hub.store.health(), Health::Healthy) {
-            is_confirmed = hub.store_handle.with(|store| store.confirm().is_ok()).await == Some(true);
-        }
-        was_sure = hub.is_sure.load(Ordering::Acquire);
         for _ in 0..LOOK {
             sleep(TICK).await;
             // This call notices steps of the clock.
             hub.now();
-            hub.each_link(|link| policy::tick(&mut hub.port(link)));
+            hub.each_link(|link| {
+                policy::tick(&mut hub.port(link));
+                policy::compare_with_donor(&mut hub.port(link));
+            });
             hub.store_lags();
-            hub.check_sure();
         }
     }
 }

@@ -33,7 +33,7 @@ const DELETED: &str = "the document was deleted; upgrade this host";
 
 /// Exchanges the named documents with a peer until the connection ends. Waits forever if the peer has none.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
-    hub.announce_placement(&link);
+    hub.review();
     let connection = &link.connection;
     let opened = if link.dialled { connection.open_bi().await } else { connection.accept_bi().await };
     let Ok((send, receive)) = opened else { return };
@@ -142,13 +142,20 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
             return deliver(hub, link, &substream, &payload);
         }
         Action::Deletes(theirs) => {
-            deletions::note_contact(hub, theirs);
-            deletions::note_members(hub, vec![link.name.clone()]);
+            hub.edit_tombstones(|known| known.note_horizon(&link.name, theirs));
+            hub.placed.needs_review.notify_one();
         }
-        Action::Members(names) => deletions::note_members(hub, names),
+        Action::Members(entries) => {
+            hub.tombstones.lock().add_members(entries);
+            hub.placed.needs_review.notify_one();
+        }
         Action::Merge(theirs) => deletions::merge(hub, link, &theirs).await,
         Action::Sync(number) => deletions::answer_sync(hub, link, number),
-        Action::Placement(note) => hub.note_placement(link, note),
+        Action::Noted(times) => {
+            deletions::adopt(hub, times).await;
+            hub.placed.changed.notify_one();
+            hub.placed.needs_review.notify_one();
+        }
         Action::Resume => resume_later(hub, link),
         Action::Retry(name, text) => {
             if let Some(document) = hub.find(&name) {

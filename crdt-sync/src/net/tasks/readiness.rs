@@ -10,14 +10,13 @@ use super::collect_status::add_named;
 use crate::net::document::reentrancy::Inside;
 use crate::net::env;
 use crate::net::hub::Hub;
-use crate::net::link::peer_table::DialTarget;
 use crate::net::link::peer_table::{Failure, Phase};
 use crate::net::link::table::Links;
-use crate::net::status::join::Sight;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
-use crate::proto::{Member, MemberState};
-use crate::proto::{PeerState, Status};
+use crate::proto::join::Lack;
+use crate::proto::review::Review;
+use crate::proto::{Machine, PeerState, Status};
 
 /// The time limit for reading the document during a readiness check.
 const BUSY: Duration = Duration::from_secs(1);
@@ -44,16 +43,11 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let mut reasons = connectivity(hub);
     reasons.extend(hub.is_stop_announced.load(Ordering::Relaxed).then_some(Reason::Stopping));
     reasons.extend(hub.is_retired().then_some(Reason::Retired));
-    let guests_wait = hub.had_checked_guests.load(Ordering::Relaxed) && !hub.is_sure.load(Ordering::Acquire);
-    reasons.extend(guests_wait.then_some(Reason::GuestsWait));
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
-    reasons.extend(placement(hub));
     let inside = Inside::enter(&hub.root).ok();
-    let Some((mut status, members)) =
-        inside.and_then(|_inside| hub.root.try_read(BUSY, |engine| (engine.status(), engine.members())))
-    else {
+    let Some(mut status) = inside.and_then(|_inside| hub.root.try_read(BUSY, Machine::status)) else {
         reasons.push(Reason::Busy);
         return Readiness::new(reasons);
     };
@@ -63,12 +57,13 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let is_joining = hub.has_root && is_joining(hub, &status);
     let (_, blocked) = add_named(hub, &mut status);
     reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
-    let sight = sight(hub, &members);
-    let named = if hub.keeps_all {
-        hub.join.lock().check(sight)
-    } else {
-        (sight.missing > 0).then_some(Reason::CatchingUp)
-    };
+    let review = hub.review();
+    reasons.extend(keepers(hub, &review));
+    let named = review.lack.map(|lack| match lack {
+        Lack::Joining => Reason::Joining,
+        Lack::Behind(documents) => Reason::Behind { documents },
+        Lack::CatchingUp => Reason::CatchingUp,
+    });
     reasons.extend(
         is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),
     );
@@ -137,9 +132,21 @@ fn clocks(hub: &Hub) -> Vec<Reason> {
     step.into_iter().chain(ahead).filter(is_recent).collect()
 }
 
-fn placement(hub: &Hub) -> Vec<Reason> {
+fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
     let mut reasons = Vec::new();
-    let peers = if hub.keeps_all { hub.differing_peers() } else { Vec::new() };
+    let (is_sure, is_refused) = {
+        let ours = hub.placed.certainty.read();
+        (ours.is_sure(), ours.is_refused())
+    };
+    reasons
+        .extend((hub.had_checked_guests.load(Ordering::Relaxed) && !is_sure).then_some(Reason::GuestsWait));
+    if is_refused {
+        reasons.push(Reason::StoreRefused);
+    } else if hub.keeps_all && !review.unsure.is_empty() && !review.silent.names.is_empty() {
+        let prefixes = review.unsure.iter().cloned().collect();
+        reasons.push(Reason::AwaitsKeepers { prefixes, silent: review.silent.clone() });
+    }
+    let peers = if hub.keeps_all { review.survey.differing() } else { Vec::new() };
     if !peers.is_empty() {
         reasons.push(Reason::PlacementDiffers { peers });
     }
@@ -168,35 +175,6 @@ fn document_problems(status: &Status) -> Vec<Reason> {
         }
     }
     reasons
-}
-
-/// Returns how far the host is with the named documents of its peers.
-fn sight(hub: &Hub, members: &[Member]) -> Sight {
-    let is_rejected = hub.links().is_rejected();
-    let mut sight = Sight { is_empty: hub.documents.len() == 0, is_rejected, ..Sight::default() };
-    hub.each_link(|link| {
-        if link.may_be_host() {
-            let backlog = link.substreams.backlog.lock();
-            sight.hosts += 1;
-            sight.comparing += usize::from(!backlog.is_compared());
-            sight.missing = sight.missing.max(backlog.missing());
-            sight.found_new |= backlog.found_new();
-            sight.has_failed |= backlog.has_failed();
-        }
-    });
-    // A dead member gives no answer, so the wait has an end. With few links, the host never dials most peers.
-    if hub.started.elapsed() < hub.net.handshake_timeout && !(hub.few_links && sight.hosts > 0) {
-        let links = hub.links();
-        let is_awaited =
-            |member: &Member| member.state == MemberState::Here && !links.live.contains_key(&member.name);
-        // A peer can refuse a new host for a moment, while it still has a link to the former one of this name.
-        let is_untried = |target: &DialTarget| {
-            (sight.is_empty || target.failure.is_none()) && target.phase != Phase::Own && !links.reach(target)
-        };
-        sight.awaits_peers =
-            links.peers.targets().any(is_untried) || hub.net.dial_members && members.iter().any(is_awaited);
-    }
-    sight
 }
 
 /// Returns whether the node started without data and still lacks data of its peers. After it has received
@@ -232,16 +210,6 @@ impl Links {
         let failures = targets().filter_map(|target| target.failure.as_ref());
         let failures = failures.chain(met().filter_map(|met| met.failure.as_ref()));
         Some((met().filter_map(|met| met.heard).max(), failures.max_by_key(|failure| failure.at)))
-    }
-
-    /// Returns whether the last error of a configured peer shows that it runs, and that one side rejects the other.
-    fn is_rejected(&self) -> bool {
-        let is_rejection =
-            |failure: &Option<Failure>| failure.as_ref().is_some_and(|it| it.error.is_rejection());
-        self.peers.targets().filter(|target| target.phase != Phase::Own).any(|target| {
-            let met = target.name.as_ref().and_then(|name| self.peers.met().get(name));
-            is_rejection(&target.failure) || met.is_some_and(|met| is_rejection(&met.failure))
-        })
     }
 
     /// Returns whether every configured peer was dialled without success, so that there is no peer to wait

@@ -47,7 +47,11 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
     tasks.spawn(link.clone().listen());
     tasks.join_next().await;
     let Some(reason) = link.connection.close_reason() else { return };
-    if let Some(error) = Close::explain(&reason, &hub.name) {
+    let error = match Close::of(&reason) {
+        Some(Close::OwnStoreOutdated) => Some(LinkError::OutdatedStore { name: link.name.clone() }),
+        _ => Close::explain(&reason, &hub.name),
+    };
+    if let Some(error) = error {
         hub.report(&link.name, link.address(), error);
     }
 }

@@ -88,6 +88,15 @@ pub enum LinkError {
         /// The message of the peer.
         reason: String,
     },
+    /// The store of this node or of the peer has missed deletions whose tombstones are gone. It is usually a restored backup.
+    #[error(
+        "the store of {name} is older than the tombstones of the cluster, and could bring deleted documents back; start {name} \
+         with an empty store, or restore it with `--as-new`"
+    )]
+    OutdatedStore {
+        /// The name of the node with that store.
+        name: String,
+    },
 }
 
 impl LinkError {
@@ -97,7 +106,9 @@ impl LinkError {
         match self {
             Self::Unresolved | Self::WrongName { .. } | Self::DuplicateName { .. } => Fault::Configuration,
             Self::Handshake { .. } | Self::RefusedByPeer { .. } => Fault::Configuration,
-            Self::Untrusted { .. } | Self::Retired { .. } => Fault::Configuration,
+            Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => {
+                Fault::Configuration
+            }
             Self::FrameTooLong { .. } | Self::StreamEnded => Fault::Peer,
             Self::Protocol(error) => error.fault(),
             Self::Timeout | Self::Cut | Self::Stopped | Self::Lost { .. } => Fault::Circumstance,
@@ -109,7 +120,7 @@ impl LinkError {
     pub(in crate::net) fn is_refusal(&self) -> bool {
         match self {
             Self::WrongName { .. } | Self::DuplicateName { .. } | Self::Protocol(_) => true,
-            Self::Untrusted { .. } | Self::Retired { .. } => true,
+            Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => true,
             Self::FrameTooLong { .. } | Self::StreamEnded | Self::RefusedByPeer { .. } => true,
             Self::Unresolved | Self::Handshake { .. } | Self::Timeout => false,
             Self::Cut | Self::Stopped | Self::Lost { .. } => false,
@@ -144,6 +155,7 @@ impl LinkError {
             Some(Close::Bye) => Some(Self::Stopped),
             Some(Close::Cut) => Some(Self::Cut),
             Some(Close::DuplicateName) => Some(Self::DuplicateName { name: own.to_owned() }),
+            Some(Close::StoreOutdated) => Some(Self::OutdatedStore { name: own.to_owned() }),
             Some(Close::Retired) => Some(Self::Retired { reason: readable(&close.reason) }),
             _ => Some(Self::RefusedByPeer { reason: readable(&close.reason) }),
         }
@@ -183,10 +195,14 @@ pub(in crate::net) enum Close {
     Untrusted = 7,
     /// The peer, or the owner of its store, was retired.
     Retired = 8,
+    /// The store of the peer is older than the tombstones of the cluster.
+    StoreOutdated = 9,
+    /// The same for the store of this node.
+    OwnStoreOutdated = 10,
 }
 
 impl Close {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Bye,
         Self::Refused,
         Self::Redundant,
@@ -196,6 +212,8 @@ impl Close {
         Self::WrongName,
         Self::Untrusted,
         Self::Retired,
+        Self::StoreOutdated,
+        Self::OwnStoreOutdated,
     ];
 
     /// Returns the reason to give to a peer that is refused with this error.

@@ -32,7 +32,7 @@ impl<T: Wire> Engine<T> {
     /// all members. After a restart, call [`lose_certainty`](Self::lose_certainty) again unless the store had that data.
     #[doc(hidden)]
     pub fn check_sure(&mut self) -> bool {
-        self.machine.any_mut().check_sure(true, &|_| (true, true))
+        self.machine.any_mut().check_sure()
     }
 }
 

@@ -47,16 +47,17 @@ pub(super) struct CheckedGuests {
     had_guests: bool,
     /// The debts of users for the checks of rejected changes.
     waste: BTreeMap<String, TokenBucket>,
-    /// For a named document, the members that may admit guests to it. The roster has only those that have exchanged it.
-    pub(super) keepers: Keepers,
 }
 
-#[derive(Debug, Default)]
-pub(super) enum Keepers {
-    #[default]
-    Roster,
-    Unknown,
-    Named(Vec<String>),
+/// A member whose data of this document has arrived.
+#[derive(Debug)]
+pub(crate) struct Donor {
+    pub(crate) name: String,
+    /// Whether it knew at the start of the link that it has lost no data.
+    pub(crate) is_sure: bool,
+    /// Whether it has this document, or this node has none either.
+    pub(crate) has_root: bool,
+    pub(crate) has_same_roster: bool,
 }
 
 impl Machine {
@@ -221,24 +222,9 @@ impl Machine {
         has_spare && (self.guests.had_guests || is_first()) && self.may_repair()
     }
 
-    /// Returns whether the driver must tell this machine the [keepers](Self::set_keepers) of its document.
-    pub(crate) fn needs_keepers(&self) -> bool {
+    /// Returns whether this document has guests or their receipts. Any member can admit the same guests.
+    pub(crate) fn has_guest_receipts(&self) -> bool {
         self.guests.had_guests || self.state.doc().ledger().is_some_and(Ledger::has_spare)
-    }
-
-    pub(crate) fn set_keepers(&mut self, names: Vec<String>) {
-        self.guests.keepers = Keepers::Named(names);
-    }
-
-    /// Returns the members that may admit guests and are not on the roster. Returns `None` if they are not known.
-    pub(super) fn missing_keepers(&self) -> Option<Vec<String>> {
-        match &self.guests.keepers {
-            Keepers::Roster => Some(Vec::new()),
-            Keepers::Unknown => None,
-            Keepers::Named(names) => {
-                Some(names.iter().filter(|name| !self.roster.has(name)).cloned().collect())
-            }
-        }
     }
 
     pub(super) fn begin_guests_round(&mut self) {
@@ -265,8 +251,7 @@ impl Machine {
 
     /// Stages the removal of some receipts that all members have. Returns whether there are any.
     pub(super) fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool {
-        let may_collect =
-            self.collects_receipts() && self.missing_keepers().is_some_and(|names| names.is_empty());
+        let may_collect = self.collects_receipts();
         let doc = self.state.doc_mut().for_guests().filter(|_| may_collect);
         doc.is_some_and(|doc| doc.stage_spare_receipts(stable, most))
     }
@@ -275,35 +260,36 @@ impl Machine {
         self.guests.is_unsure = !is_sure;
     }
 
-    /// Returns whether the node knows that it has lost no data. It learns that from one member that knows it, or from all.
-    ///
-    /// `documents` tells whether the named documents of a member have arrived, and whether that member keeps all that this
-    /// node does. A node is alone if it has no members and `expects_peers` is false.
-    pub(crate) fn check_sure(
-        &mut self,
-        expects_peers: bool,
-        documents: &dyn Fn(&str) -> (bool, bool),
-    ) -> bool {
-        if self.guests.is_unsure && !self.state.is_partial() {
-            let has_all = |peer: &&Peer| {
-                let has_root =
-                    self.content == Content::Nothing || peer.holdings.beyond(self.state.held()) == 0;
-                peer.is_member()
-                    && peer.is_live()
-                    && !peer.vector_follows
-                    && has_root
-                    && documents(&peer.name).0
-            };
-            let donors: Vec<&Peer> = self.peers.values().filter(has_all).collect();
-            let is_enough = |peer: &&Peer| {
-                !peer.is_unsure
-                    && documents(&peer.name).1
-                    && (self.content == Content::Nothing || !peer.has_no_document)
-            };
-            let has_heard_all = self.roster.others().all(|name| donors.iter().any(|peer| peer.name == name));
-            self.guests.is_unsure =
-                !(donors.iter().any(is_enough) || has_heard_all && !(expects_peers && donors.is_empty()));
+    /// Returns whether a node without named documents knows that it has lost no data. It learns that from one member that
+    /// knows it, or from all.
+    pub(crate) fn check_sure(&mut self) -> bool {
+        if self.guests.is_unsure {
+            let donors = self.donors();
+            let has_heard_all =
+                self.roster.others().all(|name| donors.iter().any(|donor| donor.name == name));
+            let is_enough = |donor: &Donor| has_heard_all || donor.is_sure && donor.has_root;
+            self.guests.is_unsure = !donors.iter().any(is_enough);
         }
         !self.guests.is_unsure
+    }
+
+    /// Returns the linked members whose updates this node has.
+    pub(crate) fn donors(&self) -> Vec<Donor> {
+        let has_none = self.content == Content::Nothing;
+        let has_all = |peer: &Peer| {
+            let has_updates = has_none || peer.holdings.beyond(self.state.held()) == 0;
+            peer.is_member()
+                && peer.is_live()
+                && !peer.vector_follows
+                && has_updates
+                && !self.state.is_partial()
+        };
+        let donor = |(id, peer): (&PeerId, &Peer)| Donor {
+            name: peer.name.clone(),
+            is_sure: !peer.is_unsure,
+            has_root: has_none || !peer.has_no_document,
+            has_same_roster: self.roster.is_shared_with(*id),
+        };
+        self.peers.iter().filter(|(_, peer)| has_all(peer)).map(donor).collect()
     }
 }

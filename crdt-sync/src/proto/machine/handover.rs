@@ -39,7 +39,7 @@ impl Machine {
                 self.give_up(now);
             }
             // A holder can have sent rights before it got the announcement.
-            if handover.token.is_none() && !self.catch_up(&mut handover.asked) || self.holds_rights() {
+            if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) || self.holds_rights() {
                 return false;
             }
         }

@@ -33,6 +33,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{Rng, SeedableRng};
 
 use self::guest_changes::CheckedGuests;
+pub(crate) use self::guest_changes::Donor;
 pub(crate) use self::lineage::Lineage;
 use self::offering::Offering;
 use self::warnings::Unreported;

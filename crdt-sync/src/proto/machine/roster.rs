@@ -1,6 +1,5 @@
 //! The roster of members, and retirement.
 
-use super::guest_changes::Keepers;
 use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
 use crate::proto::event::Event;
@@ -8,7 +7,7 @@ use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
 use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
-use crate::proto::membership::stability::PAUSE;
+use crate::proto::membership::stability::{Keepers, PAUSE};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Batch;
@@ -49,7 +48,7 @@ impl Machine {
         now: Now,
     ) -> Result<(), RecoverError> {
         self.roster = Roster::named(host, &self.config);
-        self.guests.keepers = Keepers::Unknown;
+        self.stability.keepers = Keepers::Unknown;
         self.stability.due = Some(now.mono.saturating_add(PAUSE));
         if is_untyped {
             self.content = Content::Untyped;

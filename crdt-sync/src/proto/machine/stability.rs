@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 
 use super::{Content, Machine};
-use crate::proto::membership::stability::{NEXT, PAUSE, RETRY, Round};
+use crate::proto::membership::stability::{Keepers, NEXT, PAUSE, RETRY, Round};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::Blocker;
@@ -22,6 +22,28 @@ impl Machine {
     pub(super) fn check_stability_soon(&mut self, now: Now) {
         let soon = now.mono.saturating_add(RETRY);
         self.stability.due = self.stability.due.map(|due| due.min(soon));
+    }
+
+    /// Returns whether the host must tell this machine the [keepers](Self::set_keepers) of its document.
+    pub(crate) fn needs_keepers(&self) -> bool {
+        matches!(self.stability.keepers, Keepers::Wanted | Keepers::Named(_)) || self.has_guest_receipts()
+    }
+
+    pub(crate) fn set_keepers(&mut self, names: Vec<String>, now: Now) {
+        if std::mem::replace(&mut self.stability.keepers, Keepers::Named(names)) == Keepers::Wanted {
+            self.stability.due = Some(now.mono);
+        }
+    }
+
+    /// Returns the keepers that are not on the roster. Returns `None` if they are not known.
+    pub(super) fn missing_keepers(&self) -> Option<Vec<String>> {
+        match &self.stability.keepers {
+            Keepers::Roster => Some(Vec::new()),
+            Keepers::Unknown | Keepers::Wanted => None,
+            Keepers::Named(names) => {
+                Some(names.iter().filter(|name| !self.roster.has(name)).cloned().collect())
+            }
+        }
     }
 
     pub(super) fn check_stability(&mut self, now: Now) {
@@ -52,6 +74,9 @@ impl Machine {
             return NEXT;
         }
         if self.stability.round.is_none() && !self.needs_stability() {
+            if self.stability.keepers != Keepers::Roster {
+                self.stability.keepers = Keepers::Unknown;
+            }
             return self.stability_pause();
         }
         let blockers = self.blockers().into_iter().filter(|blocker| *blocker != Blocker::Guests);
@@ -61,11 +86,11 @@ impl Machine {
                 _ => None,
             })
             .collect();
-        if self.guests_need_stability() {
-            missing.extend(
-                self.missing_keepers().map_or(vec![None], |names| names.into_iter().map(Some).collect()),
-            );
-        }
+        let Some(keepers) = self.missing_keepers() else {
+            self.stability.keepers = Keepers::Wanted;
+            return PAUSE;
+        };
+        missing.extend(keepers.into_iter().map(Some));
         if !missing.is_empty() {
             self.stability.round = None;
             self.stability.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();

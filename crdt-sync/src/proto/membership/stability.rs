@@ -16,6 +16,7 @@
 //! | history | prevented by |
 //! |---|---|
 //! | a member is away with an older write of the key | it is on the roster and has no link |
+//! | it is away, and has never exchanged this named document | it is one of the [`Keepers`] |
 //! | it is away since all others restarted | the store keeps the roster |
 //! | a node of the first release is linked to one member only | a member without a roster cannot agree |
 //! | such a node was away during the upgrade | data without a roster counts as old until an operator decides |
@@ -51,6 +52,20 @@ pub(in crate::proto) struct Stability {
     pub(in crate::proto) due: Option<Duration>,
     /// Members without a connection, which are all that the last look missed.
     pub(in crate::proto) missing: Vec<String>,
+    pub(in crate::proto) keepers: Keepers,
+}
+
+/// The members that an agreement needs besides those on the roster.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::proto) enum Keepers {
+    /// The roster has all members.
+    #[default]
+    Roster,
+    /// The roster of a named document has only those that have exchanged it. The host knows the others.
+    Unknown,
+    /// The same, and an agreement waits for them.
+    Wanted,
+    Named(Vec<String>),
 }
 
 impl Stability {

@@ -71,6 +71,15 @@ impl Range {
         fits.then_some(Self { depth, prefix })
     }
 
+    /// Returns the smallest range that has a key.
+    pub(crate) fn around(key: &Key) -> Self {
+        Self { depth: DEEPEST, prefix: Self { depth: DEEPEST, prefix: 0 }.prefix_of(key) }
+    }
+
+    pub(crate) fn is_deepest(self) -> bool {
+        self.depth == DEEPEST
+    }
+
     fn prefix_of(self, key: &Key) -> u32 {
         let [a, b, c, d, ..] = *key;
         let bits = u64::from(u32::from_be_bytes([a, b, c, d]));

@@ -1,17 +1,12 @@
-//! The setting that says which hosts hold which names, and the notes that hosts exchange about it.
+//! The setting that says which hosts hold which names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
 use std::str::FromStr;
 
-use super::digest::Key;
-
 /// The largest setting in bytes. It travels in one frame.
-const MAX_BYTES: usize = 32 << 10;
-/// A *want* that begins with one of these keys is a [`Note`]. Version 0.1.1 has no such documents, and ignores it.
-const SETTING: Key = *b"places documents";
-const PROGRESS: Key = *b"hands them over ";
+pub(super) const MAX_BYTES: usize = 32 << 10;
 
 /// Says which hosts hold which documents, by the prefix of their names.
 ///
@@ -64,13 +59,6 @@ pub(crate) enum Progress {
     Clear,
 }
 
-/// The news of a peer. A link has at most one setting, before all comparisons.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Note {
-    Setting(Placement),
-    Progress(Progress),
-}
-
 impl Placement {
     /// Reads a stored or received setting. No host holds anything under an unreadable one.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
@@ -90,8 +78,7 @@ impl Placement {
     /// Returns the hosts that hold a name, sorted. Returns `None` if all hosts do.
     #[must_use]
     pub fn holders(&self, document: &str) -> Option<&[String]> {
-        let mut before = self.rules.range::<str, _>((Bound::Unbounded, Bound::Included(document)));
-        before.rfind(|(prefix, _)| document.starts_with(*prefix)).map(|(_, hosts)| &hosts[..])
+        self.rule(document).map(|(_, hosts)| &hosts[..])
     }
 
     /// Returns whether a host holds a name.
@@ -103,6 +90,30 @@ impl Placement {
     /// Returns each prefix with its holders. The prefix of `*` is empty.
     pub fn rules(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.rules.iter().map(|(prefix, hosts)| (prefix.as_str(), &hosts[..]))
+    }
+
+    /// Returns the prefix of the line that decides about a name. It is empty for a name without a match.
+    pub(super) fn line(&self, document: &str) -> &str {
+        self.rule(document).map_or("", |(prefix, _)| prefix)
+    }
+
+    /// Returns the lines that give a host some name for which `has_had` is false. Only the prefixes of this setting and of
+    /// `others` can change the result of `has_had`.
+    pub(super) fn gains(
+        &self,
+        host: &str,
+        others: &[Self],
+        has_had: impl Fn(&str) -> bool,
+    ) -> BTreeSet<String> {
+        let prefixes = others.iter().chain([self]).flat_map(|setting| setting.rules.keys());
+        let gained =
+            prefixes.map(String::as_str).chain([""]).filter(|name| self.holds(host, name) && !has_had(name));
+        gained.map(|name| self.line(name).to_owned()).collect()
+    }
+
+    fn rule(&self, document: &str) -> Option<(&String, &Vec<String>)> {
+        let mut before = self.rules.range::<str, _>((Bound::Unbounded, Bound::Included(document)));
+        before.rfind(|(prefix, _)| document.starts_with(*prefix))
     }
 
     fn add(&mut self, line: &str) -> Result<(), &'static str> {
@@ -157,32 +168,6 @@ impl fmt::Display for Placement {
     }
 }
 
-impl Note {
-    /// Returns `None` for an ordinary *want*.
-    pub(super) fn from_keys(keys: &[Key]) -> Option<Self> {
-        match keys {
-            [SETTING, text @ ..] if text.as_flattened().len() > MAX_BYTES => {
-                Some(Self::Setting(Placement::nobody()))
-            }
-            [SETTING, text @ ..] => Some(Self::Setting(Placement::from_bytes(text.as_flattened()))),
-            [PROGRESS, [1, ..]] => Some(Self::Progress(Progress::Delivered)),
-            [PROGRESS, [2, ..]] => Some(Self::Progress(Progress::Clear)),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn to_keys(&self) -> Vec<Key> {
-        match self {
-            Self::Setting(placement) => {
-                let mut text = placement.to_string().into_bytes();
-                text.resize(text.len().next_multiple_of(size_of::<Key>()), b'\n');
-                [&[SETTING], text.as_chunks().0].concat()
-            }
-            Self::Progress(progress) => vec![PROGRESS, [*progress as u8; 16]],
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,11 +186,6 @@ mod tests {
             assert_eq!(placement.holders(name).unwrap().join(" "), holders, "{name}");
         }
         assert_eq!("eu/ = oslo".parse::<Placement>().unwrap().holders("us/1"), None);
-        for note in
-            [Note::Setting(placement), Note::Progress(Progress::Delivered), Note::Progress(Progress::Clear)]
-        {
-            assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
-        }
         assert_eq!(Placement::from_bytes(Placement::nobody().to_string().as_bytes()), Placement::nobody());
     }
 

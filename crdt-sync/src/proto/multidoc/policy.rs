@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::backlog::{Backlog, FENCE};
 use super::digest::{Answer, Digest, Key, Range, compare, plan};
+use super::mux::notes::Note;
 use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
-use super::placement::Note;
-use super::tombstones::{Horizon, Tombstones, twin};
+use super::tombstones::{Horizon, Times, Tombstones, twin};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
@@ -66,16 +66,16 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`Tombstones::note_contact`], and continue as for `Members` with the name of the peer.
+    /// Call [`Tombstones::note_horizon`], and then [review](super::review).
     Deletes(Horizon),
-    /// Note that these members keep tombstones. If one is new, call [`Mux::tell_members`] for all links.
+    /// Call [`Tombstones::add_members`]. After [`Tombstones::take_new_members`], call [`Mux::tell_members`] for all links.
     Members(Vec<String>),
     /// Merge the tombstone before the next frame, and then call [`received`](super::deletion::received).
     Merge(Report),
-    /// Store all tombstones, and then call [`Mux::answer_sync`].
+    /// Call [`note_contact`](super::upkeep::note_contact), store all tombstones, and then [answer](super::question::answer).
     Sync(u64),
-    /// Keep this note of the peer for the rest of the link.
-    Placement(Note),
+    /// Call [`Tombstones::adopt`] before the next frame, between two changes of tombstones. Then [review](super::review).
+    Noted(Times),
 }
 
 /// Data for an engine.
@@ -105,10 +105,13 @@ pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Actio
         MuxEvent::Greeted => greet(port),
         MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
-        MuxEvent::Want(keys) => match Note::from_keys(&keys) {
-            Some(note) => return Ok(Action::Placement(note)),
-            None => keys.into_iter().for_each(|key| open_differing(port, key)),
-        },
+        MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(port, key)),
+        MuxEvent::Note(note) => {
+            let now = Now { mono: port.now(), wall_ms: port.wall_ms() };
+            let times = if let Note::Standing(theirs) = &note { theirs.times } else { Times::default() };
+            port.mux(|mux| mux.notes.receive(note, now));
+            return Ok(Action::Noted(times));
+        }
         MuxEvent::Deletes(theirs) => {
             greet_deleter(port);
             return Ok(Action::Deletes(theirs));
@@ -196,10 +199,20 @@ pub(crate) fn tick(port: &mut impl Port) {
     }
 }
 
+/// Compares the documents again if this host is not sure, and the peer has become sure. Call it about once a second.
+pub(crate) fn compare_with_donor(port: &mut impl Port) {
+    if port.backlog(|backlog| backlog.is_compared())
+        && port.mux(|mux| mux.notes.take_new_trust() && mux.keeps_all() && mux.peer_keeps_all() == Some(true))
+    {
+        port.backlog(Backlog::restart);
+        compare_all(port);
+    }
+}
+
 /// Starts to compare the documents of the two hosts.
 fn greet(port: &mut impl Port) {
     if port.tombstones(Tombstones::is_enabled) {
-        let ours = port.tombstones(|tombstones| tombstones.horizon(port.wall_ms()));
+        let ours = port.tombstones(Tombstones::horizon);
         port.mux(|mux| mux.announce_deletions(ours));
     }
     let loaded = port.loaded();

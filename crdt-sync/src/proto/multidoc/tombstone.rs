@@ -22,6 +22,8 @@ const MAX_DELETIONS: usize = 16;
 const MAX_WRITERS: usize = 256;
 /// The greatest time, in milliseconds since 1970. As a deadline, it means never.
 pub(crate) const NEVER: u64 = (1 << 48) - 1;
+/// No deadline is filed after this time, except for [`NEVER`].
+const FAR: u64 = 1 << 47;
 
 /// The deletions and the expiry of one name. Two records merge in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,9 +45,9 @@ struct Deletion {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Expiry {
     after: u64,
-    /// Deadlines that were set until this time are replaced.
+    /// Deadlines that are filed until this time are replaced.
     seen: u64,
-    /// By the time at which they were set. The latest deadline counts.
+    /// By the time under which they are filed: their own, or just after `seen`. The latest deadline counts.
     deadlines: BTreeMap<u64, u64>,
 }
 
@@ -66,15 +68,30 @@ impl Tombstone {
         self.delete(&Lineage { is_partial: true, ..Lineage::default() }, now_ms);
     }
 
-    /// Replaces all known deadlines.
+    /// Replaces all known deadlines. Of those that this host has missed, it replaces only earlier ones, because the record
+    /// cannot list them.
     pub(crate) fn expire(&mut self, deadline_ms: u64, now_ms: u64) {
         let seen = self.last_expiry();
-        let deadlines = BTreeMap::from([(now_ms.clamp(next(seen), NEVER), deadline_ms.min(NEVER))]);
+        let filed = if deadline_ms < FAR { deadline_ms } else { FAR + now_ms % FAR };
+        let deadlines = BTreeMap::from([(filed.clamp(next(seen), NEVER), deadline_ms.min(NEVER))]);
         self.expiry = Some(Expiry { after: self.latest(), seen, deadlines });
         self.trim();
     }
 
-    pub(crate) fn merge(&mut self, other: &Self) {
+    /// Merges the record of a peer. After two concurrent deletions, the deadlines of both next documents count.
+    pub(crate) fn absorb(&mut self, other: &Self) {
+        let ours = self.expiry.clone();
+        self.merge(other);
+        for lost in ours.iter().chain(&other.expiry) {
+            let is_current = !self.is_beyond(lost.after);
+            if let Some(kept) = self.expiry.as_mut().filter(|kept| is_current && lost.after < kept.after) {
+                kept.merge(&Expiry { after: kept.after, ..lost.clone() });
+            }
+        }
+    }
+
+    /// The merge of version 0.1.2. Its hosts accept each result of [`absorb`](Self::absorb).
+    fn merge(&mut self, other: &Self) {
         self.floor = self.floor.max(other.floor);
         for (stamp, theirs) in &other.deletions {
             let ours = self.deletions.entry(*stamp).or_default();
@@ -121,9 +138,9 @@ impl Tombstone {
         self.expiry.is_some()
     }
 
-    /// Returns the time of the last change.
+    /// Returns the time of the last change, or the deadline if that is later.
     pub(crate) fn changed_ms(&self) -> u64 {
-        self.latest().max(self.last_expiry())
+        self.latest().max(self.last_expiry() % FAR)
     }
 
     /// Returns a hash of the deletions, or 0 if there are none. The expiry has no effect on it.

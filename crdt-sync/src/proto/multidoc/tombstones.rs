@@ -1,4 +1,15 @@
-//! All tombstones of a host, and the decisions that follow from them.
+//! All tombstones of a host, and the facts that it stores with them.
+//!
+//! Three times only rise. Each question of a host passes them on, and the answer shows that the peer has stored them.
+//!
+//! | time | meaning | rises |
+//! |---|---|---|
+//! | *agreed* | It has passed by two clocks. The host extends no earlier deadline, and stamps deletions later. | before a question |
+//! | *covered* | The store has all deletions up to it. | to the agreed time that all members have stored |
+//! | *purged* | Tombstones up to it can be gone. | to a covered time that all members have stored |
+//!
+//! A tombstone goes when all members have stored a purged time from its stamp on. So the covered time of an intact store is
+//! never before the purged time of another one, and each member can refuse a store that has missed a purged tombstone.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,10 +18,12 @@ use std::time::Duration;
 
 use siphasher::sip::SipHasher24;
 
+use super::clocks::Clocks;
 use super::digest::{Digest, Key};
-use super::tombstone::Tombstone;
+use super::tombstone::{NEVER, Tombstone};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Lineage;
+use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer};
 
 /// The key under which a store keeps the facts that belong to no document.
@@ -19,6 +32,14 @@ pub(crate) const HEAD: Key = [0; 16];
 pub(super) const MAX_MEMBERS: usize = 4_096;
 /// The number of tombstones that one step of a purge reads.
 const PURGE_STEP: usize = 4_096;
+/// An agreed time this far beyond all clocks came from two wrong ones, and goes back.
+const IMPLAUSIBLE_MS: u64 = 3_600_000;
+
+/// The list of members also has entries that begin with one of these marks. Version 0.1.2 takes them for names. Only the
+/// first kind leaves the store.
+const TRAITS: &str = "\0m";
+const AGREED: &str = "\0t";
+const NEVER_SURE: &str = "\0n";
 
 /// Returns the key of a document's tombstone in a comparison, or the reverse.
 pub(super) fn twin(mut key: Key) -> Key {
@@ -72,30 +93,80 @@ pub(crate) struct Tombstones {
     records: BTreeMap<Key, Box<[u8]>>,
     /// The deadlines, each with the key of its document.
     deadlines: BTreeSet<(u64, Key)>,
-    /// The members that have announced that they can delete.
-    members: BTreeSet<String>,
-    /// The latest stamp of a purged tombstone. A peer that still has one must not bury a newer document with it.
-    purged: u64,
-    /// The last time with a link to a member that keeps tombstones, or 0.
-    contact_ms: u64,
+    members: BTreeMap<String, Traits>,
+    /// Whether the peers lack news of `members`.
+    has_new_members: bool,
+    clocks: Clocks,
+    /// Whether the clocks of others can outvote the own one for a new deadline. After a sleep of the machine, the known
+    /// clocks are behind.
+    trusts_clocks: bool,
+    times: Times,
+    /// Whether the store had no covered time at the start. It then takes the earliest one of its sources.
+    inherits: bool,
+    /// Whether the host was ever sure with this store, or with its original.
+    was_sure: bool,
+    /// Whether the store has a head, and whether it lacks a change of it.
+    has_head: bool,
+    is_head_changed: bool,
+}
+
+/// The facts about a member that count while it is away. They only add up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Traits(u8);
+
+impl Traits {
+    /// It keeps tombstones.
+    pub(crate) const DELETES: Self = Self(1);
+    /// It has version 0.1.3 or later.
+    pub(crate) const PROMISES: Self = Self(2);
+    /// It has kept only the documents that it opened, or all of them.
+    pub(crate) const DEVICE: Self = Self(4);
+    pub(crate) const KEEPS_ALL: Self = Self(8);
+    /// It has dialled its configured peers only.
+    pub(crate) const FIXED_PEERS: Self = Self(16);
+
+    pub(crate) fn has(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    pub(crate) fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// The times that a host passes on with a question. The documentation of this module explains them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Times {
+    pub(crate) agreed_ms: u64,
+    /// 0 if the store has had no link, or is from version 0.1.1.
+    pub(crate) covered_ms: u64,
+    /// A peer that still has such a tombstone must not bury a newer document with it.
+    pub(crate) purged_ms: u64,
 }
 
 /// The times by which two hosts notice a store that has missed purged tombstones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Horizon {
-    /// The latest stamp of a tombstone that the host or one of its peers has purged.
     pub(super) purged: u64,
-    /// The time of its last link, if that is longer ago than the lifetime of a tombstone. Otherwise 0.
-    pub(super) lapsed_ms: u64,
+    /// Version 0.1.2 tells 0 unless its last link is longer ago than the lifetime of a tombstone.
+    pub(super) covered_ms: u64,
 }
 
 impl Horizon {
     /// Hosts purge only tombstones that all members have. So only an old copy of a store can fail this check.
     pub(super) fn check(self, theirs: Self) -> Result<(), PeerError> {
-        let has_missed = |one: Self, other: Self| one.lapsed_ms > 0 && one.lapsed_ms < other.purged;
+        let has_missed = |one: Self, other: Self| one.covered_ms > 0 && one.covered_ms < other.purged;
         let is_ours = has_missed(self, theirs);
         if is_ours || has_missed(theirs, self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
     }
+}
+
+/// The right to purge, after all members have answered.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Purge {
+    /// The times that all members have stored.
+    stored: Times,
+    time_ms: u64,
 }
 
 /// A change of one tombstone.
@@ -122,13 +193,12 @@ impl Tombstones {
         let mut tombstones = Self { is_enabled: true, keep_ms, ..Self::default() };
         for (key, bytes) in rows {
             if key == HEAD {
-                let mut from = Reader::new(&bytes);
-                (tombstones.purged, tombstones.contact_ms) = (from.number()?, from.number()?);
-                tombstones.members = read_members(&mut from)?.into_iter().collect();
+                tombstones.read_head(&bytes)?;
             } else {
                 tombstones.replace(key, &Tombstone::default(), &Tombstone::decode(&bytes)?);
             }
         }
+        tombstones.inherits = tombstones.times.covered_ms == 0;
         Ok(tombstones)
     }
 
@@ -142,48 +212,193 @@ impl Tombstones {
         }
         self.replace(key, &old, &record);
         let has_deletion = record.deletions_hash() != old.deletions_hash();
-        let known = if old.latest() == 0 { self.purged } else { old.latest() };
+        let known = if old.latest() == 0 { self.times.purged_ms } else { old.latest() };
         Some(Change { record, has_deletion, known })
     }
 
-    /// Notes members that can delete. Returns whether one of them is new.
-    pub(crate) fn add_members(&mut self, names: impl IntoIterator<Item = String>) -> bool {
-        let before = self.members.len();
-        for name in names {
-            if self.members.len() < MAX_MEMBERS {
-                self.members.insert(name);
+    /// Reads the entries of a peer's [list of members](Self::members).
+    pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
+        for entry in entries {
+            match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
+                Some((traits, name)) => self.add_member(name, Traits(traits.as_bytes()[0] & 31)),
+                None if entry.starts_with('\0') => {}
+                None => self.add_member(&entry, Traits::DELETES),
             }
         }
-        self.members.len() > before
     }
 
-    /// Notes a link to a member that keeps tombstones. `theirs` is from the start of a link, or the default.
-    pub(crate) fn note_contact(&mut self, theirs: Horizon, now_ms: u64) {
-        (self.purged, self.contact_ms) = (self.purged.max(theirs.purged.min(now_ms)), now_ms);
+    pub(super) fn add_member(&mut self, name: &str, traits: Traits) {
+        let known = self.traits(name);
+        if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
+            self.members.insert(name.to_owned(), known.with(traits));
+            self.has_new_members = true;
+        }
     }
 
-    /// Removes the tombstone of a document. Call it only for an [old](Self::old) one that all members have, and only if
-    /// this host has no document of the name.
-    pub(crate) fn purge(&mut self, key: Key) {
+    /// Returns the list of members if the peers lack news of it. The store then gets it too.
+    pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
+        self.is_head_changed |= self.has_new_members;
+        std::mem::take(&mut self.has_new_members).then(|| self.members())
+    }
+
+    /// Returns whether the store must write the [head](HEAD). A host that has never had named documents leaves its store alone.
+    pub(crate) fn take_head_change(&mut self, has_documents: bool) -> bool {
+        let is_due =
+            self.is_enabled && self.is_head_changed && (self.has_head || self.len() > 0 || has_documents);
+        if is_due {
+            (self.has_head, self.is_head_changed) = (true, false);
+        }
+        is_due
+    }
+
+    /// Notes the horizon of a new link that has passed the check.
+    pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) {
+        self.add_member(peer, Traits::DELETES);
+        let mut times = self.times;
+        if self.inherits && theirs.covered_ms > 0 {
+            // The documents of this peer can arrive, so this store is as old as that one.
+            let is_older = times.covered_ms == 0 || theirs.covered_ms < times.covered_ms;
+            times.covered_ms = if is_older { theirs.covered_ms } else { times.covered_ms };
+        }
+        times.purged_ms = times.purged_ms.max(theirs.purged);
+        self.set_times(times);
+    }
+
+    /// Takes over the times that a peer passes on with a question. The peer has sent all its tombstones before.
+    pub(crate) fn adopt(&mut self, theirs: Times) {
+        let Times { agreed_ms, covered_ms, purged_ms } = self.times;
+        self.set_times(Times {
+            agreed_ms: agreed_ms.max(theirs.agreed_ms),
+            covered_ms: covered_ms.max(theirs.covered_ms),
+            purged_ms: purged_ms.max(theirs.purged_ms),
+        });
+    }
+
+    /// Takes the store for one that has all deletions so far.
+    pub(super) fn note_contact(&mut self, now: Now) {
+        self.adopt(Times { covered_ms: self.early(now), ..Times::default() });
+    }
+
+    /// Notes that the store has all data that made the host sure.
+    pub(crate) fn note_sure(&mut self) {
+        self.is_head_changed |= !std::mem::replace(&mut self.was_sure, true);
+    }
+
+    /// Notes the present clocks of linked members. `is_member` tells which of the others still count.
+    pub(super) fn note_clocks<'a>(
+        &mut self,
+        linked: impl Iterator<Item = (&'a String, i64)>,
+        is_member: impl Fn(&str) -> bool,
+        is_server: bool,
+        now: Now,
+    ) {
+        self.trusts_clocks = false;
+        for (name, clock) in linked {
+            self.clocks.note(name, clock);
+            self.trusts_clocks = is_server;
+        }
+        self.clocks.retain(is_member);
+        let latest = self.clocks.latest(now);
+        if !self.clocks.is_empty() && self.times.agreed_ms > latest.saturating_add(IMPLAUSIBLE_MS) {
+            self.set_times(Times { agreed_ms: latest, ..self.times });
+        }
+    }
+
+    /// Gives a store its first covered time, when its host is sure. Each backup then has one.
+    pub(super) fn begin_to_cover(&mut self, now: Now) {
+        if self.times.covered_ms == 0 {
+            self.note_contact(now);
+        }
+        self.inherits = false;
+    }
+
+    /// Raises the agreed time by these clocks. Returns the times for a question, and the time to compare deadlines with.
+    /// Without another clock, that is the own one, and no peer gets it.
+    pub(super) fn agree(&mut self, linked: &Clocks, is_sure: bool, now: Now) -> (Times, u64) {
+        let time_ms = linked.early(now).max(self.times.agreed_ms);
+        if !linked.is_empty() {
+            self.adopt(Times { agreed_ms: time_ms, ..Times::default() });
+        }
+        // An unsure host can lack the deletions that its sources have covered.
+        (
+            if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } },
+            time_ms,
+        )
+    }
+
+    /// Continues after all members have stored these times.
+    pub(super) fn begin_purge(&mut self, stored: Times, time_ms: u64, is_alone: bool) -> Purge {
+        if !is_alone || self.times.covered_ms > 0 {
+            self.adopt(Times { covered_ms: time_ms, ..Times::default() });
+        }
+        let all = Times { agreed_ms: time_ms, covered_ms: time_ms, purged_ms: time_ms };
+        Purge { stored: if is_alone { all } else { stored }, time_ms }
+    }
+
+    /// Removes an [old](Self::old) tombstone, or prepares that for the next purge. Returns whether it is gone. Call it only if
+    /// this host has no document of the name, not even in its store.
+    pub(crate) fn purge(&mut self, key: Key, purge: Purge) -> bool {
         let old = self.record(&key);
-        self.purged = self.purged.max(old.latest());
-        self.replace(key, &old, &Tombstone::default());
+        if old.latest() <= purge.stored.covered_ms {
+            self.adopt(Times { purged_ms: old.latest(), ..Times::default() });
+        }
+        let is_known = old.latest() <= purge.stored.purged_ms;
+        if is_known {
+            self.replace(key, &old, &Tombstone::default());
+        }
+        is_known
     }
 
     /// Reads some tombstones from this position on. Returns the documents of the old ones, and the next position.
-    pub(crate) fn old(&self, from: Bound<Key>, now_ms: u64) -> (Vec<Key>, Option<Bound<Key>>) {
+    pub(crate) fn old(&self, from: Bound<Key>, purge: Purge) -> (Vec<Key>, Option<Bound<Key>>) {
         let step = || self.records.range((from, Bound::Unbounded)).take(PURGE_STEP).map(|(key, _)| *key);
-        let old = step().map(twin).filter(|key| self.is_old(self.record(key).changed_ms(), now_ms));
+        let old = step().map(twin).filter(|key| self.is_old(self.record(key).changed_ms(), purge.time_ms));
         (old.collect(), step().last().map(Bound::Excluded))
+    }
+
+    /// Sets the deadline of a document, or none. Returns `None` if this host has agreed that the old one has passed, because
+    /// another host can delete the document then.
+    pub(crate) fn expire(&mut self, key: Key, after: Option<Duration>, now: Now) -> Option<Change> {
+        if self.is_due(&key, self.times.agreed_ms) {
+            return None;
+        }
+        let now_ms = self.stamp(now);
+        let after_ms = after.and_then(|after| u64::try_from(after.as_millis()).ok());
+        let deadline = after_ms.map_or(NEVER, |after_ms| now_ms.saturating_add(after_ms));
+        self.update(key, |record| record.expire(deadline, now_ms))
+    }
+
+    /// Returns the time for a new deletion or deadline. It is not in the past, and after all covered times.
+    pub(crate) fn stamp(&self, now: Now) -> u64 {
+        let own = if self.trusts_clocks { 0 } else { now.wall_ms };
+        self.clocks.late(now).max(own).max(self.times.agreed_ms.saturating_add(1))
+    }
+
+    /// Returns the time from which this host hides expired documents. It is not in the future.
+    pub(crate) fn early(&self, now: Now) -> u64 {
+        self.clocks.early(now).max(self.times.agreed_ms)
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    pub(crate) fn horizon(&self, now_ms: u64) -> Horizon {
-        let lapsed_ms = if self.is_old(self.contact_ms, now_ms) { self.contact_ms } else { 0 };
-        Horizon { purged: self.purged, lapsed_ms }
+    /// Returns whether [`adopt`](Self::adopt) would change nothing.
+    pub(crate) fn has_times(&self, theirs: Times) -> bool {
+        let Times { agreed_ms, covered_ms, purged_ms } = self.times;
+        theirs.agreed_ms <= agreed_ms && theirs.covered_ms <= covered_ms && theirs.purged_ms <= purged_ms
+    }
+
+    pub(crate) fn was_sure(&self) -> bool {
+        self.was_sure
+    }
+
+    pub(super) fn keep(&self) -> Duration {
+        Duration::from_millis(self.keep_ms)
+    }
+
+    pub(crate) fn horizon(&self) -> Horizon {
+        Horizon { purged: self.times.purged_ms, covered_ms: self.times.covered_ms }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -206,18 +421,30 @@ impl Tombstones {
             return self.records.get(&twin(*key)).map(|bytes| bytes.to_vec());
         }
         let mut to = Writer::default();
-        to.number(self.purged);
-        to.number(self.contact_ms);
-        write_members(&self.members(), &mut to);
+        to.number(self.times.purged_ms);
+        to.number(self.times.covered_ms);
+        let mut entries = vec![format!("{AGREED}{}", self.times.agreed_ms)];
+        entries.extend((!self.was_sure).then(|| NEVER_SURE.to_owned()));
+        entries.extend(self.members());
+        entries.truncate(MAX_MEMBERS);
+        write_members(&entries, &mut to);
         Some(to.finish())
     }
 
+    /// Returns the names of the members that can delete, and then an entry for the other traits of each member.
     pub(crate) fn members(&self) -> Vec<String> {
-        self.members.iter().cloned().collect()
+        let names = self
+            .members
+            .iter()
+            .filter(|(_, traits)| traits.has(Traits::DELETES))
+            .map(|(name, _)| name.clone());
+        let others = self.members.iter().filter(|(_, traits)| **traits != Traits::DELETES);
+        let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
+        names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
     }
 
-    pub(crate) fn has_member(&self, name: &str) -> bool {
-        self.members.contains(name)
+    pub(crate) fn traits(&self, name: &str) -> Traits {
+        self.members.get(name).copied().unwrap_or_default()
     }
 
     /// Returns the digests of the tombstones in a range of a comparison, sorted.
@@ -225,14 +452,15 @@ impl Tombstones {
         self.records.range(keys).map(|(key, bytes)| (*key, SipHasher24::new().hash(bytes))).collect()
     }
 
-    pub(crate) fn is_expired(&self, key: &Key, now_ms: u64) -> bool {
-        self.expired(now_ms).next().is_some()
-            && self.record(key).deadline().is_some_and(|deadline| deadline <= now_ms)
+    /// Returns whether the deadline of a document has passed at this time.
+    pub(crate) fn is_due(&self, key: &Key, time_ms: u64) -> bool {
+        self.due(time_ms).next().is_some()
+            && self.record(key).deadline().is_some_and(|deadline| deadline <= time_ms)
     }
 
-    /// Returns the documents whose deadline has passed.
-    pub(crate) fn expired(&self, now_ms: u64) -> impl Iterator<Item = Key> {
-        self.deadlines.range(..=(now_ms, [u8::MAX; 16])).map(|(_, key)| *key)
+    /// Returns the deadlines that have passed at this time, each with the key of its document.
+    pub(crate) fn due(&self, time_ms: u64) -> impl Iterator<Item = (u64, Key)> {
+        self.deadlines.range(..=(time_ms, [u8::MAX; 16])).copied()
     }
 
     pub(crate) fn mark(&self, key: &Key, now_ms: u64) -> DeletionMark {
@@ -272,6 +500,22 @@ impl Tombstones {
 
     fn is_old(&self, time_ms: u64, now_ms: u64) -> bool {
         time_ms.saturating_add(self.keep_ms) < now_ms
+    }
+
+    fn set_times(&mut self, times: Times) {
+        self.is_head_changed |= std::mem::replace(&mut self.times, times) != times;
+    }
+
+    fn read_head(&mut self, bytes: &[u8]) -> Result<(), FrameError> {
+        let mut from = Reader::new(bytes);
+        (self.times.purged_ms, self.times.covered_ms) = (from.number()?, from.number()?);
+        let entries = read_members(&mut from)?;
+        let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
+        self.times.agreed_ms = agreed.max().unwrap_or(0);
+        self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
+        self.add_members(entries);
+        (self.has_head, self.has_new_members) = (true, false);
+        Ok(())
     }
 
     fn replace(&mut self, key: Key, old: &Tombstone, new: &Tombstone) {

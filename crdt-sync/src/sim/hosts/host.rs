@@ -324,6 +324,9 @@ impl<T: Wire> Host<T> {
         if self.loaded.get(name).is_some_and(|loaded| loaded.machine.any().lacks_retired(&retired)) {
             self.input(name, |machine| machine.retire_all(&retired, now), now);
         }
+        if self.loaded.get(name).is_some_and(|loaded| loaded.machine.any().needs_keepers()) {
+            self.input(name, |machine| machine.set_keepers(Vec::new(), now), now);
+        }
         let Some(loaded) = self.loaded.get_mut(name) else { return };
         let peers = self.substreams.values().filter(|(_, of)| of == name).count();
         let activity = (loaded.machine.any().vector().len(), peers);

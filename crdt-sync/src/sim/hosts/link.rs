@@ -53,7 +53,7 @@ impl<T: Wire> LinkPort<'_, T> {
             Action::Resume => _ = self.link().resume_at.get_or_insert(now.mono + RESUME_AFTER),
             Action::Retry(name, _) => self.link().retries.push((now.mono + RETRY_AFTER, name.to_string())),
             // All simulated hosts keep tombstones, and store them at once.
-            Action::Deletes(_) | Action::Members(_) | Action::Sync(_) | Action::Placement(_) => {}
+            Action::Deletes(_) | Action::Members(_) | Action::Sync(_) | Action::Noted(_) => {}
             Action::Merge(theirs) => self.merge(&theirs),
         }
     }
@@ -63,7 +63,7 @@ impl<T: Wire> LinkPort<'_, T> {
         if may_write {
             let name = theirs.name.clone().or_else(|| self.name_of(&theirs.key));
             self.host
-                .edit_tombstone(theirs.key, name.as_deref(), self.now, |ours| ours.merge(&theirs.record));
+                .edit_tombstone(theirs.key, name.as_deref(), self.now, |ours| ours.absorb(&theirs.record));
         }
         deletion::received(self, theirs, may_write);
     }

@@ -418,6 +418,11 @@ impl Roster {
         self.links.get(&peer).is_some()
     }
 
+    /// Returns whether the peer had the same roster at the last comparison, or keeps none.
+    pub(in crate::proto) fn is_shared_with(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_none_or(|link| link.agrees)
+    }
+
     /// Returns whether the peer has the same roster. If not, asks it.
     pub(in crate::proto) fn agrees(&mut self, peer: PeerId) -> bool {
         let Some(link) = self.links.get_mut(&peer) else { return false };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::frame::Frame;
+use super::notes::Note;
 use super::{CloseReason, Mux, MuxEvent, Terms};
 use crate::proto::error::PeerError;
 use crate::proto::multidoc::digest::Key;
@@ -21,6 +22,8 @@ pub(super) struct Deletions {
     theirs: bool,
     /// The documents whose tombstones wait for room on the stream.
     pub(super) owed: BTreeSet<Key>,
+    /// The number of a *sync* whose answer follows these tombstones.
+    pub(super) late_answer: Option<u64>,
     /// The numbers of the last *sync* of this side, and of the last one that the peer has answered.
     asked: u64,
     answered: u64,
@@ -47,7 +50,7 @@ impl<P: Clone> Mux<P> {
     /// Announces that this host keeps tombstones. Call it before all other answers to the hello.
     pub(crate) fn announce_deletions(&mut self, ours: Horizon) {
         self.deletions.ours = Some(ours);
-        let times = u128::from(ours.purged) << 64 | u128::from(ours.lapsed_ms);
+        let times = u128::from(ours.purged) << 64 | u128::from(ours.covered_ms);
         self.say(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
@@ -83,7 +86,15 @@ impl<P: Clone> Mux<P> {
     }
 
     pub(crate) fn answer_sync(&mut self, number: u64) {
-        self.say(&Frame::Synced(number));
+        if self.owes_tombstones() {
+            self.deletions.late_answer = Some(number);
+        } else {
+            self.say(&Frame::Synced(number));
+        }
+    }
+
+    pub(crate) fn owes_tombstones(&self) -> bool {
+        !self.deletions.owed.is_empty()
     }
 
     /// Ends the substream of a document with a new deletion, and plans no other. Returns its engine, if it was connected.
@@ -108,9 +119,11 @@ impl<P: Clone> Mux<P> {
     }
 
     pub(super) fn handle_want<'a>(&mut self, keys: Vec<Key>) -> Result<MuxEvent<'a, P>, PeerError> {
-        let [ANNOUNCEMENT, times] = keys[..] else { return Ok(MuxEvent::Want(keys)) };
+        let [ANNOUNCEMENT, times] = keys[..] else {
+            return Ok(Note::from_keys(&keys).map_or(MuxEvent::Want(keys), MuxEvent::Note));
+        };
         let times = u128::from_be_bytes(times);
-        let theirs = Horizon { purged: (times >> 64) as u64, lapsed_ms: times as u64 };
+        let theirs = Horizon { purged: (times >> 64) as u64, covered_ms: times as u64 };
         let is_new = !std::mem::replace(&mut self.deletions.theirs, true);
         match self.deletions.ours {
             Some(ours) if is_new => ours.check(theirs).map(|()| MuxEvent::Deletes(theirs)),

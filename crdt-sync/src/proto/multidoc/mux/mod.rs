@@ -14,7 +14,7 @@
 //! | 6 | datagram | number, a datagram of the document's engine |
 //! | 7 | ranges | depth, prefix and hash of each (see [`digest`](super::digest)) |
 //! | 8 | digests | depth and prefix of their range, then key and state hash of each. Depth 255 means all documents that the sender may exchange, if it does not keep all |
-//! | 9 | want | keys of documents that the receiver should open |
+//! | 9 | want | keys of documents that the receiver should open, or a [note](notes) |
 //! | 10 | part | number, the next bytes of a long frame of the document's engine. The rest follows as *frame* |
 //! | 11 | tombstone | key, whether the sender has the document, the [record](super::tombstone), the name if it is known |
 //! | 12 | members | the names of the members that keep tombstones |
@@ -31,6 +31,7 @@
 
 mod deletions;
 mod frame;
+pub(crate) mod notes;
 mod substream;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -41,6 +42,7 @@ use self::deletions::Deletions;
 pub(crate) use self::deletions::Report;
 use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
+use self::notes::{Note, Notes};
 use self::substream::{Half, Substream};
 use super::digest::{Answer, Digest, Key, MOST, Range};
 use super::tombstones::Horizon;
@@ -87,6 +89,7 @@ pub(crate) struct Mux<P> {
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
     deletions: Deletions,
+    pub(crate) notes: Notes,
 }
 
 /// The reaction of the driver to a frame of the peer.
@@ -101,6 +104,7 @@ pub(crate) enum MuxEvent<'a, P> {
     Digests(Option<Range>, Vec<Digest>),
     /// The driver opens these documents, as far as the peer may see them.
     Want(Vec<Key>),
+    Note(Note),
     /// The peer keeps tombstones.
     Deletes(Horizon),
     /// These members keep tombstones.
@@ -152,6 +156,7 @@ impl<P: Clone> Mux<P> {
             parted: 0,
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
             deletions: Deletions::default(),
+            notes: Notes::default(),
         };
         mux.say(&Frame::Hello { keeps_all });
         mux
@@ -313,6 +318,9 @@ impl<P: Clone> Mux<P> {
         if let Some(key) = self.deletions.owed.pop_first() {
             return Some(Next::Tombstone(key));
         }
+        if let Some(number) = self.deletions.late_answer.take() {
+            return Some(Next::Frame(Frame::Synced(number).encode()));
+        }
         while let Some(name) = self.ready.pop_front() {
             let Some(substream) = self.substreams.get_mut(&name) else { continue };
             substream.is_ready = false;
@@ -348,7 +356,10 @@ impl<P: Clone> Mux<P> {
                 Ok(MuxEvent::Greeted)
             }
             Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
-            Frame::Digests { range, digests } => Ok(MuxEvent::Digests(range, digests)),
+            Frame::Digests { range, digests } => {
+                range.into_iter().for_each(|range| self.notes.receive_digests(range, &digests));
+                Ok(MuxEvent::Digests(range, digests))
+            }
             Frame::Want(keys) => self.handle_want(keys),
             Frame::Tombstone(report) => Ok(MuxEvent::Tombstone(report)),
             Frame::Members(names) => Ok(MuxEvent::Members(names)),

@@ -1,10 +1,26 @@
 //! Decides whether a host that keeps all documents has those of its peers.
 
-use super::readiness::Reason;
+/// The reason why a host lacks documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lack {
+    /// It started empty.
+    Joining,
+    /// It started with data, and lacks changes of this many documents, as far as it knows.
+    Behind(usize),
+    /// It has had everything once, and a new link brings more.
+    CatchingUp,
+}
+
+impl Lack {
+    /// Returns whether the host is not ready for this reason.
+    pub(crate) fn blocks(self) -> bool {
+        self != Self::CatchingUp
+    }
+}
 
 /// The progress of a host since its start.
 #[derive(Debug, Default)]
-pub(in crate::net) struct Join {
+pub(super) struct Join {
     started_empty: bool,
     /// Whether the host knows that it is not the first of its cluster.
     has_cluster: bool,
@@ -18,60 +34,59 @@ pub(in crate::net) struct Join {
 
 /// The links of a host at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::net) struct Sight {
+pub(super) struct Sight {
     /// The number of linked hosts, and of those whose comparison still runs.
-    pub(in crate::net) hosts: usize,
-    pub(in crate::net) comparing: usize,
+    pub(super) hosts: usize,
+    pub(super) comparing: usize,
     /// The highest number of documents that one of them has more of.
-    pub(in crate::net) missing: usize,
+    pub(super) missing: usize,
     /// Whether one of them had a document that this host did not have at all.
-    pub(in crate::net) found_new: bool,
+    pub(super) found_new: bool,
     /// Whether a document of one of them is missing because of a fault.
-    pub(in crate::net) has_failed: bool,
+    pub(super) has_failed: bool,
     /// Whether known peers are neither linked nor found to be down.
-    pub(in crate::net) awaits_peers: bool,
+    pub(super) awaits_peers: bool,
     /// Whether a configured peer runs, and one side does not accept the other.
-    pub(in crate::net) is_rejected: bool,
+    pub(super) is_rejected: bool,
     /// Whether the host has no document.
-    pub(in crate::net) is_empty: bool,
+    pub(super) is_empty: bool,
+    /// Whether the store was empty or restored, and the host is not [sure](super::certainty) of all its lines yet.
+    pub(super) is_unsure: bool,
 }
 
 impl Join {
-    pub(in crate::net) fn new(started_empty: bool, has_cluster: bool) -> Self {
+    pub(super) fn new(started_empty: bool, has_cluster: bool) -> Self {
         Self { started_empty, has_cluster, ..Self::default() }
     }
 
     /// Returns whether the host knows that it is not the first of its cluster.
-    pub(in crate::net) fn has_cluster(&self) -> bool {
+    pub(super) fn has_cluster(&self) -> bool {
         self.has_cluster
     }
 
     /// Returns the reason for a host that lacks documents, or that cannot know yet.
-    pub(in crate::net) fn check(&mut self, sight: Sight) -> Option<Reason> {
+    pub(super) fn check(&mut self, sight: Sight) -> Option<Lack> {
         if self.is_over {
-            return (sight.missing > 0).then_some(Reason::CatchingUp);
+            return (sight.missing > 0).then_some(Lack::CatchingUp);
         }
         self.was_behind |= sight.found_new;
         self.has_cluster |= sight.found_new || sight.is_rejected;
         // An empty host needs the answer of each peer, because the first one may be empty too.
         let awaits_peers = sight.awaits_peers && (self.started_empty || sight.hosts == 0);
-        // A new host without a link to its cluster has only a part of the documents, or none.
-        let is_outside = self.started_empty && self.has_cluster && sight.hosts == 0;
+        // The linked hosts can be new too, or hold other lines.
+        let is_outside = self.has_cluster && sight.is_unsure;
         // One bad document must not keep a host with data out of service. But a new one cannot replace its peers.
         let is_incomplete = self.started_empty && sight.has_failed;
         if !awaits_peers && !is_outside && !is_incomplete && sight.comparing == 0 && sight.missing == 0 {
             self.was_alone |= sight.hosts == 0;
-            self.is_over = match sight.hosts {
-                0 => !self.started_empty && !self.was_behind,
-                _ => true,
-            };
+            self.is_over = !sight.is_unsure && (sight.hosts > 0 || !self.started_empty && !self.was_behind);
             return None;
         }
         if self.was_alone && !self.was_behind && !sight.is_empty {
             // The first host of a cluster stays ready when an empty one joins.
             return None;
         }
-        Some(if self.started_empty { Reason::Joining } else { Reason::Behind { documents: sight.missing } })
+        Some(if self.started_empty { Lack::Joining } else { Lack::Behind(sight.missing) })
     }
 }
 
@@ -89,6 +104,7 @@ mod tests {
         awaits_peers: false,
         is_rejected: false,
         is_empty: false,
+        is_unsure: false,
     };
     const COMPARING: Sight = Sight { hosts: 1, comparing: 1, ..ALONE };
     const LACKING: Sight = Sight { hosts: 1, missing: 7, found_new: true, ..ALONE };
@@ -96,7 +112,13 @@ mod tests {
 
     fn ready(started_empty: bool, sights: &[Sight]) -> Vec<bool> {
         let mut join = Join::new(started_empty, false);
-        sights.iter().map(|sight| join.check(*sight).is_none_or(|reason| !reason.blocks())).collect()
+        // The linked hosts are sure.
+        let mut is_unsure = started_empty;
+        let check = |sight: &Sight| {
+            is_unsure &= sight.hosts == 0 || sight.comparing + sight.missing > 0;
+            !join.check(Sight { is_unsure, ..*sight }).is_some_and(Lack::blocks)
+        };
+        sights.iter().map(check).collect()
     }
 
     #[test]
@@ -122,6 +144,15 @@ mod tests {
         assert_eq!(ready(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
         assert_eq!(ready(true, &[ALONE, rejected]), [true, true]);
         assert_eq!(ready(false, &[rejected]), [true]);
+    }
+
+    #[test]
+    fn an_unsure_host_of_an_existing_cluster_is_not_ready_beside_an_equal_one() {
+        for started_empty in [true, false] {
+            let mut join = Join::new(started_empty, true);
+            assert!(join.check(Sight { is_unsure: true, ..EQUAL }).is_some_and(Lack::blocks));
+            assert_eq!(join.check(EQUAL), None);
+        }
     }
 
     #[test]

@@ -1,0 +1,87 @@
+//! The waits for the answers of other members.
+
+use std::time::Duration;
+
+use super::host::Host;
+use crate::net::env::Boxed;
+use crate::net::hub::Hub;
+use crate::net::tasks::keepers::until;
+use crate::proto::Silent;
+use crate::proto::question::Question;
+
+impl Host {
+    /// Waits until this host has all changes of a document that the other members had at the time of the call. This includes
+    /// its creation and its deletion. Returns `false` if the limit passes first, for example because a member has no link.
+    ///
+    /// It takes one to three round trips. It needs hosts that [keep all documents](crate::HostBuilder::keep_all), version 0.1.2
+    /// or later on each, and a link to each. With a [placement](crate::HostBuilder::placement), only the holders need a link,
+    /// except during a move. After a start from an empty store, each configured peer counts as a member.
+    #[doc(alias("barrier", "sync", "strong read"))]
+    pub async fn catch_up(&self, name: &str, limit: Duration) -> bool {
+        self.try_catch_up(name, limit).await.is_ok()
+    }
+
+    /// Waits like [`catch_up`](Host::catch_up).
+    ///
+    /// # Errors
+    /// The members that have not answered within the limit.
+    pub async fn try_catch_up(&self, name: &str, limit: Duration) -> Result<(), Silent> {
+        catch_up(self.hub(), name, limit).await
+    }
+
+    /// Waits until this host has had all data of a name that the cluster still has. Call it before a decision that depends on
+    /// earlier writes, such as the check for a repeated request.
+    ///
+    /// It returns at once, also without a link, unless the host has started from an empty or restored store or has gained the
+    /// name by the placement. Then it needs the data of one holder that has lost nothing, or of all members. The first host
+    /// of a new cluster waits for nobody, unless it [must join](crate::HostBuilder::must_join).
+    ///
+    /// # Errors
+    /// The members whose data is missing after the limit.
+    pub async fn wait_until_sure(&self, name: &str, limit: Duration) -> Result<(), Silent> {
+        wait_until_sure(self.hub(), name, limit).await
+    }
+
+    /// Waits until each member that keeps all documents has answered, and this host has compared its documents with it.
+    #[doc(hidden)]
+    pub async fn hear_all(&self, limit: Duration) -> Result<(), Silent> {
+        hear_all(self.hub(), limit).await
+    }
+
+    /// Returns whether [`wait_until_sure`](Host::wait_until_sure) succeeds at once for all names.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.hub().review().is_complete()
+    }
+
+    /// Returns whether all members have announced version 0.1.3 or later, and link to each other for an agreement.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_keep_promises(&self) -> bool {
+        self.hub().survey().all_keep_promises()
+    }
+}
+
+#[inline(never)]
+fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
+    let mut question = Question::about(name);
+    Box::pin(until(hub, limit, move |site| question.catch_up(site)))
+}
+
+#[inline(never)]
+fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
+    Box::pin(until(hub, limit, move |site| {
+        let is_sure = {
+            let ours = site.placed.certainty.read();
+            ours.is_sure_of(name) && !ours.is_refused()
+        };
+        if is_sure { Ok(()) } else { site.review().check_sure_of(name) }
+    }))
+}
+
+#[inline(never)]
+fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
+    let mut question = Question::default();
+    Box::pin(until(hub, limit, move |site| question.poll(site).check_hosts()))
+}

@@ -1,0 +1,139 @@
+//! The whole host, as the decisions in `proto` about all its links see it.
+
+use std::sync::Arc;
+
+use super::Hub;
+use crate::net::document::access::Access;
+use crate::net::link::peer_table::{DialTarget, Phase};
+use crate::net::link::substreams::Substream;
+use crate::proto::certainty::Certainty;
+use crate::proto::keepers::Survey;
+use crate::proto::review::{Review, review};
+use crate::proto::site::{Dialling, LinkParts, Site};
+use crate::proto::tombstones::Tombstones;
+use crate::proto::{Key, Machine, Member, MemberState, Now};
+
+/// Call these methods without the lock of a document.
+impl Hub {
+    pub(in crate::net) fn survey(&self) -> Survey {
+        Survey::of(&mut &*self)
+    }
+
+    pub(in crate::net) fn review(&self) -> Review {
+        review(&mut &*self)
+    }
+
+    /// Returns whether the host knows that it has lost no data of a document, so that it may admit checked guests.
+    pub(in crate::net) fn check_sure_of(&self, document: &str) -> bool {
+        let is_sure = || {
+            let ours = self.placed.certainty.read();
+            ours.is_sure() && (document.is_empty() || ours.is_sure_of(document))
+        };
+        is_sure() || {
+            self.review();
+            is_sure()
+        }
+    }
+
+    /// Changes the tombstones, and lets the store write their head if necessary.
+    pub(in crate::net) fn edit_tombstones<R>(&self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
+        let has_documents = self.keeps_all || self.documents.len() > 0;
+        let (result, is_unsaved) =
+            self.tombstones.edit(|known| (change(known), known.take_head_change(has_documents)));
+        if is_unsaved {
+            self.dirty.wake();
+        }
+        result
+    }
+}
+
+impl Site for &Hub {
+    type Peer = Arc<Substream>;
+
+    fn now(&self) -> Now {
+        Hub::now(self)
+    }
+
+    fn certainty<R>(&mut self, change: impl FnOnce(&mut Certainty) -> R) -> R {
+        change(&mut self.placed.certainty.write())
+    }
+
+    fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
+        self.edit_tombstones(change)
+    }
+
+    fn root<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+        self.read(read)
+    }
+
+    fn root_input(&mut self, input: impl FnOnce(&mut Machine, Now)) {
+        Hub::input(self, input);
+    }
+
+    fn input<R>(&mut self, name: &str, input: impl FnOnce(&mut Machine, Now) -> R) -> Option<R> {
+        self.find(name).map(|document| document.input(self, input))
+    }
+
+    fn each_link(&mut self, mut each: impl FnMut(LinkParts<'_, Self::Peer>)) {
+        Hub::each_link(self, |link| {
+            let may_be_host = link.may_be_host();
+            let mut mux = link.substreams.mux();
+            let mut backlog = link.substreams.backlog.lock();
+            each(LinkParts {
+                id: link.peer.0,
+                name: &link.name,
+                may_be_host,
+                mux: &mut mux,
+                backlog: &mut backlog,
+            });
+            if mux.has_frames() {
+                link.substreams.wake.notify_one();
+            }
+        });
+    }
+
+    fn offer(&mut self, name: &str) {
+        Hub::offer(self, name);
+    }
+
+    fn dialling(&self) -> Dialling {
+        // A dead member gives no answer, so the wait has an end.
+        let is_starting = self.keeps_all && self.started.elapsed() < self.net.handshake_timeout;
+        let members =
+            if is_starting && self.net.dial_members { self.read(Machine::members) } else { Vec::new() };
+        let (is_empty, links) = (self.documents.len() == 0, self.links());
+        let is_awaited =
+            |member: &Member| member.state == MemberState::Here && !links.live.contains_key(&member.name);
+        let unlinked =
+            || links.peers.targets().filter(|target| target.phase != Phase::Own && !links.reach(target));
+        // A peer can refuse a new host for a moment, while it still has a link to the former one of this name.
+        let is_untried = |target: &DialTarget| is_empty || target.failure.is_none();
+        let was_linked = |name: &String| links.peers.met().get(name).is_some_and(|met| met.made > 0);
+        let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
+        Dialling {
+            unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
+            awaits_peers: is_starting && (unlinked().any(is_untried) || members.iter().any(is_awaited)),
+            is_rejected: links.is_rejected(),
+        }
+    }
+
+    fn may_write(&self, member: &str, name: &str) -> bool {
+        self.rule(member, name) == Access::Write
+    }
+
+    fn key_of(&self, name: &str) -> Key {
+        Hub::key_of(self, name)
+    }
+
+    fn name_of(&self, key: &Key) -> Option<String> {
+        self.documents.name_of(key).filter(|_| self.documents.contains(key))
+    }
+
+    fn state_of(&self, name: &str) -> Option<u64> {
+        Hub::state_of(self, name)
+    }
+
+    fn document_count(&self) -> usize {
+        self.documents.len()
+    }
+}

@@ -1,0 +1,215 @@
+//! Whether a host is *sure* that it has the documents that it holds, and whether documents can be on other members.
+//!
+//! A host is unsure of a line of the placement after a start from an empty or restored store, and after it has gained the line.
+//! Without a placement, all names are in one line. [`review`](super::review::review) ends this state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::digest::Key;
+use super::join::Join;
+use super::mux::notes::{Notes, Trust, line_hash};
+use super::placement::Placement;
+
+/// The key of the history of the placement among the tombstones of a store.
+pub(crate) const HISTORY: Key = *b"placement record";
+/// A longer history is replaced with one in which the host held nothing.
+const MAX_HISTORY: usize = 16;
+
+/// The settings of a host, and its store at the start.
+#[derive(Debug, Default)]
+pub(crate) struct Start<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) keeps_all: bool,
+    pub(crate) few_links: bool,
+    /// Whether the host dials its configured peers only.
+    pub(crate) has_fixed_peers: bool,
+    pub(crate) must_join: bool,
+    pub(crate) placement: Placement,
+    /// The row [`HISTORY`]. `None` if the store cannot keep it.
+    pub(crate) history: Option<&'a [u8]>,
+    pub(crate) is_empty: bool,
+    /// Whether the store says that it is no copy, and has lost nothing.
+    pub(crate) is_confirmed: bool,
+    /// Whether the store, or its original, was ever confirmed.
+    pub(crate) was_sure: bool,
+}
+
+/// The placement of a host, and its certainty.
+#[derive(Debug, Default)]
+pub(crate) struct Certainty {
+    pub(super) name: String,
+    pub(super) keeps_all: bool,
+    pub(super) few_links: bool,
+    pub(super) has_fixed_peers: bool,
+    /// Whether the host must not take itself for a part of a new cluster.
+    pub(super) must_join: bool,
+    current: Arc<Placement>,
+    /// The other settings since all members last had the same one and nothing to hand over, from the oldest on.
+    earlier: Vec<Placement>,
+    /// The prefixes of the lines that the host holds, and whose documents it may lack.
+    pub(super) unsure: BTreeSet<String>,
+    /// Whether the host was sure of all its lines at some time since its start.
+    pub(super) has_joined: bool,
+    /// Whether the host also has the data of members that keep only some documents.
+    pub(super) is_sure: bool,
+    /// Whether configured peers can be members that the roster lacks, because the store was empty.
+    pub(super) doubts_peers: bool,
+    pub(super) is_refused: bool,
+    pub(super) join: Join,
+}
+
+impl Certainty {
+    pub(crate) fn new(start: Start<'_>) -> Self {
+        let is_sure = start.is_confirmed && !start.is_empty;
+        let is_new = start.is_empty || !start.is_confirmed && !start.was_sure;
+        // A store with documents and without a history had no placement, if it can keep one.
+        let is_unknown = start.history.is_none_or(|history| history.is_empty() && start.is_empty);
+        let mut earlier: Vec<_> = match start.history.unwrap_or_default() {
+            _ if is_unknown && !start.placement.is_empty() => vec![Placement::nobody()],
+            history => history.split(|byte| *byte == 0).map(Placement::from_bytes).collect(),
+        };
+        let must_join = start.must_join && is_new;
+        let mut this = Self {
+            name: start.name.to_owned(),
+            keeps_all: start.keeps_all,
+            few_links: start.few_links,
+            has_fixed_peers: start.has_fixed_peers,
+            must_join,
+            current: Arc::new(earlier.pop().unwrap_or_default()),
+            earlier,
+            unsure: BTreeSet::new(),
+            has_joined: is_sure,
+            is_sure,
+            doubts_peers: is_new,
+            is_refused: false,
+            join: Join::new(start.is_empty, must_join || !is_sure && !is_new),
+        };
+        let has_had = |name: &str| is_sure && this.has_always_held(name);
+        this.unsure = this.current.gains(&this.name, &this.earlier, has_had);
+        this.place(start.placement);
+        this
+    }
+
+    /// Replaces the setting. Returns whether it is another one. The host then closes its links.
+    pub(crate) fn place(&mut self, placement: Placement) -> bool {
+        if *self.current == placement {
+            return false;
+        }
+        let old = Placement::clone(&self.current);
+        self.unsure = placement.gains(&self.name, std::slice::from_ref(&old), |name| self.is_sure_of(name));
+        self.current = Arc::new(placement);
+        if self.earlier.len() >= MAX_HISTORY {
+            self.earlier = vec![Placement::nobody()];
+        } else if !self.earlier.contains(&old) {
+            self.earlier.push(old);
+        }
+        true
+    }
+
+    /// Notes that a peer has found the store older than the tombstones of the cluster.
+    pub(crate) fn refuse(&mut self) {
+        self.is_refused = true;
+    }
+
+    /// Forgets the earlier settings, because each document is on its holders only.
+    pub(super) fn settle(&mut self) {
+        self.earlier.clear();
+    }
+
+    pub(crate) fn placement(&self) -> &Arc<Placement> {
+        &self.current
+    }
+
+    pub(crate) fn is_current(&self, placement: &Arc<Placement>) -> bool {
+        Arc::ptr_eq(&self.current, placement)
+    }
+
+    pub(crate) fn holds(&self, name: &str) -> bool {
+        self.current.holds(&self.name, name)
+    }
+
+    /// Returns whether the placement allows a substream with a peer. A former holder can open one for its handover.
+    pub(crate) fn exchanges(&self, peer: &str, notes: &Notes, name: &str, has_document: bool) -> bool {
+        match self.current.holds(peer, name) {
+            true => self.holds(name) || has_document,
+            // A peer with another setting may have created the document, and would get all of it.
+            false => self.holds(name) && notes.share(&self.current),
+        }
+    }
+
+    /// Returns whether the host knows that it has lost no data.
+    pub(crate) fn is_sure(&self) -> bool {
+        self.is_sure
+    }
+
+    /// Returns whether the host has had all data of a name that the cluster still has.
+    pub(crate) fn is_sure_of(&self, name: &str) -> bool {
+        self.holds(name) && (self.unsure.is_empty() || !self.unsure.contains(self.current.line(name)))
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
+    /// Returns whether documents can be on members that do not hold them.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.earlier.is_empty() || !self.unsure.is_empty()
+    }
+
+    /// Returns whether the host holds a name under all settings of the history.
+    pub(super) fn has_always_held(&self, name: &str) -> bool {
+        self.holds(name) && self.earlier.iter().all(|earlier| earlier.holds(&self.name, name))
+    }
+
+    /// Returns the settings under which other hosts can have got documents. A new host knows only the current one.
+    pub(super) fn former(&self) -> Vec<Placement> {
+        let known = |former: &Placement| match *former == Placement::nobody() {
+            true => Placement::clone(&self.current),
+            false => former.clone(),
+        };
+        self.earlier.iter().map(known).collect()
+    }
+
+    /// Returns the row for the store: the texts of all settings, with a zero byte between them.
+    pub(crate) fn history(&self) -> Vec<u8> {
+        let texts: Vec<String> =
+            self.earlier.iter().chain([&*self.current]).map(Placement::to_string).collect();
+        texts.join("\0").into_bytes()
+    }
+
+    pub(super) fn trust(&self) -> Trust {
+        Trust {
+            is_sure: self.is_sure,
+            is_in_doubt: self.is_in_doubt(),
+            doubts_peers: self.doubts_peers,
+            has_fixed_peers: self.has_fixed_peers,
+            unsure: self.unsure.iter().map(|prefix| line_hash(prefix)).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn intact(rules: &str, history: &[u8]) -> Certainty {
+        let placement = rules.parse().unwrap();
+        let history = Some(history);
+        Certainty::new(Start { name: "a", placement, history, is_confirmed: true, ..Start::default() })
+    }
+
+    #[test]
+    fn a_name_that_was_away_counts_as_gained_also_after_a_restart() {
+        let mut host = intact("eu/ = a", b"eu/ = a\n");
+        assert!(host.is_sure_of("eu/1") && !host.is_in_doubt());
+        for rules in ["eu/ = a\neu/no/ = b", "eu/ = a"] {
+            host.place(rules.parse().unwrap());
+        }
+        for host in [&host, &intact("eu/ = a", &host.history())] {
+            assert!(!host.is_sure_of("eu/no/1") && host.is_sure_of("us/1") && host.is_in_doubt());
+        }
+        host.settle();
+        assert_eq!(host.history(), b"eu/ = a\n");
+    }
+}

@@ -1,0 +1,285 @@
+//! The one rule that says which members must answer about a name.
+//!
+//! The *keepers* of a name are the members that may write it and that hold it by the placement. A member that does not hold
+//! it is a keeper too, until it has shown that it has handed over everything. Without a link it cannot show that, so it
+//! counts while this host or a linked one is [in doubt](super::certainty::Certainty::is_in_doubt).
+//!
+//! A *device* is a member that keeps only the documents that it opens. It is a keeper if it has exchanged the document, or if
+//! the caller does not know that.
+//!
+//! | question | holds when | module |
+//! |---|---|---|
+//! | *heard* | all keepers have answered | [`question`](super::question), and each agreement of an engine |
+//! | *sure* | one sure holder has delivered its data, or all members have | [`review`](super::review) |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use siphasher::sip::SipHasher24;
+
+use super::mux::notes::{Standing, Trust};
+use super::placement::{Placement, Progress};
+use super::site::{Dialling, LinkParts, Site};
+use super::tombstones::Traits;
+use crate::proto::machine::Machine;
+use crate::proto::membership::list::MemberState;
+
+/// The largest number of names in the text of [`Silent`].
+const SHOWN: usize = 8;
+
+/// The members whose answer is missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Silent {
+    /// Their names, sorted. The address of a configured peer stands for a member that this host has never reached.
+    pub names: Vec<String>,
+}
+
+/// The members of the cluster at one moment, as one host sees them.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    pub(super) own: String,
+    pub(super) keeps_all: bool,
+    pub(super) few_links: bool,
+    pub(super) placement: Arc<Placement>,
+    /// All others on the roster or with a link, by name.
+    pub(super) members: BTreeMap<String, Member>,
+    /// The configured peers that count as members.
+    pub(super) unreached: Vec<String>,
+    pub(super) dialling: Dialling,
+    /// A hash of the names on the roster.
+    pub(super) roster: u64,
+    /// Whether this host does not link to all members.
+    pub(super) is_sparse: bool,
+    is_in_doubt: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Member {
+    pub(super) traits: Traits,
+    /// Whether this host has no link to it by design, and no other member misses it.
+    pub(super) is_relayed: bool,
+    pub(super) link: Option<Linked>,
+}
+
+/// The state of the link to a member.
+#[derive(Debug)]
+pub(super) struct Linked {
+    pub(super) may_be_host: bool,
+    pub(super) keeps_all: Option<bool>,
+    pub(super) shares_deletions: bool,
+    pub(super) is_compared: bool,
+    /// The number of documents of which the peer had more at the start of the comparison.
+    pub(super) missing: usize,
+    pub(super) found_new: bool,
+    pub(super) has_failed: bool,
+    pub(super) has_same_placement: bool,
+    pub(super) placement: Arc<Placement>,
+    pub(super) progress: Progress,
+    /// The peer's last standing, and the offset of its clock.
+    pub(super) standing: Option<(Standing, i64)>,
+    /// The peer's trust at the start of the comparison.
+    pub(super) compared: Option<Trust>,
+}
+
+impl Survey {
+    pub(crate) fn of(site: &mut impl Site) -> Self {
+        let dialling = site.dialling();
+        let names = site.root(Machine::others);
+        let (mut survey, doubts_peers) = site.certainty(|ours| {
+            let survey = Self {
+                own: ours.name.clone(),
+                keeps_all: ours.keeps_all,
+                few_links: ours.few_links,
+                placement: ours.placement().clone(),
+                roster: names.iter().chain([&ours.name]).map(|name| hash(name)).fold(0, u64::wrapping_add),
+                members: names.into_iter().map(|name| (name, Member::default())).collect(),
+                unreached: Vec::new(),
+                dialling,
+                is_sparse: ours.few_links || ours.has_fixed_peers,
+                is_in_doubt: ours.is_in_doubt(),
+            };
+            (survey, ours.doubts_peers && !ours.few_links)
+        });
+        if doubts_peers {
+            survey.unreached.clone_from(&survey.dialling.unreached);
+        }
+        site.each_link(|link| {
+            let linked = Linked::of(&link, &survey.placement);
+            survey.is_in_doubt |= linked.trust().is_some_and(|theirs| theirs.is_in_doubt);
+            survey.members.entry(link.name.to_owned()).or_default().link = Some(linked);
+        });
+        site.tombstones(|known| {
+            survey.members.iter_mut().for_each(|(name, member)| member.traits = known.traits(name));
+        });
+        if survey.is_sparse && survey.links().next().is_some() {
+            for here in site.root(Machine::members).iter().filter(|member| member.state == MemberState::Here)
+            {
+                if let Some(member) = survey.members.get_mut(&here.name) {
+                    member.is_relayed = member.link.is_none();
+                }
+            }
+        }
+        survey
+    }
+
+    /// Returns the other keepers of a name. `exchanged` has the members on the roster of the document, if that is known.
+    pub(super) fn keepers<'a>(
+        &'a self,
+        site: &'a impl Site,
+        name: &'a str,
+        exchanged: Option<&'a [String]>,
+    ) -> impl Iterator<Item = (&'a String, &'a Member)> {
+        self.members.iter().filter(move |(other, member)| {
+            let may_have = !member.is_device() || exchanged.is_none_or(|names| names.contains(other));
+            may_have && !self.is_excused(other, member, name) && site.may_write(other, name)
+        })
+    }
+
+    /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
+    pub(crate) fn instruct(&self, site: &mut impl Site, name: &str, needs_keepers: bool, excused: &[String]) {
+        let members = self.members.iter().take_while(|_| !self.placement.is_empty());
+        let away = members.filter(|(other, member)| self.is_excused(other, member, name));
+        let away: Vec<String> = away.map(|(other, _)| other.clone()).collect();
+        if away != excused {
+            site.input(name, |engine, now| engine.excuse(away, now));
+        }
+        if !needs_keepers {
+            return;
+        }
+        // A device can admit guests to a document that it has not exchanged yet.
+        let is_possible = |member: &Member| member.link.is_none() || !member.is_device();
+        let with_devices = site.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
+        let keepers = self.keepers(site, name, (!with_devices).then_some(&[]));
+        let keepers = keepers.filter(|(_, member)| is_possible(member)).map(|(other, _)| other);
+        let keepers = keepers.chain(&self.unreached).cloned().collect();
+        site.input(name, |engine, now| engine.set_keepers(keepers, now));
+    }
+
+    /// Returns whether each member has announced the rules of version 0.1.3, and can be linked for an agreement.
+    pub(crate) fn all_keep_promises(&self) -> bool {
+        let keeps = |member: &Member| {
+            let traits = member.link.as_ref().and_then(Linked::traits).unwrap_or(member.traits);
+            traits.has(Traits::PROMISES) && !traits.has(Traits::FIXED_PEERS)
+        };
+        (self.few_links || !self.is_sparse) && self.unreached.is_empty() && self.members.values().all(keeps)
+    }
+
+    /// Returns the linked hosts with the same setting and at least this progress.
+    pub(crate) fn placed(&self, least: Progress) -> Vec<String> {
+        let placed = self.links().filter(|(_, link)| link.has_same_placement && link.progress >= least);
+        placed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the linked hosts that keep all documents and have another setting.
+    pub(crate) fn differing(&self) -> Vec<String> {
+        let differs =
+            |link: &Linked| link.is_compared && !link.has_same_placement && link.keeps_all == Some(true);
+        self.links().filter(|(_, link)| differs(link)).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) fn links(&self) -> impl Iterator<Item = (&String, &Linked)> {
+        self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
+    }
+
+    /// Returns whether a peer has shown that it has the documents of its own lines only.
+    pub(super) fn is_clear(&self, link: &Linked) -> bool {
+        let has_handed_over = self.placement.is_empty() || link.progress == Progress::Clear;
+        // The comparison brings the deadlines of the documents that the peer has dropped.
+        link.has_same_placement && has_handed_over && link.has_arrived()
+    }
+
+    fn is_excused(&self, other: &str, member: &Member, name: &str) -> bool {
+        !self.placement.holds(other, name)
+            && member.link.as_ref().map_or(!self.is_in_doubt, |link| self.is_clear(link))
+    }
+}
+
+impl Member {
+    pub(super) fn is_device(&self) -> bool {
+        match &self.link {
+            Some(link) if !link.may_be_host => true,
+            Some(Linked { keeps_all: Some(keeps_all), .. }) => !keeps_all,
+            _ => self.traits.has(Traits::DEVICE) && !self.traits.has(Traits::KEEPS_ALL),
+        }
+    }
+}
+
+impl Linked {
+    fn of<P: Clone>(link: &LinkParts<'_, P>, placement: &Arc<Placement>) -> Self {
+        let notes = &link.mux.notes;
+        Self {
+            may_be_host: link.may_be_host,
+            keeps_all: link.mux.peer_keeps_all(),
+            shares_deletions: link.mux.shares_deletions(),
+            is_compared: link.backlog.is_compared(),
+            missing: link.backlog.missing(),
+            found_new: link.backlog.found_new(),
+            has_failed: link.backlog.has_failed(),
+            has_same_placement: notes.share(placement),
+            placement: notes.theirs.clone(),
+            progress: notes.progress,
+            standing: notes.standing.clone(),
+            compared: notes.compared.clone(),
+        }
+    }
+
+    pub(super) fn trust(&self) -> Option<&Trust> {
+        self.standing.as_ref().map(|(theirs, _)| &theirs.trust)
+    }
+
+    /// Returns whether this host has all documents and tombstones that the peer had at the start of the comparison.
+    pub(super) fn has_arrived(&self) -> bool {
+        self.is_compared && self.missing == 0
+    }
+
+    /// Returns the traits that the link shows, as soon as it has shown all of them.
+    pub(super) fn traits(&self) -> Option<Traits> {
+        if self.may_be_host && !self.is_compared && !self.shares_deletions {
+            return None;
+        }
+        let shown = [
+            (self.shares_deletions, Traits::DELETES),
+            (self.shares_deletions && self.standing.is_some(), Traits::PROMISES),
+            (self.trust().is_some_and(|theirs| theirs.has_fixed_peers), Traits::FIXED_PEERS),
+            (true, if self.keeps_all == Some(true) { Traits::KEEPS_ALL } else { Traits::DEVICE }),
+        ];
+        Some(
+            shown
+                .into_iter()
+                .filter(|(is_shown, _)| *is_shown)
+                .map(|(_, it)| it)
+                .fold(Traits::default(), Traits::with),
+        )
+    }
+}
+
+impl Silent {
+    /// Returns an error with these names, if there are any.
+    pub(super) fn check<'a>(names: impl IntoIterator<Item = &'a String>) -> Result<(), Self> {
+        let names: BTreeSet<&String> = names.into_iter().collect();
+        if names.is_empty() { Ok(()) } else { Err(Self { names: names.into_iter().cloned().collect() }) }
+    }
+}
+
+impl fmt::Display for Silent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (shown, others) = self.names.split_at(self.names.len().min(SHOWN));
+        match (shown, others.len()) {
+            ([], _) => f.write_str("the other members have not answered"),
+            ([name], _) => write!(f, "the member {name} has not answered"),
+            (_, 0) => write!(f, "the members {} have not answered", shown.join(", ")),
+            (_, more) => write!(f, "the members {} and {more} more have not answered", shown.join(", ")),
+        }
+    }
+}
+
+impl std::error::Error for Silent {}
+
+fn hash(name: &str) -> u64 {
+    let mut hasher = SipHasher24::new();
+    hasher.write(name.as_bytes());
+    hasher.finish()
+}

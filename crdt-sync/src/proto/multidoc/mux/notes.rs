@@ -1,0 +1,245 @@
+//! The facts that two hosts tell each other about themselves, for as long as their link lasts.
+//!
+//! A note is a *want* that begins with a fixed key. Older versions have no such documents, and ignore it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use siphasher::sip::SipHasher24;
+
+use super::Mux;
+use super::frame::Frame;
+use crate::proto::multidoc::clocks::offset;
+use crate::proto::multidoc::digest::{Digest, Key, Range};
+use crate::proto::multidoc::placement::{MAX_BYTES, Placement, Progress};
+use crate::proto::multidoc::tombstones::Times;
+use crate::proto::time::Now;
+
+const SETTING: Key = *b"places documents";
+const PROGRESS: Key = *b"hands them over ";
+const STANDING: Key = *b"keeps documents ";
+
+/// A host tells its clock again after a step of this size.
+const STEP_MS: u64 = 1_000;
+/// The time for which the answer to a probe is kept.
+const PROBE_LIFE: Duration = Duration::from_secs(30);
+
+/// The news of a peer. A link has at most one setting, before all comparisons.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Note {
+    Setting(Placement),
+    Progress(Progress),
+    Standing(Standing),
+}
+
+/// The knowledge of a host about time, and about the completeness of its data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) wall_ms: u64,
+    /// The times that the receiver takes over. They are 0 in all notes except the one before a *sync*.
+    pub(crate) times: Times,
+    /// A hash of the names on its roster.
+    pub(crate) roster: u64,
+    pub(crate) trust: Trust,
+}
+
+/// How far other hosts can rely on the data of a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Trust {
+    /// Whether it knows that it has lost no data.
+    pub(crate) is_sure: bool,
+    /// Whether documents can be on members that do not hold them, as far as it knows.
+    pub(crate) is_in_doubt: bool,
+    /// Whether there can be members that are not on its roster.
+    pub(crate) doubts_peers: bool,
+    /// Whether it dials its configured peers only.
+    pub(crate) has_fixed_peers: bool,
+    /// The [hashes](line_hash) of its lines of the placement whose documents it may lack.
+    pub(crate) unsure: BTreeSet<u32>,
+}
+
+/// The notes of one link.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    /// The setting that this side has named. `None` until its first notes.
+    pub(crate) ours: Option<Arc<Placement>>,
+    pub(crate) theirs: Arc<Placement>,
+    /// The progress of the peer's handover, and the one that this side has told it.
+    pub(crate) progress: Progress,
+    told_progress: Progress,
+    /// The last standing of the peer, and the offset of its clock. Version 0.1.2 tells none.
+    pub(crate) standing: Option<(Standing, i64)>,
+    /// The trust of the peer at the start of the last comparison. The result of the comparison shows no later data.
+    pub(crate) compared: Option<Trust>,
+    /// The last trust of this side, and the offset of its clock.
+    told: Option<(Trust, i64)>,
+    /// By the prefix of a deepest range: the time of the last probe, and the last digests of the peer.
+    probes: BTreeMap<u32, (Duration, Option<Vec<Digest>>)>,
+}
+
+/// Returns the hash that stands for a line of the placement. It is never 0.
+pub(crate) fn line_hash(prefix: &str) -> u32 {
+    (SipHasher24::new().hash(prefix.as_bytes()) as u32).max(1)
+}
+
+impl<P: Clone> Mux<P> {
+    /// Names the setting of this side, unless it has named one.
+    pub(crate) fn tell_setting(&mut self, ours: &Arc<Placement>) {
+        if self.notes.ours.is_none() {
+            self.notes.ours = Some(ours.clone());
+            if !ours.is_empty() {
+                self.tell_note(&Note::Setting(Placement::clone(ours)));
+            }
+        }
+    }
+
+    /// Tells the progress of the handover, if the peer knows this setting.
+    pub(crate) fn tell_progress(&mut self, placement: &Arc<Placement>, progress: Progress) {
+        let is_known = self.notes.ours.as_ref().is_some_and(|ours| Arc::ptr_eq(ours, placement));
+        if is_known && self.notes.told_progress < progress {
+            self.notes.told_progress = progress;
+            self.tell_note(&Note::Progress(progress));
+        }
+    }
+
+    pub(crate) fn tell_standing(&mut self, ours: &Standing, now: Now) {
+        self.notes.told = Some((ours.trust.clone(), offset(ours.wall_ms, now)));
+        self.tell_note(&Note::Standing(ours.clone()));
+    }
+
+    /// Asks for the digests around a key. They arrive before the answer to the next *sync*.
+    pub(crate) fn probe(&mut self, key: &Key, now: Duration) {
+        let range = Range::around(key);
+        self.notes.probes.entry(range.prefix).or_default().0 = now;
+        self.say(&Frame::Ranges(vec![(range, 0)]));
+    }
+
+    fn tell_note(&mut self, note: &Note) {
+        self.say(&Frame::Want(note.to_keys()));
+    }
+}
+
+impl Notes {
+    pub(crate) fn receive(&mut self, note: Note, now: Now) {
+        match note {
+            Note::Setting(theirs) => self.theirs = Arc::new(theirs),
+            Note::Progress(progress) => self.progress = progress,
+            Note::Standing(theirs) => {
+                self.compared.get_or_insert_with(|| theirs.trust.clone());
+                let clock = offset(theirs.wall_ms, now);
+                self.standing = Some((theirs, clock));
+            }
+        }
+    }
+
+    pub(super) fn receive_digests(&mut self, range: Range, digests: &[Digest]) {
+        if let Some((_, answer)) = self.probes.get_mut(&range.prefix).filter(|_| range.is_deepest()) {
+            *answer = Some(digests.to_vec());
+        }
+    }
+
+    pub(crate) fn forget_probes(&mut self, now: Duration) {
+        self.probes.retain(|_, (asked, _)| now < *asked + PROBE_LIFE);
+    }
+
+    /// Returns whether another comparison can end a doubt of this side, because the peer has become sure since the last one.
+    /// The caller then starts it.
+    pub(crate) fn take_new_trust(&mut self) -> bool {
+        let is_unsure = self.told.as_ref().is_some_and(|(ours, _)| !ours.is_sure || !ours.unsure.is_empty());
+        let (Some((theirs, _)), Some(compared)) = (&self.standing, &mut self.compared) else { return false };
+        let is_new = (theirs.trust.is_sure, &theirs.trust.unsure) != (compared.is_sure, &compared.unsure);
+        if is_unsure && is_new {
+            compared.clone_from(&theirs.trust);
+        }
+        is_unsure && is_new
+    }
+
+    /// Returns whether the peer lacks this trust, or a step of the clock if `with_clock` is set.
+    pub(crate) fn lacks(&self, ours: &Standing, with_clock: bool, now: Now) -> bool {
+        self.told.as_ref().is_none_or(|(trust, clock)| {
+            *trust != ours.trust || with_clock && clock.abs_diff(offset(ours.wall_ms, now)) >= STEP_MS
+        })
+    }
+
+    /// Returns whether both sides have named this setting.
+    pub(crate) fn share(&self, placement: &Arc<Placement>) -> bool {
+        self.ours.as_ref() == Some(placement) && self.theirs == *placement
+    }
+
+    /// Returns the answer to a [probe](Mux::probe): the state hash of the peer's document, if it has one.
+    pub(crate) fn probed(&self, key: &Key) -> Option<Option<u64>> {
+        let digests = self.probes.get(&Range::around(key).prefix)?.1.as_ref()?;
+        Some(digests.iter().find(|(theirs, _)| theirs == key).map(|(_, state)| *state))
+    }
+}
+
+impl Note {
+    /// Returns `None` for an ordinary *want*.
+    pub(crate) fn from_keys(keys: &[Key]) -> Option<Self> {
+        match keys {
+            [SETTING, text @ ..] if text.as_flattened().len() > MAX_BYTES => {
+                Some(Self::Setting(Placement::nobody()))
+            }
+            [SETTING, text @ ..] => Some(Self::Setting(Placement::from_bytes(text.as_flattened()))),
+            [PROGRESS, [1, ..]] => Some(Self::Progress(Progress::Delivered)),
+            [PROGRESS, [2, ..]] => Some(Self::Progress(Progress::Clear)),
+            [STANDING, rest @ ..] => Standing::read(rest.as_flattened()).map(Self::Standing),
+            _ => None,
+        }
+    }
+
+    fn to_keys(&self) -> Vec<Key> {
+        let (first, mut bytes, padding) = match self {
+            Self::Setting(placement) => (SETTING, placement.to_string().into_bytes(), b'\n'),
+            Self::Progress(progress) => (PROGRESS, vec![*progress as u8], *progress as u8),
+            Self::Standing(standing) => (STANDING, standing.to_bytes(), 0),
+        };
+        bytes.resize(bytes.len().next_multiple_of(size_of::<Key>()), padding);
+        [&[first], bytes.as_chunks().0].concat()
+    }
+}
+
+/// Six numbers of eight bytes: the clock, the three times, the roster and the flags. The hashes of lines follow.
+impl Standing {
+    fn to_bytes(&self) -> Vec<u8> {
+        let Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, unsure } = &self.trust;
+        let flags = [is_sure, is_in_doubt, doubts_peers, has_fixed_peers];
+        let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum();
+        let Times { agreed_ms, covered_ms, purged_ms } = self.times;
+        let numbers = [self.wall_ms, agreed_ms, covered_ms, purged_ms, self.roster, flags];
+        let lines = unsure.iter().flat_map(|line| line.to_le_bytes());
+        numbers.into_iter().flat_map(u64::to_le_bytes).chain(lines).collect()
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (numbers, lines) = bytes.split_at_checked(6 * 8)?;
+        let numbers: [[u8; 8]; 6] = numbers.as_chunks().0.try_into().ok()?;
+        let [wall_ms, agreed_ms, covered_ms, purged_ms, roster, flags] = numbers.map(u64::from_le_bytes);
+        let [is_sure, is_in_doubt, doubts_peers, has_fixed_peers] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let lines = lines.as_chunks().0.iter().map(|line| u32::from_le_bytes(*line));
+        let unsure = lines.filter(|line| *line != 0).collect();
+        let trust = Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, unsure };
+        Some(Self { wall_ms, times: Times { agreed_ms, covered_ms, purged_ms }, roster, trust })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_survives_its_keys() {
+        let trust = Trust { doubts_peers: true, unsure: [line_hash("eu/")].into(), ..Trust::default() };
+        let times = Times { agreed_ms: 2, covered_ms: 3, purged_ms: 4 };
+        for note in [
+            Note::Setting("eu/ = paris oslo\n* = tokyo".parse().unwrap()),
+            Note::Progress(Progress::Delivered),
+            Note::Progress(Progress::Clear),
+            Note::Standing(Standing { wall_ms: 1, times, roster: 5, trust }),
+        ] {
+            assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
+        }
+        assert_eq!(Note::from_keys(&[STANDING, [0; 16]]), None);
+    }
+}

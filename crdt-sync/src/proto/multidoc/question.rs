@@ -1,0 +1,206 @@
+//! The question *heard*: have all keepers answered?
+//!
+//! The question to a peer is this host's standing, a probe if it is about a document, and a *sync*. The answer follows all
+//! tombstones of the peer, and shows that its store has those of this host and the [`Times`]. An answer counts only while
+//! its link lasts, and only if the peer has the same roster and the same placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::keepers::{Member, Silent, Survey};
+use super::review::standing;
+use super::site::Site;
+use super::tombstones::Times;
+use crate::proto::machine::Machine;
+use crate::proto::peer_id::PeerId;
+
+/// The interval in which a host calls [`Question::poll`].
+pub(crate) const POLL: Duration = Duration::from_millis(5);
+/// If an answer does not count, the host asks again after this time.
+const AGAIN: Duration = Duration::from_millis(250);
+
+/// One question to all linked peers. It includes peers that link meanwhile.
+#[derive(Debug, Default)]
+pub(crate) struct Question {
+    /// Set if the answers must bring the updates of this document.
+    document: Option<String>,
+    times: Times,
+    /// By the id of the link.
+    asked: BTreeMap<u64, Asked>,
+    /// The questions of the document's engine for version vectors.
+    vectors: BTreeMap<PeerId, u64>,
+}
+
+#[derive(Debug)]
+struct Asked {
+    /// The numbers of the first and the last *sync*, and the time of the last one.
+    first: u64,
+    last: u64,
+    at: Duration,
+    is_heard: bool,
+}
+
+/// The answers so far.
+#[derive(Debug)]
+pub(crate) struct Answers {
+    pub(super) survey: Survey,
+    /// The peers that have stored the tombstones of this host.
+    pub(crate) stored: Vec<String>,
+    /// The peers whose answer counts.
+    heard: BTreeSet<String>,
+}
+
+impl Question {
+    /// Returns a question for all changes of a document, with its creation and its deletion.
+    pub(crate) fn about(name: &str) -> Self {
+        Self { document: Some(name.to_owned()), ..Self::default() }
+    }
+
+    pub(super) fn with_times(times: Times) -> Self {
+        Self { times, ..Self::default() }
+    }
+
+    /// Checks that this host has all changes of the document that its keepers had at the first call.
+    pub(crate) fn catch_up(&mut self, site: &mut impl Site) -> Result<(), Silent> {
+        let answers = self.poll(site);
+        let keepers = answers.survey.keepers(site, self.document.as_deref().unwrap_or_default(), None);
+        let result = answers.check(keepers, false);
+        if let (Err(silent), true) = (&result, answers.survey.few_links) {
+            site.root_input(|engine, now| engine.seek_members(&silent.names, now));
+        }
+        result
+    }
+
+    /// Asks the peers that were not asked yet, and collects the answers.
+    pub(crate) fn poll(&mut self, site: &mut impl Site) -> Answers {
+        let (survey, now) = (Survey::of(site), site.now());
+        let ours = standing(site, &survey, self.times);
+        let key = self.document.as_deref().map(|name| site.key_of(name));
+        let keepers: Option<BTreeSet<String>> = self
+            .document
+            .as_deref()
+            .map(|name| survey.keepers(site, name, None).map(|it| it.0.clone()).collect());
+        let mut answered = Vec::new();
+        site.each_link(|link| {
+            let is_needed = keepers.as_ref().is_none_or(|names| names.contains(link.name));
+            // The comparison brings the tombstones from before the link.
+            let is_compared =
+                link.backlog.is_compared() && link.backlog.missing() == 0 && !link.mux.owes_tombstones();
+            let asked = self.asked.get(&link.id);
+            if asked.is_some_and(|asked| link.mux.is_synced(asked.first)) {
+                answered.push((
+                    link.id,
+                    link.name.to_owned(),
+                    key.and_then(|key| link.mux.notes.probed(&key)),
+                ));
+            }
+            let is_due = |asked: &Asked| {
+                !asked.is_heard && link.mux.is_synced(asked.last) && now.mono >= asked.at + AGAIN
+            };
+            if is_needed && is_compared && link.mux.shares_deletions() && asked.is_none_or(is_due) {
+                key.iter().for_each(|key| link.mux.probe(key, now.mono));
+                link.mux.tell_standing(&ours, now);
+                let last = link.mux.sync().unwrap_or_default();
+                let first = asked.map_or(last, |asked| asked.first);
+                self.asked.insert(link.id, Asked { first, last, at: now.mono, is_heard: false });
+            }
+        });
+        let mut answers = Answers { survey, stored: Vec::new(), heard: BTreeSet::new() };
+        for (id, name, state) in answered {
+            let was_heard = self.asked.get(&id).is_some_and(|asked| asked.is_heard);
+            let is_heard = answers.counts(&name) && (was_heard || self.has_document_of(site, &name, state));
+            self.asked.entry(id).and_modify(|asked| asked.is_heard = is_heard);
+            answers.heard.extend(is_heard.then(|| name.clone()));
+            answers.stored.push(name);
+        }
+        answers
+    }
+
+    /// Returns whether this host has the peer's document. `probed` is the peer's answer to the probe.
+    fn has_document_of(&mut self, site: &mut impl Site, peer: &str, probed: Option<Option<u64>>) -> bool {
+        let Some(name) = &self.document else { return true };
+        let theirs = match probed {
+            None => return false,
+            Some(None) => return true,
+            Some(Some(state)) => state,
+        };
+        match site.state_of(name) {
+            // A peer names the inverted hash of a state that its store lacks.
+            Some(ours) if ours != 0 && (ours == theirs || !ours == theirs) => true,
+            // The answer has made the hosts open a substream, unless this one takes no new documents.
+            None if !site.certainty(|ours| ours.keeps_all && ours.holds(name)) => true,
+            _ => {
+                let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
+                site.input(name, has_updates) == Some(true)
+            }
+        }
+    }
+}
+
+impl Answers {
+    /// Checks that each member has answered.
+    pub(crate) fn check_members(&self) -> Result<(), Silent> {
+        self.check(self.survey.members.iter(), true)
+    }
+
+    /// Checks that each member that keeps all documents has answered.
+    pub(crate) fn check_hosts(&self) -> Result<(), Silent> {
+        self.check(self.survey.members.iter().filter(|(_, member)| !member.is_device()), true)
+    }
+
+    /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`Survey::keepers`].
+    pub(super) fn check_deadline(
+        &self,
+        site: &impl Site,
+        name: &str,
+        exchanged: Option<&[String]>,
+    ) -> Result<(), Silent> {
+        self.check(self.survey.keepers(site, name, exchanged), true)
+    }
+
+    /// Returns whether a further answer can come on the present links.
+    pub(crate) fn are_pending(&self) -> bool {
+        self.survey.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
+    }
+
+    /// Returns the answers if each linked peer gave one.
+    pub(super) fn at_best(survey: Survey) -> Self {
+        let heard =
+            survey.links().filter(|(_, link)| link.shares_deletions).map(|(name, _)| name.clone()).collect();
+        Self { survey, stored: Vec::new(), heard }
+    }
+
+    fn counts(&self, name: &str) -> bool {
+        self.survey.members.get(name).and_then(|member| member.link.as_ref()).is_some_and(|link| {
+            let has_same_roster =
+                link.standing.as_ref().is_none_or(|(theirs, _)| theirs.roster == self.survey.roster);
+            has_same_roster
+                && (link.has_same_placement || link.keeps_all == Some(false) || !self.survey.keeps_all)
+        })
+    }
+
+    /// With `takes_relayed`, a member without a direct link counts while no member misses it.
+    fn check<'a>(
+        &'a self,
+        members: impl Iterator<Item = (&'a String, &'a Member)>,
+        takes_relayed: bool,
+    ) -> Result<(), Silent> {
+        let silent = members
+            .filter(|(name, member)| !(self.heard.contains(*name) || takes_relayed && member.is_relayed));
+        Silent::check(silent.map(|(name, _)| name).chain(&self.survey.unreached))
+    }
+}
+
+/// Answers the *sync* of a peer. Call it when the store has all tombstones, and the head, from the time of the *sync*.
+pub(crate) fn answer(site: &mut impl Site, link_id: u64, number: u64) {
+    let (survey, now) = (Survey::of(site), site.now());
+    let ours = standing(site, &survey, Times::default());
+    site.each_link(|link| {
+        if link.id == link_id {
+            if link.mux.notes.standing.is_some() {
+                link.mux.tell_standing(&ours, now);
+            }
+            link.mux.answer_sync(number);
+        }
+    });
+}

@@ -1,0 +1,189 @@
+//! When a host removes expired documents and old tombstones. Both steps are final, so both need answers.
+
+use std::time::Duration;
+
+use super::clocks::Clocks;
+use super::keepers::{Silent, Survey};
+use super::question::{Answers, POLL, Question};
+use super::site::Site;
+use super::tombstones::{Purge, Times, Traits};
+use crate::proto::machine::Machine;
+
+/// The interval between two looks at the deadlines.
+const TICK: Duration = Duration::from_secs(1);
+/// The time for the answers of all keepers.
+pub(crate) const ANSWERS: Duration = Duration::from_secs(10);
+/// The longest interval between two purges.
+const PURGE: Duration = Duration::from_secs(3600);
+/// A host leaves an expired document to each keeper with a lower name for this long. So most expiries are one deletion.
+const TURN_MS: u64 = 1_000;
+
+/// The regular question about deadlines and tombstones.
+#[derive(Debug, Default)]
+pub(crate) struct Upkeep {
+    round: Option<Round>,
+    /// The times of the next purge, and of the next [contact](super::tombstones::Tombstones::note_contact).
+    purge_at: Duration,
+    contact_at: Duration,
+}
+
+#[derive(Debug)]
+struct Round {
+    question: Question,
+    times: Times,
+    /// The time that deadlines and tombstones are compared with.
+    time_ms: u64,
+    until: Duration,
+}
+
+/// The work after a call of [`Upkeep::poll`].
+#[derive(Debug, Default)]
+pub(crate) struct Chores {
+    /// Delete each of these documents if it [is still due](super::tombstones::Tombstones::is_due) at `time_ms`.
+    pub(crate) expired: Vec<String>,
+    pub(crate) time_ms: u64,
+    /// Call [`Tombstones::purge`](super::tombstones::Tombstones::purge) for each old tombstone without a document.
+    pub(crate) purge: Option<Purge>,
+    /// The time until the next call.
+    pub(crate) pause: Duration,
+}
+
+/// The wait of a program that opens an expired name.
+#[derive(Debug, Default)]
+pub(crate) struct Reuse(Option<Round>);
+
+impl Upkeep {
+    pub(crate) fn poll(&mut self, site: &mut impl Site) -> Chores {
+        let now = site.now();
+        if self.round.is_none() {
+            self.begin(site);
+        }
+        let Some(round) = &mut self.round else { return Chores { pause: TICK, ..Chores::default() } };
+        let answers = round.question.poll(site);
+        if answers.are_pending() && now.mono < round.until {
+            return Chores { pause: POLL, ..Chores::default() };
+        }
+        let (times, time_ms) = (round.times, round.time_ms);
+        self.round = None;
+        let expired = due(site, &answers, time_ms).collect();
+        let mut purge = None;
+        if now.mono >= self.purge_at && answers.check_members().is_ok() {
+            let is_alone = answers.survey.members.is_empty();
+            let is_sure = site.certainty(|ours| ours.is_sure());
+            site.tombstones(|known| {
+                self.purge_at = now.mono + interval(known.keep());
+                purge = is_sure.then(|| known.begin_purge(times, time_ms, is_alone));
+            });
+        }
+        Chores { expired, time_ms, purge, pause: TICK }
+    }
+
+    /// Starts a round if there is a reason for one, and if the links allow its success.
+    fn begin(&mut self, site: &mut impl Site) {
+        let now = site.now();
+        let (is_enabled, has_tombstones, keep) =
+            site.tombstones(|known| (known.is_enabled(), known.len() > 0, known.keep()));
+        let is_needed = has_tombstones || site.document_count() > 0;
+        let has_deadline = site.tombstones(|known| known.due(known.early(now)).next().is_some());
+        let is_time = now.mono >= self.purge_at.min(self.contact_at);
+        if !is_enabled || !(has_deadline || is_time) {
+            return;
+        }
+        let best = Answers::at_best(Survey::of(site));
+        if now.mono >= self.contact_at && note_contact(site, &best.survey) {
+            self.contact_at = now.mono + interval(keep);
+        }
+        let purges = is_needed && now.mono >= self.purge_at && best.check_members().is_ok();
+        let early = site.tombstones(|known| known.early(now));
+        if purges || due(site, &best, early).next().is_some() {
+            self.round = Round::new(site, &best.survey);
+        }
+    }
+}
+
+impl Reuse {
+    /// Asks the keepers of an expired name. On success, delete its document if it
+    /// [is due](super::tombstones::Tombstones::is_due) at the returned time. The document must be in memory, if the host has it.
+    pub(crate) fn poll(&mut self, site: &mut impl Site, name: &str) -> Result<u64, Silent> {
+        if self.0.is_none() {
+            let survey = Survey::of(site);
+            self.0 = Round::new(site, &survey);
+            if self.0.is_none() {
+                Silent::check(survey.members.keys())?;
+            }
+        }
+        let Some(round) = &mut self.0 else { return Err(Silent::default()) };
+        let (answers, time_ms) = (round.question.poll(site), round.time_ms);
+        let exchanged = site.input(name, |engine: &mut Machine, _| engine.others()).unwrap_or_default();
+        answers.check_deadline(site, name, Some(&exchanged))?;
+        self.0 = None;
+        let key = site.key_of(name);
+        let now = site.now();
+        let is_early =
+            site.tombstones(|known| known.is_due(&key, known.early(now)) && !known.is_due(&key, time_ms));
+        if is_early {
+            // The clocks of the linked members have not reached the deadline. The others would outvote them.
+            Silent::check(
+                answers.survey.members.iter().filter(|it| it.1.link.is_none()).map(|(other, _)| other),
+            )?;
+        }
+        Ok(time_ms)
+    }
+}
+
+impl Round {
+    /// Agrees on a time. Returns `None` if other members have clocks, and none of them is linked.
+    fn new(site: &mut impl Site, survey: &Survey) -> Option<Self> {
+        let (now, mut clocks) = (site.now(), Clocks::default());
+        for (name, link) in survey.links() {
+            link.standing.iter().for_each(|(_, clock)| clocks.note(name, *clock));
+        }
+        let could_tell = survey.members.values().any(|member| {
+            member.traits.has(Traits::PROMISES)
+                && !member.is_device()
+                && member.link.as_ref().is_none_or(|link| !link.is_compared)
+        });
+        if clocks.is_empty() && could_tell {
+            return None;
+        }
+        let is_sure = site.certainty(|ours| ours.is_sure());
+        let (times, time_ms) = site.tombstones(|known| known.agree(&clocks, is_sure, now));
+        Some(Self { question: Question::with_times(times), times, time_ms, until: now.mono + ANSWERS })
+    }
+}
+
+/// Lets a link stand in for the answers of all members, if some give none: those of version 0.1.2, and those without a direct
+/// link. Returns whether there is nothing more to do in this interval.
+pub(crate) fn note_contact(site: &mut impl Site, survey: &Survey) -> bool {
+    if survey.all_keep_promises() && !survey.is_sparse {
+        return true;
+    }
+    let now = site.now();
+    let has_contact =
+        survey.links().any(|(_, link)| link.shares_deletions) && site.certainty(|ours| ours.is_sure());
+    if has_contact {
+        site.tombstones(|known| known.note_contact(now));
+    }
+    has_contact
+}
+
+/// Returns the documents whose deadline has passed at this time, and whose keepers have all answered.
+fn due<'a, S: Site>(
+    site: &'a mut S,
+    answers: &'a Answers,
+    time_ms: u64,
+) -> impl Iterator<Item = String> + 'a {
+    let expired: Vec<_> = site.tombstones(|known| known.due(time_ms).collect());
+    let (site, survey): (&S, _) = (site, &answers.survey);
+    expired.into_iter().filter_map(move |(deadline, key)| {
+        let name = site.name_of(&key)?;
+        let before =
+            survey.keepers(site, &name, Some(&[])).filter(|(other, _)| **other < survey.own).take(3).count();
+        let has_turn = deadline + before as u64 * TURN_MS <= time_ms;
+        (has_turn && answers.check_deadline(site, &name, None).is_ok()).then_some(name)
+    })
+}
+
+fn interval(keep: Duration) -> Duration {
+    PURGE.min(keep / 4)
+}
