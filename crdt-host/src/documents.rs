@@ -90,6 +90,10 @@ impl Documents {
         if let Some(node) = self.open_listed(name).await? {
             return Ok(node);
         }
+        if self.host.expires_at(name).is_some() && !self.host.contains(name) {
+            // An expired name waits for other hosts. The creation of other documents must not.
+            drop(self.host.open_draft(name).await.map_err(Refused::Host)?);
+        }
         let mut estimate = self.creating.lock().await;
         let listed = self.host.document_count();
         // The count reads all drafts, and one page can have thousands. Far below the limit, the estimate is enough.

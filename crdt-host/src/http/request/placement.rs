@@ -35,7 +35,8 @@ impl App {
                 sleep(POLL).await;
             }
         };
-        let late = "the placement has changed, and this host waits for the former holders of the document";
+        let late =
+            "this host is new or has gained the name, and waits for the former holders of the document";
         timeout(ARRIVAL, arrived).await.map_err(|_| Detour::Later(late))?;
         self.detour(name).map_or(Ok(()), Err)
     }

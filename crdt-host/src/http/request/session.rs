@@ -120,11 +120,7 @@ impl After {
     pub(crate) async fn wait(&self, app: &App, name: &str) -> Result<(), Problem> {
         let (host, end) = (app.documents.host(), Instant::now() + LIMIT);
         let Self::State { deletions, writers } = self else {
-            return if host.catch_up(name, LIMIT).await {
-                Ok(())
-            } else {
-                Err(late("a member has not answered"))
-            };
+            return host.try_catch_up(name, LIMIT).await.map_err(|silent| late(&silent.to_string()));
         };
         while Instant::now() < end {
             let is_deleted = match deletions {

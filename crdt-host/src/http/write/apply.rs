@@ -26,6 +26,8 @@ use crate::rules::misfit;
 const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
 /// The time in which a member that has just linked tells its features.
 const ANNOUNCEMENT: Duration = Duration::from_secs(2);
+/// The time that a request waits for a new or restored host to get the data of its cluster.
+const CERTAINTY: Duration = Duration::from_secs(10);
 
 /// The result of an edit.
 struct Outcome {
@@ -70,6 +72,15 @@ impl Change {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
             return Err(Problem::new(StatusCode::CONFLICT, text));
         }
+        if self.once.is_some() || self.call.parameters.expires.is_some() {
+            // The host may lack the first run of this request, or a later deadline.
+            host.wait_until_sure(&self.call.name, CERTAINTY).await.map_err(|silent| {
+                let text = format!(
+                    "nothing was written: this host may lack earlier changes, and {silent}; use another host"
+                );
+                Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+            })?;
+        }
         self.call.wait_for_session().await?;
         match &self.seen {
             Some(Seen::Read(read)) => read.session.wait(&self.call.app, &self.call.name).await,
@@ -100,7 +111,7 @@ impl Change {
             }
         };
         let is_created = written.update.is_some();
-        let has_tombstone = is_created && expiry::set_expiry(&self.call).await?;
+        let has_tombstone = is_created && expiry::set_expiry(&self.call, &node).await?;
         let update = Some((node, written.token));
         Ok(Applied { update, has_tombstone, created: Some(is_created), ..Applied::default() })
     }
@@ -141,7 +152,7 @@ impl Change {
             }
         };
         // A repeat must not move a deadline that a later request has set.
-        let has_tombstone = !outcome.is_repeated && expiry::set_expiry(&self.call).await?;
+        let has_tombstone = !outcome.is_repeated && expiry::set_expiry(&self.call, &node).await?;
         let Outcome { is_repeated, digest } = outcome;
         Ok(Some(Applied { update: Some((node, token)), has_tombstone, created: None, is_repeated, digest }))
     }
