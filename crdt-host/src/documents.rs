@@ -92,7 +92,7 @@ impl Documents {
         }
         if self.host.expires_at(name).is_some() && !self.host.contains(name) {
             // An expired name waits for other hosts. The creation of other documents must not.
-            drop(self.host.open_draft(name).await.map_err(Refused::Host)?);
+            drop(self.host.open_draft::<Json>(name).await.map_err(Refused::Host)?);
         }
         let mut estimate = self.creating.lock().await;
         let listed = self.host.document_count();
