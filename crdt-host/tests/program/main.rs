@@ -19,6 +19,7 @@ mod patches;
 mod placement;
 mod quotas;
 mod regions;
+mod released;
 mod replicas;
 mod routes;
 mod rules;

@@ -36,14 +36,23 @@ pub(crate) fn refusal(socket: &mut WebSocket<TcpStream>) -> (u16, String) {
 
 /// Opens a document as a page does, and exchanges data until both sides have all of it, or the page may not write.
 pub(crate) fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client<Json> {
-    let mut socket = connect(host, document, token);
+    synchronise(connect(host, document, token), |cluster, now| {
+        let mut page = Client::<Json>::open(cluster, [seed; 32], now, Vec::new()).unwrap();
+        page.try_update(now, |doc| doc.entry("page")?.set(seed)).unwrap();
+        page
+    })
+}
+
+/// Does the same with the page that `make` returns for the name of the cluster.
+pub(crate) fn synchronise(
+    mut socket: WebSocket<TcpStream>,
+    make: impl FnOnce(&str, Now) -> Client<Json>,
+) -> Client<Json> {
     let welcome: serde_json::Value = serde_json::from_str(socket.read().unwrap().to_text().unwrap()).unwrap();
     socket.get_mut().set_read_timeout(Some(Duration::from_millis(20))).unwrap();
     let begun = Instant::now();
     let now = || Now { mono: begun.elapsed(), wall_ms: 1_800_000_000_000 };
-    let cluster = welcome["cluster"].as_str().unwrap();
-    let mut page = Client::<Json>::open(cluster, [seed; 32], now(), Vec::new()).unwrap();
-    page.try_update(now(), |doc| doc.entry("page")?.set(seed)).unwrap();
+    let mut page = make(welcome["cluster"].as_str().unwrap(), now());
     page.connected(welcome["node"].as_str().unwrap(), now());
     while !(page.is_current() && (page.unsent() == Some(0) || page.may_write() == Some(false))) {
         assert!(begun.elapsed() < Duration::from_secs(60), "{:?} updates are not sent", page.unsent());

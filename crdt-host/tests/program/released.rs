@@ -1,0 +1,131 @@
+//! The data that release 0.1.2 stored keeps its values and its effects. `released/make.mjs` describes the files.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use crdt_core::Json;
+use crdt_sync::certs::Ca;
+use crdt_sync::store::{RedbStore, Store};
+use crdt_web::{Client, Entry};
+use flate2::read::GzDecoder;
+use serde_json::{Value, json};
+
+use crate::replicas::{connect, synchronise};
+use crate::{Dir, Host};
+
+/// The files get older, and their tombstones must stay: this is a century.
+const KEEP: [&str; 2] = ["--keep-tombstones", "3153600000"];
+
+/// Unpacks the store and its journal. Returns the path of the store.
+fn unpack(dir: &Dir) -> PathBuf {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/released");
+    for name in ["documents.redb", "documents.redb.journal"] {
+        let mut packed = GzDecoder::new(File::open(released.join(format!("{name}.gz"))).unwrap());
+        std::io::copy(&mut packed, &mut File::create(dir.join(name)).unwrap()).unwrap();
+    }
+    dir.0.join("documents.redb")
+}
+
+fn board() -> Value {
+    let cards = json!([{"id": 2, "name": "sow"}, {"id": 1, "name": "dig"}]);
+    json!({"title": "Garden", "cards": cards, "visits": 17, "note": "Hello wörld 🌱"})
+}
+
+fn sell(host: &Host, key: &str, pens: i64) -> (u16, Value) {
+    // A repeat has the same bytes.
+    let sale = format!(r#"[{{"op":"add","at":"/pens","amount":-{pens}}}]"#);
+    host.ask_with("POST /documents/shelf", &format!("Idempotency-Key: {key}\r\n"), &sale)
+}
+
+#[test]
+fn a_killed_store_opens_with_its_journal_its_tombstones_and_its_passed_deadlines() {
+    let dir = Dir::new();
+    unpack(&dir);
+    // The first start takes the journal into the store.
+    for _ in 0..2 {
+        let host = Host::start(&dir.0, &KEEP);
+        assert_eq!(
+            host.get("/documents"),
+            json!(["boards/42", "late", "sessions/decades", "shelf", "ticks"])
+        );
+        assert_eq!(host.get("/documents/boards/42"), board());
+        assert_eq!(host.get("/documents/late"), json!({"written": "before the kill"}));
+        assert_eq!(host.get("/documents/shelf"), json!({"pens": 5, "size": {"w": 1.5, "h": 2}}));
+        assert_eq!(host.get("/documents/ticks"), json!({"n": 20}));
+        for name in ["deleted", "sessions/minute"] {
+            assert_eq!(host.ask(&format!("GET /documents/{name}"), "").0, 404, "{name}");
+        }
+        let (_, absent) = host.ask("POST /changes/absent", r#"["deleted", "never"]"#);
+        assert_eq!((&absent["deleted"], &absent["unknown"]), (&json!(["deleted"]), &json!(["never"])));
+        assert!(host.stop());
+    }
+}
+
+#[test]
+fn stored_keys_count_as_repeats_and_the_stock_sells_its_last_unit() {
+    let dir = Dir::new();
+    // A copy of a store has no rights, unless its operator says that the original is gone.
+    let mut store = RedbStore::options().moved(true).open(unpack(&dir)).unwrap();
+    store.begin_start("", &[]).unwrap();
+    drop(store);
+
+    let host = Host::start(&dir.0, &KEEP);
+    for (key, pens) in [("order-1", 3), ("order-2", 2)] {
+        let (status, answer) = sell(&host, key, pens);
+        assert_eq!((status, &answer["repeated"]), (200, &json!(true)), "{key}: {answer}");
+        assert_eq!(sell(&host, key, 1).0, 422, "{key} belongs to another request");
+    }
+    assert_eq!(host.get("/documents/shelf?at=/pens"), 5);
+    assert_eq!(
+        [("order-3", 6), ("order-4", 5), ("order-5", 1)].map(|(key, pens)| sell(&host, key, pens).0),
+        [409, 200, 409]
+    );
+    assert_eq!(host.get("/documents/shelf?at=/pens"), 0);
+}
+
+#[tokio::test]
+async fn a_stored_deadline_keeps_its_time() {
+    let dir = Dir::new();
+    let store = unpack(&dir);
+    let host = Host::start(&dir.0, &KEEP);
+    let expected = host.get("/documents/sessions/decades").as_u64().unwrap();
+    assert!(host.stop());
+
+    let identity = Ca::generate("crdt-host").and_then(|ca| ca.issue("host")).unwrap();
+    let host = crdt_sync::Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);
+    let host = host.store(RedbStore::open(store).unwrap()).keep_all().start().await.unwrap();
+    let deadline = host.expires_at("sessions/decades").unwrap().duration_since(UNIX_EPOCH).unwrap();
+    assert!(deadline.as_secs().abs_diff(expected) <= 2, "{deadline:?} is not {expected}");
+    assert_eq!(host.expires_at("late"), None);
+    host.shutdown().await;
+}
+
+/// Returns the entries of the page, without those that the npm package reads itself.
+fn entries() -> Vec<Entry> {
+    let rows: Vec<([String; 3], String)> =
+        serde_json::from_str(include_str!("released/indexeddb.json")).unwrap();
+    let entry = |([_document, _tab, key], hex): ([String; 3], String)| {
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        (key, (0..hex.len()).step_by(2).map(byte).collect())
+    };
+    rows.into_iter().map(entry).filter(|(key, _)| key != "cluster" && key != "deletions").collect()
+}
+
+#[test]
+fn the_outbox_of_a_page_reaches_the_host_once() {
+    let dir = Dir::new();
+    unpack(&dir);
+    let host = Host::start(&dir.0, &[&KEEP[..], &["--guests", "checked"]].concat());
+    let expected = json!({"cards": board()["cards"], "visits": 117, "note": "Bye wörld 🌱"});
+    let value = |page: &Client<Json>| serde_json::to_value(&**page.doc()).unwrap();
+    // The second visit has the same entries, as after a failed write to IndexedDB.
+    for seed in [1, 2] {
+        let page = synchronise(connect(&host, "boards/42", ""), |cluster, now| {
+            let page = Client::open(cluster, [seed; 32], now, entries()).unwrap();
+            assert_eq!(value(&page), expected, "before the link");
+            page
+        });
+        assert_eq!([value(&page), host.get("/documents/boards/42")], [expected.clone(), expected.clone()]);
+    }
+}
