@@ -317,10 +317,13 @@ test("after a deletion, discard begins the next document with the initial conten
 
 test("a host gathers the edits of a page, until the page waits for them or connects again", async (t) => {
   const patient = await startHost(t, { args: ["--commit-interval", "600"] });
+  // An edit that arrives at the end of a commit joins the next one at once. After a restart, no commit runs.
+  await patient.ask("PUT", "gathered", { keys: 0 });
+  await patient.stop();
+  await patient.start();
   const Socket = sockets();
-  const page = await opened(t, patient.url("gathered"), { WebSocket: Socket, token: undefined, initial: { keys: 0 } });
+  const page = await opened(t, patient.url("gathered"), { WebSocket: Socket, token: undefined });
   const saved = () => page.saved({ on: "server", signal: AbortSignal.timeout(30_000) });
-  await saved();
   page.set("/keys", 1);
   await until(async () => (await patient.read("gathered")).keys === 1);
   await sleep(500);
