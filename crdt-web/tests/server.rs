@@ -9,7 +9,7 @@ use axum::Router;
 use axum::extract::ws::WebSocketUpgrade;
 use axum::routing::get;
 use crdt_core::OrSet;
-use crdt_sync::proto::Now;
+use crdt_sync::proto::{Config, Now};
 use crdt_sync::{Node, certs::Ca};
 use crdt_web::Client;
 use crdt_web::server::{Guest, Refusal, serve};
@@ -29,7 +29,10 @@ const LIMIT: Duration = Duration::from_secs(20);
 async fn start() -> (Node<Set>, SocketAddr) {
     let identity = Ca::generate("shop").unwrap().issue("tokyo").unwrap();
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let node = Node::<Set>::builder().listen(any).identity(identity).start().await.unwrap();
+    // Some sockets never send a hello, and must stay open until their test ends.
+    let mut config = Config::new("shop");
+    config.hello_timeout = Duration::from_secs(3600);
+    let node = Node::<Set>::builder().config(config).listen(any).identity(identity).start().await.unwrap();
     let served = node.clone();
     let route = get(async move |upgrade: WebSocketUpgrade| {
         serve(upgrade, async move |token| {

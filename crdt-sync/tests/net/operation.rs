@@ -5,11 +5,11 @@ use std::time::Duration;
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{DiskFault, FaultyStore, Store};
-use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice, Reason};
+use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, names_of, pace, reserved, until};
 
 type Prices = LwwMap<String, u32>;
 
@@ -39,7 +39,7 @@ async fn count(host: &Host, element: &str) -> usize {
 }
 
 fn problems(host: &Host) -> Vec<&'static str> {
-    host.readiness().reasons.iter().map(Reason::name).collect()
+    names_of(&host.readiness())
 }
 
 fn peer(host: &Host, name: &str) -> KnownPeer {

@@ -6,12 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use crdt_sync::certs::{Ca, CertError};
-use crdt_sync::{Identity, LinkError, Node, Reason, StartError};
+use crdt_sync::{Identity, LinkError, Node, StartError};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::net::raw::{self, alert};
-use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, pace, peers, refused, start, until};
+use crate::net::support::{
+    LIMIT, Set, add, eager, has, known, loopback, names_of, pace, peers, refused, start, until,
+};
 
 /// Checks that no data passes if the stranger dials, or is dialled.
 async fn is_refused(stranger: impl Fn(&Ca) -> Identity) {
@@ -83,7 +85,7 @@ async fn a_node_with_an_ended_or_future_certificate_starts_alone_and_names_the_c
         let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
         let x = start(identity, loopback(), &[a.local_addr()]).await;
         add(&x, "own");
-        let reasons = || x.readiness().reasons.iter().map(Reason::name).collect::<Vec<_>>();
+        let reasons = || names_of(&x.readiness());
         until("nobody takes it", || reasons() == ["isolated", why]).await;
         assert!(x.readiness().is_ready() && has(&x, "own"));
         assert_eq!(a.status().unwrap().connections.made, 0);

@@ -9,8 +9,8 @@ use crdt_sync::{ConflictKind, KnownPeer, LinkError, LinkState, Node, Reason, Rep
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
 use crate::net::support::{
-    LIMIT, Set, add, builder, cluster, eager, impatient, known, loopback, pace, peers, reserved, start,
-    start_when_free, until,
+    LIMIT, Set, add, builder, cluster, eager, impatient, known, loopback, names_of, pace, peers, reserved,
+    start, start_when_free, until,
 };
 
 #[tokio::test(start_paused = true)]
@@ -93,7 +93,7 @@ async fn a_silent_peer_shows_before_its_connection_is_lost() {
 
 /// Returns the names of all current problems.
 fn reasons(node: &Node<Set>) -> Vec<&'static str> {
-    node.readiness().reasons.iter().map(Reason::name).collect()
+    names_of(&node.readiness())
 }
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use crdt_core::OrSet;
 use crdt_sync::certs::Ca;
-use crdt_sync::{Builder, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, StartError, Subscription};
+use crdt_sync::{
+    Builder, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError,
+    Subscription,
+};
 
 pub(crate) type Set = OrSet<String>;
 
@@ -62,6 +65,12 @@ pub(crate) fn pace() {
             std::thread::sleep(Duration::from_micros(100));
         }
     });
+}
+
+/// Returns the names of the reasons, except for a step of the clock. A node sees one if a paused clock stands while a minute passes.
+pub(crate) fn names_of(readiness: &Readiness) -> Vec<&'static str> {
+    let reasons = readiness.reasons.iter().filter(|reason| !matches!(reason, Reason::ClockStepped { .. }));
+    reasons.map(Reason::name).collect()
 }
 
 /// Settings with short pauses between dials, so that tests are fast. Their timeouts outlast the stalls of a busy

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_host::documents::Documents;
-use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, Engine, Now};
 use crdt_sync::store::{RedbStore, StoreFile};
+use crdt_sync::{Host, NetConfig};
 use crdt_web::{Client, Entry};
 use serde_json::{Value, json};
 
@@ -36,7 +37,10 @@ fn value(document: &Json) -> Value {
 /// Starts a host on the store as `crdt-host` does, and checks all its documents.
 async fn assert_host_shows(store: &Path, expected: &[(&str, Value)]) {
     let identity = Ca::generate(CLUSTER).and_then(|ca| ca.issue("host")).expect("a certificate");
-    let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);
+    // After this time, a shutdown no longer waits until the store is closed.
+    let mut net = NetConfig::default();
+    net.drain_timeout = Duration::from_secs(120);
+    let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity).net(net);
     let host = host.store(RedbStore::open(store).expect("the store opens")).keep_all();
     let documents = Documents::new(host.start().await.expect("the host starts"), 100);
     assert_eq!(documents.host().document_count(), expected.len());

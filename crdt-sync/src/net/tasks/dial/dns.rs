@@ -110,7 +110,10 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(60);
 
     async fn start(ca: &Ca, name: &str, listen: &str) -> Node<Set> {
-        let mut net = NetConfig::default();
+        start_with(ca, name, listen, NetConfig::default()).await
+    }
+
+    async fn start_with(ca: &Ca, name: &str, listen: &str, mut net: NetConfig) -> Node<Set> {
         (net.dial_backoff_min, net.dial_backoff_max) =
             (Duration::from_millis(20), Duration::from_millis(200));
         let node = Node::builder().listen(listen.parse().unwrap()).identity(ca.issue(name).unwrap()).net(net);
@@ -176,9 +179,11 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_name_whose_first_address_is_of_another_family_leads_to_the_second() {
         let ca = Ca::generate("test").unwrap();
-        let one = start(&ca, "one", "127.0.0.1:0").await;
+        // The test counts dials, so no handshake may run out of time.
+        let net = || NetConfig { handshake_timeout: LIMIT, idle_timeout: LIMIT, ..NetConfig::default() };
+        let one = start_with(&ca, "one", "127.0.0.1:0", net()).await;
         let port = one.local_addr().port();
-        let other = start(&ca, "other", "127.0.0.1:0").await;
+        let other = start_with(&ca, "other", "127.0.0.1:0", net()).await;
         resolve(&other, &[SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], port)), one.local_addr()]);
         other.add_peer(POD).unwrap();
         until("linked", || linked(&other) == ["one"]).await;
