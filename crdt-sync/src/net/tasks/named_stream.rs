@@ -249,23 +249,21 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     let expected = if is_screened { theirs.deletions } else { ours.deletions };
     let is_screened = AtomicBool::new(is_screened);
     let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
-    let (document, mut mux) = (&substream.document, link.substreams.mux());
-    let is_current = hub.tombstones.hash(&hub.key_of(&document.name)) == expected;
-    if !is_current || document.is_unsettled() {
+    let document = &substream.document;
+    // The engine knows the peer before the mux can pass on a frame of it, or end the substream.
+    document.attach(hub, peer, substream.clone(), |engine, now| {
+        policy::connect(engine, peer, &link.name, ours, now);
+    });
+    let mut mux = link.substreams.mux();
+    let is_current = hub.tombstones.hash(&hub.key_of(&document.name)) == expected && !document.is_unsettled();
+    if !is_current {
         mux.close(&document.name, CloseReason::Later);
-        return;
     }
-    if !mux.begin(&document.name, ours, substream.clone()) {
-        return;
+    if !is_current || !mux.begin(&document.name, ours, substream.clone()) {
+        drop(mux);
+        return document.detach(hub, peer);
     }
+    mux.wake(&document.name);
     drop(mux);
     deletion::begun(&mut hub.port(link), &document.name);
-    substream.document.attach(hub, substream.peer, substream.clone(), |engine, now| {
-        policy::connect(engine, peer, &link.name, ours, now)
-    });
-    let current = link.substreams.mux().engine(&substream.document.name).map(|current| current.peer);
-    if current != Some(peer) {
-        // The substream or the link ended before the engine was connected. The document could never rest.
-        substream.document.detach(hub, substream.peer);
-    }
 }
