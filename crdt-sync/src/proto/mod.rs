@@ -146,7 +146,7 @@ pub(crate) use multidoc::placement;
 pub use multidoc::placement::{Placement, PlacementError};
 pub use multidoc::tombstones::DeletionMark;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{backlog::Backlog, deletion, policy, residence, tombstone, tombstones};
+pub(crate) use multidoc::{backlog::Backlog, copied, deletion, policy, residence, tombstone, tombstones};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::{certainty, join, keepers, moves, question, review, site, upkeep};
 pub use peer_id::PeerId;

@@ -6,6 +6,7 @@ mod admission;
 mod deletions;
 mod documents;
 mod donor;
+mod drains;
 mod durable;
 mod few;
 mod handshake;

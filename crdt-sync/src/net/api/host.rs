@@ -296,7 +296,7 @@ impl Host {
     /// Stops the host like [`shutdown`](Host::shutdown), and returns which documents depend on it.
     ///
     /// The host refuses writes, and then hands all documents to its linked peers, also the resting ones. It waits
-    /// until each document is in the store of one of them.
+    /// until each document is in the store of one of them, and each deletion and deadline in the stores of all.
     /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout) limits the time.
     #[doc(alias("hand over", "decommission"))]
     pub async fn drain(&self) -> DrainReport {

@@ -11,7 +11,8 @@ use super::Hub;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::link::connection::Link;
-use crate::proto::{Backlog, CloseReason, Machine, PeerId, StoredLag, TotalLag, policy};
+use crate::proto::copied::Drain;
+use crate::proto::{Backlog, CloseReason, Key, Machine, PeerId, StoredLag, TotalLag, policy};
 
 /// The largest number of absent peers with a backlog. Each can have one entry for each document.
 const MAX_ABSENT: usize = 16;
@@ -155,18 +156,19 @@ impl Hub {
         lags
     }
 
-    /// Returns whether a present or former peer has stored all data of a document.
-    pub(in crate::net) fn is_confirmed(&self, name: &str) -> bool {
-        let (key, retired) = (self.key_of(name), self.retired().clone());
-        let has = |peer: &str, backlog: &Backlog| {
-            let has_all = backlog.is_compared() && !backlog.lacks(&key) && !backlog.unstored().contains(&key);
-            has_all && self.may_see(peer, name) && !retired.iter().any(|retired| retired == peer)
-        };
-        let mut is_confirmed = self.absent.lock().iter().any(|(peer, backlog)| has(peer, backlog));
+    /// Tells a stop of the copies that present and former peers have.
+    pub(in crate::net) fn note_copies(&self, drain: &mut Drain) {
+        self.documents.loaded().iter().for_each(|document| self.track(document));
+        let retired = self.retired().clone();
         self.each_link(|link| {
-            let takes = link.substreams.mux().peer_takes(name);
-            is_confirmed |= takes && has(&link.name, &link.substreams.backlog.lock());
+            if !retired.contains(&link.name) {
+                drain.note_link(&mut self.port(link));
+            }
         });
-        is_confirmed
+        for (peer, backlog) in self.absent.lock().iter().filter(|(peer, _)| !retired.contains(peer)) {
+            let may_see =
+                |key: &Key| self.documents.name_of(key).is_some_and(|name| self.may_see(peer, &name));
+            drain.note_absent(backlog, may_see);
+        }
     }
 }

@@ -65,7 +65,8 @@ pub struct DocumentCounts {
 pub struct DrainReport {
     /// Whether the store and all linked peers had everything in time. [`Host::shutdown`](crate::Host::shutdown) returns this.
     pub is_complete: bool,
-    /// Documents with data that no peer has reported as stored since the start of this host.
+    /// Documents with data, a deletion or a deadline that no peer has reported as stored since the start of this host.
+    /// Changes that arrive during the stop do not count.
     pub only_here: usize,
     /// Those of them that are not in a lasting store either. Their data ends with the process.
     pub unsaved: usize,

@@ -203,12 +203,12 @@ fn publish(hub: &Hub, key: Key, name: Option<&str>, has_deletion: bool, is_dropp
     }
     hub.dirty.wake();
     hub.each_link(|link| {
-        deletion::spread(&mut hub.port(link), key, name, has_deletion);
         // A former holder can still have a copy. It gets the tombstone without the name.
-        if name.is_some_and(|name| !hub.placed.holds(&link.name, name)) {
-            deletion::spread(&mut hub.port(link), key, None, has_deletion);
-        }
+        let name = name.filter(|name| hub.placed.holds(&link.name, name));
+        deletion::spread(&mut hub.port(link), key, name, has_deletion);
     });
+    let now = hub.started.elapsed();
+    hub.absent.lock().values_mut().for_each(|backlog| backlog.tombstone_changed(key, None, now));
 }
 
 async fn forget_volatile(hub: &Hub, name: &str) {
@@ -246,20 +246,4 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
             }
         }
     });
-}
-
-/// Waits until all linked peers have stored the tombstones of this host.
-pub(super) async fn hand_over(hub: &Arc<Hub>) {
-    super::keepers::publish_members(hub);
-    // The end of the host tries it again, and the health of the store reports the error.
-    let _ = persist::deletions::write(hub).await;
-    // A peer that never answers must not delay the stop of a host that has nothing for it.
-    if hub.tombstones.lock().len() == 0 {
-        return;
-    }
-    let mut question = question::Question::default();
-    let _ = super::keepers::until(hub, Duration::MAX, |site| {
-        if question.poll(site).are_pending() { Err(Default::default()) } else { Ok(()) }
-    })
-    .await;
 }

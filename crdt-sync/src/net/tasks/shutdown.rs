@@ -1,19 +1,20 @@
 //! The orderly stop of one document, or of a whole host.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::deletions;
 use super::wait::within;
+use super::{keepers, persist};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::Boxed;
 use crate::net::hub::Hub;
-use crate::net::link::connection::Link;
 use crate::net::status::report::DrainReport;
-use crate::proto::{Machine, PeerState, PeerStatus, policy};
+use crate::proto::copied::{Drain, Standing, is_elsewhere, is_received, is_stored};
+use crate::proto::{Key, Machine, PeerState, PeerStatus};
 
 /// The minimum time for a shutdown if peers or the store do not answer.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
@@ -29,14 +30,20 @@ const ASK_EVERY: u32 = 10;
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
     Box::pin(async move {
         hub.stop();
+        let mut drain = begin(hub);
         if hub.is_orphaned() {
             // No task is left that could send or store anything. The caller may have no timer.
-            let report = report(hub, true);
+            let report = report(hub, &mut drain, true, false);
             hub.end("shut down without its runtime");
             return report;
         }
-        let flushed = within(hub.net.drain_timeout, flush_all(hub)).await.is_some();
-        let report = report(hub, flushed);
+        keepers::publish_members(hub);
+        let mut has_tombstones = false;
+        // After an error, the end of the host tries it again, and the health of the store reports it.
+        let write = async { has_tombstones = persist::deletions::write(hub).await.is_ok() };
+        let flush = async { tokio::join!(write, flush_documents(hub, &mut drain)) };
+        let flushed = within(hub.net.drain_timeout, flush).await.is_some();
+        let report = report(hub, &mut drain, flushed, has_tombstones);
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
@@ -47,12 +54,14 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
     })
 }
 
-/// Waits until the store and all linked peers have all documents, and each one is in the store of a peer.
-async fn flush_all(hub: &Arc<Hub>) {
-    tokio::join!(flush_documents(hub), deletions::hand_over(hub));
+fn begin(hub: &Hub) -> Drain {
+    let documents: Vec<Key> = hub.documents.names().iter().map(|name| hub.key_of(name)).collect();
+    let has_other_members = !hub.read(Machine::others).is_empty();
+    Drain::new(documents, &hub.tombstones.lock(), has_other_members)
 }
 
-async fn flush_documents(hub: &Hub) {
+/// Waits until the store and all linked peers have all documents, and each one is in the store of a peer.
+async fn flush_documents(hub: &Hub, drain: &mut Drain) {
     let documents = hub.loaded();
     for document in &documents {
         document.input(hub, |engine, now| {
@@ -67,23 +76,20 @@ async fn flush_documents(hub: &Hub) {
         document.flushed(hub).await;
     }
     hub.root.copied(hub).await;
-    let mut checks = 0;
-    while hub.documents.len() > 0 {
-        hub.documents.loaded().iter().for_each(|document| hub.track(document));
-        let mut is_delivered = true;
-        hub.each_link(|link| {
-            let is_host = link.may_be_host();
-            let mut backlog = link.substreams.backlog.lock();
-            backlog.finish();
-            is_delivered &= !is_host || backlog.is_delivered();
-        });
-        if is_delivered && is_stored_by_peers(hub) {
+    for checks in 0_u32.. {
+        hub.note_copies(drain);
+        let mut waits = false;
+        hub.each_link(|link| waits = waits || link.may_be_host() && drain.waits_for(&mut hub.port(link)));
+        if !waits {
             return;
         }
         if checks % ASK_EVERY == 0 {
-            ask_peers_to_store(hub);
+            hub.each_link(|link| {
+                for document in drain.ask(&mut hub.port(link)).iter().filter_map(|name| hub.find(name)) {
+                    document.input(hub, |engine, now| engine.ask_to_save(&engine.token(), now));
+                }
+            });
         }
-        checks += 1;
         sleep(HAND_OVER_POLL).await;
     }
 }
@@ -94,50 +100,42 @@ async fn roster_stored(hub: &Hub) {
     while is_waiting() && progress.changed().await.is_ok() {}
 }
 
-/// Returns the documents that a peer may have in memory only.
-fn unstored(hub: &Hub, link: &Link) -> impl Iterator<Item = String> {
-    let keys = link.substreams.backlog.lock().unstored().clone();
-    keys.into_iter().filter_map(|key| hub.documents.name_of(&key))
-}
-
-/// Returns whether some peer has stored each document that the linked ones have received.
-fn is_stored_by_peers(hub: &Hub) -> bool {
-    let mut is_stored = true;
-    hub.each_link(|link| is_stored = is_stored && unstored(hub, link).all(|name| hub.is_confirmed(&name)));
-    is_stored
-}
-
-fn ask_peers_to_store(hub: &Hub) {
-    hub.each_link(|link| {
-        for name in unstored(hub, link).filter(|name| !hub.is_confirmed(name)) {
-            policy::open(&mut hub.port(link), &name);
-            if let Some(document) = hub.find(&name) {
-                document.input(hub, |engine, now| engine.ask_to_save(&engine.token(), now));
-            }
-        }
-    });
-}
-
-/// Counts the documents that depend on this host.
-fn report(hub: &Hub, flushed: bool) -> DrainReport {
-    let mut report = DrainReport::default();
-    let mut count = |is_elsewhere: bool, is_stored: bool| {
-        report.only_here += usize::from(!is_elsewhere);
-        report.unsaved += usize::from(!is_elsewhere && !is_stored);
-    };
+/// Counts the documents that depend on this host. `has_tombstones` tells that the store has written all tombstones.
+fn report(hub: &Hub, drain: &mut Drain, flushed: bool, has_tombstones: bool) -> DrainReport {
+    hub.note_copies(drain);
+    let mut left = drain.report(|key| standing(hub, key, has_tombstones));
     // Updates of peers can arrive after the wait for a copy.
-    count(hub.read(|engine| is_elsewhere(engine) || flushed && is_received(engine)), hub.read(is_stored));
-    for name in hub.documents.names().iter().filter(|name| !is_volatile(name)) {
-        match hub.find(name) {
-            Some(document) => {
-                hub.track(&document);
-                count(document.read(is_elsewhere) || hub.is_confirmed(name), document.read(is_stored));
-            }
-            // Without a lasting store, only a document that a peer has leaves memory.
-            None => count(hub.store_handle.is_volatile || hub.is_confirmed(name), true),
-        }
+    if !hub.read(|engine| is_elsewhere(engine) || flushed && is_received(engine)) {
+        left.only_here += 1;
+        left.unsaved += usize::from(!hub.read(is_stored));
     }
-    DrainReport { is_complete: flushed && report.unsaved == 0, ..report }
+    DrainReport {
+        is_complete: flushed && left.unsaved == 0,
+        only_here: left.only_here,
+        unsaved: left.unsaved,
+    }
+}
+
+fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<Standing> {
+    let (name, is_lasting) = (hub.documents.name_of(key), !hub.store_handle.is_volatile);
+    if name.as_deref().is_some_and(is_volatile) {
+        return None;
+    }
+    let (is_elsewhere, is_stored) = match hub.documents.find(key) {
+        Some(document) => document.read(|engine| {
+            let had_stored = document.at_stop.get().is_some_and(|token| engine.covers_durably(token));
+            (is_elsewhere(engine), is_stored(engine) || had_stored)
+        }),
+        // Without a lasting store, only a document that a peer has leaves memory.
+        None => (name.is_none() || !is_lasting, true),
+    };
+    let is_waiting = hub.tombstones.unsaved().tombstones.contains_key(key)
+        || hub.tombstones.saving.load(Ordering::SeqCst) > 0;
+    Some(Standing {
+        is_elsewhere,
+        is_stored,
+        is_tombstone_stored: is_lasting && (has_tombstones || !is_waiting),
+    })
 }
 
 impl Loaded {
@@ -203,20 +201,4 @@ impl Loaded {
             }
         }
     }
-}
-
-fn is_stored(engine: &Machine) -> bool {
-    engine.durable().is_some() && engine.is_stored()
-}
-
-/// Returns whether a connected peer has stored everything, or there is no data.
-fn is_elsewhere(engine: &Machine) -> bool {
-    is_received(engine) && (engine.vector().is_empty() || engine.replicas_covering(&engine.token()) > 0)
-}
-
-/// Returns whether a connected peer has received everything, or there is no data.
-fn is_received(engine: &Machine) -> bool {
-    let status = engine.status();
-    let has_all = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates == Some(0);
-    status.updates == 0 && status.held == 0 || status.peers.iter().any(has_all)
 }

@@ -3,6 +3,8 @@
 //! The comparison at the start of a link has no last frame, because equal ranges get no answer. A host therefore sends a
 //! *fence* behind its ranges: a range with a wrong hash, which every peer answers. The stream keeps the order. So the
 //! comparison is complete when all fences are answered. Hosts of version 0.1.1 answer them too.
+//!
+//! A tombstone stays in the backlog until the peer has answered a *sync* that followed it, and so has stored it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,8 +32,9 @@ pub(crate) struct Backlog {
     unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
     missing: BTreeSet<Key>,
-    /// Documents that were missing when their exchange ended with a fault.
-    failed: BTreeSet<Key>,
+    /// Documents whose exchange ended with a fault, and whether they were missing then.
+    failed: BTreeMap<Key, bool>,
+    tombstones: TombstoneLag,
     /// Whether the comparison found a document that this host did not have at all.
     found_new: bool,
     /// The time at which `missing` last changed.
@@ -54,6 +57,21 @@ struct Lag {
     is_refused: bool,
 }
 
+/// The tombstones that the store of a peer may lack. The numbers are those of [`Mux::next_flush`](super::mux::Mux::next_flush).
+#[derive(Debug, Default)]
+struct TombstoneLag {
+    /// By the key of the document: since when, and the number from which on it is stored. `None` until this link sends it.
+    unstored: BTreeMap<Key, (Duration, Option<u64>)>,
+    /// The number from which on the peer has all others. `None` before the comparison, and if it keeps only some documents.
+    others: Option<u64>,
+    /// Whether the peer does not get a tombstone, although it may keep all documents.
+    is_withheld: bool,
+    /// The tombstones that the peer has stored, if it does not get all.
+    stored: BTreeSet<Key>,
+    /// The number that the peer has reached.
+    flushed: u64,
+}
+
 /// The sum of the data that a peer has not confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TotalLag {
@@ -69,14 +87,23 @@ impl Backlog {
         Self { recalled: lag, ..Self::default() }
     }
 
-    /// Forgets the last comparison. The ages of unconfirmed changes stay.
+    /// Continues on a new link.
     pub(crate) fn restart(&mut self) {
+        let mut unstored = std::mem::take(&mut self.tombstones.unstored);
+        unstored.values_mut().for_each(|(_, flush)| *flush = None);
+        self.tombstones = TombstoneLag { unstored, ..TombstoneLag::default() };
+        self.compare_again();
+    }
+
+    /// Forgets the last comparison. The ages of unconfirmed changes stay.
+    pub(super) fn compare_again(&mut self) {
         let mut earlier = std::mem::take(&mut self.earlier);
         earlier.append(&mut self.unconfirmed);
         let unstored = std::mem::take(&mut self.unstored);
         *self = Self {
             earlier,
             unstored,
+            tombstones: std::mem::take(&mut self.tombstones),
             recalled: self.recalled,
             found_new: self.found_new,
             is_final: self.is_final,
@@ -175,15 +202,71 @@ impl Backlog {
 
     /// Notes that the exchange of a document has ended with a fault. The hosts try it again later.
     pub(super) fn failed(&mut self, key: &Key, now: Duration) {
-        let is_missing = self.missing.contains(key) || self.failed.contains(key);
+        let is_missing = self.missing.contains(key) || self.failed.get(key) == Some(&true);
         self.refused(key, now);
-        if is_missing {
-            self.failed.insert(*key);
+        self.failed.insert(*key, is_missing);
+    }
+
+    /// Notes a change of a tombstone. `flush` is `None` if no link has sent it.
+    pub(crate) fn tombstone_changed(&mut self, key: Key, flush: Option<u64>, now: Duration) {
+        if !self.is_final {
+            self.tombstones.stored.remove(&key);
+            self.tombstones.unstored.entry(key).or_insert((now, None)).1 = flush;
         }
     }
 
+    /// Notes a change of a tombstone that the peer does not get.
+    pub(super) fn tombstone_withheld(&mut self, key: &Key) {
+        if !self.is_final {
+            self.tombstones.stored.remove(key);
+            self.tombstones.is_withheld = true;
+        }
+    }
+
+    /// Notes that the peer has an unchanged tombstone in memory, or is about to get it.
+    pub(super) fn tombstone_sent(&mut self, key: Key, flush: u64, now: Duration) {
+        if !self.has_tombstone(&key) {
+            self.tombstones.unstored.entry(key).or_insert((now, None)).1.get_or_insert(flush);
+        }
+    }
+
+    /// Notes that the peer has all tombstones outside of the backlog from this number on.
+    pub(super) fn tombstones_compared(&mut self, flush: u64) {
+        self.tombstones.others.get_or_insert(flush);
+    }
+
+    /// Returns the tombstones in the backlog that this link has not sent.
+    pub(super) fn unsent(&self) -> Vec<Key> {
+        let unsent = self.tombstones.unstored.iter().filter(|(_, (_, flush))| flush.is_none());
+        unsent.map(|(key, _)| *key).collect()
+    }
+
+    /// Notes that the peer keeps no tombstones.
+    pub(super) fn tombstones_refused(&mut self) {
+        self.tombstones = TombstoneLag::default();
+    }
+
+    /// Notes that the peer has stored the tombstones up to this number.
+    pub(super) fn flushed(&mut self, number: u64) {
+        let lag = &mut self.tombstones;
+        if number > lag.flushed {
+            lag.flushed = number;
+            let gets_all = lag.others.is_some() && !lag.is_withheld;
+            lag.unstored.retain(|key, (_, flush)| {
+                let is_stored = flush.is_some_and(|flush| flush <= number);
+                lag.stored.extend((is_stored && !gets_all).then_some(*key));
+                !is_stored
+            });
+        }
+    }
+
+    /// Returns the tombstones that are known one by one to be in the store of the peer.
+    pub(super) fn stored_tombstones(&mut self) -> &mut BTreeSet<Key> {
+        &mut self.tombstones.stored
+    }
+
     /// Ignores later changes. A host that stops hands over its present data only.
-    pub(crate) fn finish(&mut self) {
+    pub(super) fn finish(&mut self) {
         self.is_final = true;
     }
 
@@ -210,7 +293,7 @@ impl Backlog {
 
     /// Returns whether a document is missing because of a fault.
     pub(crate) fn has_failed(&self) -> bool {
-        !self.failed.is_empty()
+        self.failed.values().any(|was_missing| *was_missing)
     }
 
     /// Returns whether the peer had a document that this host did not have at all.
@@ -218,9 +301,32 @@ impl Backlog {
         self.found_new
     }
 
-    /// Returns whether the peer has all documents that it takes.
-    pub(crate) fn is_delivered(&self) -> bool {
-        self.is_compared() && self.unconfirmed.values().all(|lag| lag.is_refused)
+    /// Returns whether the peer has all documents that it takes, and has stored the tombstones.
+    pub(super) fn is_delivered(&self) -> bool {
+        self.is_compared() && self.awaited().next().is_none() && !self.needs_flush()
+    }
+
+    /// Returns the documents that the peer lacks and takes.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = Key> {
+        self.unconfirmed.iter().filter(|(_, lag)| !lag.is_refused).map(|(key, _)| *key)
+    }
+
+    /// Returns whether the peer may have a tombstone in memory only.
+    pub(super) fn needs_flush(&self) -> bool {
+        let lag = &self.tombstones;
+        !lag.unstored.is_empty() || lag.others.is_some_and(|others| others > lag.flushed)
+    }
+
+    /// Returns whether the peer has stored a document, provided that it takes the document.
+    pub(super) fn has_document(&self, key: &Key) -> bool {
+        self.is_compared() && !self.lacks(key) && !self.unstored.contains(key)
+    }
+
+    /// Returns whether the peer has stored the tombstone of a document.
+    pub(super) fn has_tombstone(&self, key: &Key) -> bool {
+        let lag = &self.tombstones;
+        let has_others = !lag.is_withheld && lag.others.is_some_and(|others| others <= lag.flushed);
+        !lag.unstored.contains_key(key) && (has_others || lag.stored.contains(key))
     }
 
     /// Returns whether the peer is known to lack data of a document.
@@ -229,7 +335,7 @@ impl Backlog {
     }
 
     /// Returns the documents that the peer may have in memory only.
-    pub(crate) fn unstored(&self) -> &BTreeSet<Key> {
+    pub(super) fn unstored(&self) -> &BTreeSet<Key> {
         &self.unstored
     }
 
@@ -237,19 +343,25 @@ impl Backlog {
         let lags = || self.unconfirmed.values().chain(self.earlier.values());
         // A recalled document may have changed again, so the number of documents is a lower bound.
         let recalled_age = self.recalled.age.map(|age| age.saturating_add(now));
+        let tombstones = &self.tombstones.unstored;
+        let documents = lags().count() + tombstones.keys().filter(|key| !self.lacks(key)).count();
+        let updates = lags().map(|lag| lag.updates).chain([tombstones.len() as u64]);
+        let oldest = lags().map(|lag| lag.since).chain(tombstones.values().map(|(since, _)| *since)).min();
         TotalLag {
-            documents: lags().count().max(self.recalled.documents),
-            updates: lags().map(|lag| lag.updates).fold(self.recalled.updates, u64::saturating_add),
-            age: lags().map(|lag| now.saturating_sub(lag.since)).max().max(recalled_age),
+            documents: documents.max(self.recalled.documents),
+            updates: updates.fold(self.recalled.updates, u64::saturating_add),
+            age: oldest.map(|since| now.saturating_sub(since)).max(recalled_age),
         }
     }
 
     fn lag_of(&mut self, key: Key, now: Duration) -> &mut Lag {
-        let new = self.earlier.remove(&key).unwrap_or(Lag { since: now, updates: 1, is_refused: false });
+        let is_refused = self.failed.contains_key(&key);
+        let new = self.earlier.remove(&key).unwrap_or(Lag { since: now, updates: 1, is_refused });
         self.unconfirmed.entry(key).or_insert(new)
     }
 
-    fn delivered(&mut self, key: &Key) {
+    /// Notes that this host has nothing of a document for the peer.
+    pub(super) fn delivered(&mut self, key: &Key) {
         self.unconfirmed.remove(key);
         self.earlier.remove(key);
     }

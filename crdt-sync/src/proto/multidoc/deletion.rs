@@ -26,18 +26,22 @@ pub(crate) fn agrees(port: &mut impl Port, name: &str, theirs: Terms) -> bool {
 
 /// Declines a substream until both sides know the same deletions. The peer answers the tombstone if it knows more.
 pub(crate) fn decline(port: &mut impl Port, name: &str) {
-    let report = report(port, port.key_of(name), Some(name));
+    let key = port.key_of(name);
+    let report = report(port, key, Some(name));
     port.mux(|mux| {
         mux.report(report);
         mux.close(name, CloseReason::Later);
     });
+    policy::tombstone_sent(port, key);
 }
 
 /// Sends the deadline of a document whose substream begins. A peer that keeps only some documents compares no others.
 pub(crate) fn begun(port: &mut impl Port, name: &str) {
     let report = report(port, port.key_of(name), Some(name));
     if report.record.has_expiry() && !port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
+        let key = report.key;
         port.mux(|mux| mux.report(report));
+        policy::tombstone_sent(port, key);
     }
 }
 
@@ -48,23 +52,31 @@ pub(crate) fn interrupt(port: &mut impl Port, name: &str) {
     }
 }
 
-/// Sends a changed tombstone. After a new deletion, continues the exchange of a copy that has survived.
+/// Sends a changed tombstone, and adds it to the backlog. After a new deletion, continues the exchange of a copy that has
+/// survived. Call it once for each change and link.
 pub(crate) fn spread(port: &mut impl Port, key: Key, name: Option<&str>, has_deletion: bool) {
-    let Some(name) = name else {
-        if port.mux(|mux| mux.peer_keeps_all()) == Some(true) {
-            port.mux(|mux| mux.owe(key));
-        }
-        return;
-    };
-    let (report, now) = (report(port, key, Some(name)), port.now());
+    let (report, now) = (report(port, key, name), port.now());
     if has_deletion && !report.has_document {
         port.backlog(|backlog| backlog.forget(&key, now));
     }
-    if port.may_see(name) && port.mux(|mux| mux.peer_takes(name)) {
-        port.mux(|mux| mux.report(report));
-        if has_deletion {
-            policy::open(port, name);
-        }
+    // The comparison of a new link has not begun.
+    let Some(keeps_all) = port.mux(|mux| mux.peer_keeps_all()) else { return };
+    let is_old = port.backlog(|backlog| backlog.is_compared()) && !port.mux(|mux| mux.shares_deletions());
+    let takes = name.map_or(keeps_all, |name| port.may_see(name) && port.mux(|mux| mux.peer_takes(name)));
+    if takes && !is_old {
+        let flush = port.mux(|mux| {
+            match name {
+                Some(_) => mux.report(report),
+                None => mux.owe(key),
+            }
+            mux.next_flush()
+        });
+        port.backlog(|backlog| backlog.tombstone_changed(key, flush, now));
+    } else {
+        port.backlog(|backlog| backlog.tombstone_withheld(&key));
+    }
+    if let Some(name) = name.filter(|_| takes && has_deletion) {
+        policy::open(port, name);
     }
 }
 
@@ -85,6 +97,7 @@ pub(crate) fn received(port: &mut impl Port, theirs: &Report, is_merged: bool) {
     if ours.record != theirs.record {
         port.mux(|mux| mux.report(ours));
     }
+    policy::tombstone_sent(port, key);
     // The peer ends a substream without a look at its terms. It can have ended one for the next document of the name.
     if let Some(name) = name.filter(|_| !theirs.has_document) {
         policy::open(port, &name);

@@ -11,6 +11,7 @@
 //! - `residence`: when a document is loaded, offered and evicted, and when its substreams are idle
 //! - `policy`: the answers of a host to the frames of a link
 //! - `deletion`: the same for tombstones
+//! - `copied`: whether a peer has stored the data of a host that stops
 //! - `certainty`: the placement of a host, and the lines that it is not sure of
 //! - `site`: a whole host, as the following layers see it
 //! - `keepers`: the rule that says which members must answer about a name
@@ -22,6 +23,7 @@
 pub(super) mod backlog;
 pub(crate) mod certainty;
 mod clocks;
+pub(crate) mod copied;
 pub(crate) mod deletion;
 pub(super) mod digest;
 pub(crate) mod join;

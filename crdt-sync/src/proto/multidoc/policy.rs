@@ -101,7 +101,10 @@ impl Payload<'_> {
 /// If the peer breaks a rule of the link.
 pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Action<'a, H::Peer>, PeerError> {
     match port.mux(|mux| mux.handle(frame))? {
-        MuxEvent::Nothing => {}
+        MuxEvent::Nothing => {
+            let flushed = port.mux(|mux| mux.flushed());
+            port.backlog(|backlog| backlog.flushed(flushed));
+        }
         MuxEvent::Greeted => greet(port),
         MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
@@ -182,12 +185,56 @@ pub(crate) fn track(port: &mut impl Port, name: &str, news: u64, measured: Optio
     }
 }
 
-/// Compares the documents again if missing ones do not arrive. Call it about once a second.
+/// Gives each entry of the backlog a way out: a substream for a document, and a *sync* for the tombstones.
+///
+/// A host counts a change some time after it. By then, a comparison can have found the documents equal without naming them.
+pub(super) fn pursue(port: &mut impl Port) {
+    if !port.backlog(|backlog| backlog.is_compared()) {
+        return;
+    }
+    flush_tombstones(port);
+    if port.mux(|mux| mux.has_deferred()) {
+        return;
+    }
+    for key in port.backlog(|backlog| backlog.awaited().collect::<Vec<_>>()) {
+        match port.name_of(&key).and_then(|name| Some((port.terms(&name)?, name))) {
+            Some((terms, name)) => port.mux(|mux| mux.open(&name, terms)),
+            None => port.backlog(|backlog| backlog.delivered(&key)),
+        }
+    }
+}
+
+/// Sends the rest of the tombstones in the backlog, and asks the peer to store all.
+fn flush_tombstones(port: &mut impl Port) {
+    if port.backlog(|backlog| backlog.needs_flush()) {
+        let now = port.now();
+        for key in port.backlog(|backlog| backlog.unsent()) {
+            port.mux(|mux| mux.owe(key));
+            if let Some(flush) = port.mux(|mux| mux.next_flush()) {
+                port.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
+            }
+        }
+        // A peer whose store has failed answers only a later one.
+        port.mux(Mux::sync);
+    }
+}
+
+/// Notes that the peer has a tombstone in memory, or is about to get it.
+pub(super) fn tombstone_sent(port: &mut impl Port, key: Key) {
+    let (now, exists) = (port.now(), port.tombstones(|tombstones| tombstones.contains(&key)));
+    if exists && let Some(flush) = port.mux(|mux| mux.next_flush()) {
+        port.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
+    }
+}
+
+/// Works off the backlog, and compares the documents again if missing ones do not arrive. Call it about once a second.
 pub(crate) fn tick(port: &mut impl Port) {
+    pursue(port);
+    forget_purged(port);
     let now = port.now();
     let Some(missing) = port.backlog(|backlog| backlog.stalled(now)) else { return };
     if port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
-        port.backlog(Backlog::restart);
+        port.backlog(Backlog::compare_again);
         compare_all(port);
         return;
     }
@@ -204,8 +251,22 @@ pub(crate) fn compare_with_donor(port: &mut impl Port) {
     if port.backlog(|backlog| backlog.is_compared())
         && port.mux(|mux| mux.notes.take_new_trust() && mux.keeps_all() && mux.peer_keeps_all() == Some(true))
     {
-        port.backlog(Backlog::restart);
+        port.backlog(Backlog::compare_again);
         compare_all(port);
+    }
+}
+
+/// Keeps a backlog from growing with tombstones that are gone.
+fn forget_purged(port: &mut impl Port) {
+    let most = 2 * port.tombstones(Tombstones::len);
+    let stored = port.backlog(|backlog| {
+        let stored = backlog.stored_tombstones();
+        (stored.len() > most).then(|| stored.clone())
+    });
+    for key in stored.unwrap_or_default() {
+        if !port.tombstones(|tombstones| tombstones.contains(&key)) {
+            port.backlog(|backlog| backlog.stored_tombstones().remove(&key));
+        }
     }
 }
 
@@ -299,10 +360,27 @@ fn handle_ranges(port: &mut impl Port, ranges: &[(Range, u64)]) {
     }
 }
 
+/// At the end of a comparison, notes that a peer which keeps all documents has got all tombstones.
+fn handle_fence(port: &mut impl Port) {
+    let was_compared = port.backlog(|backlog| backlog.is_compared());
+    port.backlog(Backlog::fence_answered);
+    if was_compared || !port.backlog(|backlog| backlog.is_compared()) {
+        return;
+    }
+    let Some(flush) = port.mux(|mux| mux.next_flush()) else {
+        return port.backlog(Backlog::tombstones_refused);
+    };
+    if port.mux(|mux| mux.peer_keeps_all()) == Some(true) {
+        let flush = if port.tombstones(Tombstones::len) == 0 { 0 } else { flush };
+        port.backlog(|backlog| backlog.tombstones_compared(flush));
+    }
+    flush_tombstones(port);
+}
+
 /// Opens substreams for the documents that differ from those of the peer.
 fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest]) {
     if range == Some(FENCE) {
-        return port.backlog(Backlog::fence_answered);
+        return handle_fence(port);
     }
     // A comparison has thousands of these frames, so each reads only its own documents.
     let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
@@ -331,6 +409,9 @@ fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest])
             port.confirm(&name, *state);
             watch_from(port, &name, *state);
         }
+    }
+    if range.is_none() && port.mux(|mux| mux.peer_keeps_all()) == Some(false) {
+        plan.same.iter().for_each(|key| tombstone_sent(port, twin(*key)));
     }
     for key in plan.open {
         open_differing(port, key);
@@ -364,6 +445,7 @@ fn offer_tombstone(port: &mut impl Port, key: Key) {
     for key in [key, twin(key)] {
         if port.tombstones(|tombstones| tombstones.contains(&key)) {
             port.mux(|mux| mux.owe(key));
+            tombstone_sent(port, key);
         }
     }
 }

@@ -53,7 +53,8 @@ impl<T: Wire> LinkPort<'_, T> {
             Action::Resume => _ = self.link().resume_at.get_or_insert(now.mono + RESUME_AFTER),
             Action::Retry(name, _) => self.link().retries.push((now.mono + RETRY_AFTER, name.to_string())),
             // All simulated hosts keep tombstones, and store them at once.
-            Action::Deletes(_) | Action::Members(_) | Action::Sync(_) | Action::Noted(_) => {}
+            Action::Sync(number) => self.link().mux.answer_sync(number),
+            Action::Deletes(_) | Action::Members(_) | Action::Noted(_) => {}
             Action::Merge(theirs) => self.merge(&theirs),
         }
     }

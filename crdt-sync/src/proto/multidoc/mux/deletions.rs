@@ -27,6 +27,9 @@ pub(super) struct Deletions {
     /// The numbers of the last *sync* of this side, and of the last one that the peer has answered.
     asked: u64,
     answered: u64,
+    /// The same for those that followed all owed tombstones. One of them is under way at a time.
+    flushing: u64,
+    flushed: u64,
 }
 
 /// The tombstone of one document, as one side knows it.
@@ -81,8 +84,20 @@ impl<P: Clone> Mux<P> {
             return None;
         }
         self.deletions.asked += 1;
+        if !self.owes_tombstones() && self.deletions.flushing == self.deletions.flushed {
+            self.deletions.flushing = self.deletions.asked;
+        }
         self.say(&Frame::Sync(self.deletions.asked));
         Some(self.deletions.asked)
+    }
+
+    /// Returns the number that [`flushed`](Self::flushed) reaches when the peer has stored the tombstones sent or owed so far.
+    pub(crate) fn next_flush(&self) -> Option<u64> {
+        self.shares_deletions().then_some(self.deletions.asked + 1)
+    }
+
+    pub(crate) fn flushed(&self) -> u64 {
+        self.deletions.flushed
     }
 
     pub(crate) fn answer_sync(&mut self, number: u64) {
@@ -133,6 +148,9 @@ impl<P: Clone> Mux<P> {
 
     pub(super) fn handle_synced<'a>(&mut self, number: u64) -> MuxEvent<'a, P> {
         self.deletions.answered = self.deletions.answered.max(number.min(self.deletions.asked));
+        if self.deletions.answered >= self.deletions.flushing {
+            self.deletions.flushed = self.deletions.flushing;
+        }
         MuxEvent::Nothing
     }
 }

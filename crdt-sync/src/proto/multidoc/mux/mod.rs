@@ -517,6 +517,11 @@ impl<P: Clone> Mux<P> {
         }
     }
 
+    /// Returns whether documents wait for room.
+    pub(crate) fn has_deferred(&self) -> bool {
+        !self.later.is_empty()
+    }
+
     /// Returns whether the peer keeps all documents. `None` if the link is down or the peer is no host.
     pub(crate) fn peer_keeps_all(&self) -> Option<bool> {
         self.greeted
