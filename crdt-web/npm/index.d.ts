@@ -27,7 +27,7 @@ export interface Conflict {
   /** The place. It ends with `/-` for an item that is no longer in its list. */
   at: string;
   value: Json;
-  reason: "overwritten" | "removed" | "repeated";
+  reason: "overwritten" | "removed" | "repeated" | "reused" | "unchecked";
 }
 
 /** One step from an earlier value to a later one. `at` begins at the observed place, in the result of the steps before. */

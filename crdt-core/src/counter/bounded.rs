@@ -1,5 +1,6 @@
 //! The counter that never goes below zero.
 
+mod corrections;
 mod takeover;
 
 use alloc::boxed::Box;
@@ -8,6 +9,8 @@ use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::fmt;
 
+pub(crate) use self::corrections::Correction;
+use self::corrections::NOBODY;
 use super::undo::take_back_rights;
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
@@ -437,7 +440,7 @@ impl Crdt for BoundedCounter {
     }
 
     fn edit<'a>(base: Option<&'a Self>, scratch: &'a Self::Scratch, tx: &'a Tx<'a>) -> Self::Editor<'a> {
-        BoundedCounterEditor { base: base.map(|base| &base.records), scratch, tx }
+        BoundedCounterEditor { base: base.map(|base| &base.records), scratch, tx, corrections: &[] }
     }
 
     fn reads_empty(editor: &Self::Editor<'_>) -> bool {
@@ -480,11 +483,18 @@ pub struct BoundedCounterEditor<'a> {
     base: Option<&'a Records>,
     scratch: &'a RightsScratch,
     tx: &'a Tx<'a>,
+    corrections: &'a [Correction],
 }
 
 impl Rights for BoundedCounterEditor<'_> {
     fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        self.seen().holders()
+        let mut holders = self.balanced().holders();
+        holders.retain(|(id, _)| *id != NOBODY);
+        holders
+    }
+
+    fn held_back(&self) -> u128 {
+        self.balanced().rights(NOBODY)
     }
 
     fn give(&self, to: ReplicaId, most: u128) -> u128 {
@@ -497,11 +507,11 @@ impl Rights for BoundedCounterEditor<'_> {
     }
 
     fn together(&self, of: &[ReplicaId]) -> u128 {
-        self.seen().together(of)
+        self.balanced().together(of)
     }
 
     fn inherit(&self, of: &[ReplicaId], to: ReplicaId) -> u128 {
-        let amount = self.seen().together(of);
+        let amount = self.balanced().together(of);
         self.grow(Some(to), (amount, 0));
         amount
     }
@@ -552,13 +562,13 @@ impl BoundedCounterEditor<'_> {
     /// Returns the rights of this replica, including the changes of this update.
     #[must_use]
     pub fn rights(&self) -> u128 {
-        self.seen().rights(self.tx.replica())
+        self.balanced().rights(self.tx.replica())
     }
 
     /// Returns the value, including the changes of this update.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.seen().value()
+        self.balanced().value()
     }
 
     fn check(&self, asked: u64) -> Result<(), InsufficientRights> {

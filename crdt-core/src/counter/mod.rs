@@ -10,6 +10,8 @@ mod vet;
 
 use core::fmt;
 
+#[cfg(feature = "derive")]
+pub(crate) use bounded::Correction;
 pub use bounded::{BoundedCounter, BoundedCounterEditor, InsufficientRights, RightsEntry, RightsScratch};
 pub use grow::{GCounter, GCounterEditor};
 pub use pn::{PnCounter, PnCounterEditor};

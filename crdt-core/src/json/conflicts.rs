@@ -35,8 +35,15 @@ pub enum Reason {
     Overwritten,
     /// The value is an edit inside something that was removed.
     Removed,
-    /// One request changed a stock on two replicas. The value is the amount that counts once too often.
+    /// A request of [`once`](super::JsonEditor::once) changed a stock on two replicas. The value is the amount that counts
+    /// once too often.
     Repeated,
+    /// Different requests ran with one [key](super::JsonEditor::run_once), and all count. The place is the root. The value
+    /// lists the times of the runs, in milliseconds since 1970.
+    Reused,
+    /// Replicas subtracted from a counter, because they did not know the stock in this place. The value is their negative sum.
+    /// It is taken from the stock, but these units may be oversold.
+    Unchecked,
 }
 
 impl Json {
@@ -66,6 +73,17 @@ impl Json {
     fn find_conflicts(&self, at: &str, found: &mut Vec<Conflict>) {
         let reason = if self.kind().is_some() { Reason::Overwritten } else { Reason::Removed };
         found.extend(self.others().into_iter().map(|value| Conflict { at: at.into(), value, reason }));
+        for (_, claims) in self.reused_keys() {
+            let times = claims.iter().rev().map(|claim| integer(claim.stamp.millis().into()));
+            found.push(Conflict {
+                at: at.into(),
+                value: Value::List(times.collect()),
+                reason: Reason::Reused,
+            });
+        }
+        if let Some(sum) = self.unchecked().filter(|sum| *sum < 0 && !self.has_accepted(*sum)) {
+            found.push(Conflict { at: at.into(), value: integer(sum), reason: Reason::Unchecked });
+        }
         let may_have = |json: &Self| json.parts().is_some() || json.held().inner.iter().len() > 1;
         if let Some(map) = self.as_map() {
             let children = map.iter().chain(map.leftovers()).filter(|(_, child)| may_have(&child.json));
@@ -80,8 +98,9 @@ impl Json {
                 child.json.find_conflicts(&format!("{at}/-"), found);
             }
         } else if self.kind() == Some(Kind::Stock) {
-            let receipts = sort::map_of(self.notes().filter(|(topic, _)| topic.0 == RECEIPT));
-            for receipt in receipts.values().flat_map(|place| place.iter().skip(1)) {
+            // Beside a counter, the receipts are those of the counter.
+            let receipts = self.indexed_notes(RECEIPT).filter(|_| self.unchecked().is_none());
+            for receipt in receipts.flat_map(|(_, place)| place.iter().skip(1)) {
                 found.push(Conflict {
                     at: at.into(),
                     value: integer(notes::number(receipt)),
@@ -117,8 +136,12 @@ impl Json {
         for value in others {
             distinct.extend((!distinct.contains(&value)).then_some(value));
         }
+        let is_counted = self.unchecked().is_some_and(|sum| sum < 0 || self.has_accepted(sum));
         let is_written = |kind| atoms.iter().any(|atom| atom.kind() == kind);
-        let hidden = Kind::CONTAINERS.into_iter().chain([Kind::Stock]).filter(|kind| Some(*kind) != shown);
+        let hidden = Kind::CONTAINERS
+            .into_iter()
+            .chain([Kind::Stock])
+            .filter(|kind| Some(*kind) != shown && !(*kind == Kind::Counter && is_counted));
         distinct.extend(
             hidden.filter_map(|kind| {
                 self.fragment(kind).or_else(|| is_written(kind).then(|| self.content(kind)))

@@ -35,7 +35,7 @@ impl Json {
         let added = self.parts().and_then(|parts| parts.count.get()).map_or(0, PnCounter::value);
         let (atoms, starts): (Vec<_>, Vec<_>) =
             (self.held().inner.iter().collect(), self.notes_on(START).collect());
-        let receipts = self.notes().filter(|(topic, _)| topic.0 == RECEIPT);
+        let receipts = self.indexed_notes(RECEIPT);
         let repeated: i128 = receipts.map(|(_, place)| repeated(place.iter())).sum();
         added.saturating_add(offset(&atoms, &starts, self.hides_fragments()) - repeated)
     }
@@ -50,7 +50,7 @@ impl JsonEditor<'_> {
     pub fn add(&self, amount: i64) -> Result<(), Error> {
         let plain = self.value.inner.read(|seen| Some((seen.first()?.stamp, seen.first()?.value.integer()?)));
         match (self.kind(), plain, self.declared_kind()) {
-            (Some(Kind::Stock), ..) | (None, _, Some(Kind::Stock)) => self.add_to_stock(amount)?,
+            (Some(Kind::Stock), ..) | (None, _, Some(Kind::Stock)) => return self.add_to_stock(amount),
             // Each replica would make a stock of all units.
             (Some(found), _, Some(needed @ Kind::Stock)) => return Err(Error::Kind { found, needed }),
             (Some(Kind::Value), Some((stamp, start)), _) => {
@@ -74,7 +74,7 @@ impl JsonEditor<'_> {
     /// Marks an amount of a request with a key, so that reads recognise its second run.
     pub(super) fn write_receipt(&self, amount: i128) {
         if let Some(step) = self.next_step().filter(|_| amount != 0) {
-            self.write_note((RECEIPT, step, 0), self.tx.stamp(None), amount);
+            self.write_note(self.unused_topic((RECEIPT, step, 0)), self.tx.stamp(None), amount);
         }
     }
 
@@ -104,9 +104,9 @@ impl JsonEditor<'_> {
 
     /// Returns the number of a counter.
     pub(super) fn count(&self) -> i128 {
-        let receipts = self.notes.open().keys().into_iter().filter(|topic| topic.0 == RECEIPT);
+        let receipts = self.base.into_iter().flat_map(|base| base.indexed_notes(RECEIPT));
         let repeated: i128 =
-            receipts.map(|topic| self.note(topic).read(|seen| repeated(seen.iter().copied()))).sum();
+            receipts.map(|(topic, _)| self.note(topic).read(|seen| repeated(seen.iter().copied()))).sum();
         let hides = self.hides_fragments();
         let offset =
             self.value.inner.read(|atoms| self.note(START).read(|starts| offset(atoms, starts, hides)));
@@ -115,8 +115,11 @@ impl JsonEditor<'_> {
 
     /// Removes the starts and the receipts, which describe the increments.
     pub(super) fn remove_number_notes(&self) {
-        if !self.notes.is_untouched() {
-            self.notes.open().retain(|topic, _| *topic != START && topic.0 != RECEIPT);
+        // The root of a map has no receipts, and many other notes.
+        if !self.count.is_untouched() || !self.stocks.is_untouched() {
+            self.remove_notes(|topic| *topic == START || topic.0 == RECEIPT);
+        } else if !self.notes.is_untouched() {
+            self.note(START).clear();
         }
     }
 

@@ -65,15 +65,15 @@ pub enum Error {
         /// The number of the stock.
         units: u64,
     },
-    /// A stock has enough units, but other replicas hold the rights to them. A node asks its peers, so try again when the
-    /// document has changed.
+    /// A stock has enough units, but other replicas hold the rights to them, or their [delivery](super::JsonEditor::run_once)
+    /// waits for an agreement. A node asks its peers, so try again when the document has changed.
     Rights {
         /// The units that the call takes.
         asked: u64,
         /// The units that this replica may take.
         held: u64,
     },
-    /// The key of a [request](super::JsonEditor::once) was used for another one.
+    /// The key of a [request](super::JsonEditor::run_once) was used for another one.
     KeyReused,
 }
 
@@ -108,7 +108,7 @@ impl fmt::Display for Error {
             }
             Self::SoldOut { asked, units } => write!(f, "the stock has {units} units, so {asked} cannot be taken"),
             Self::Rights { asked, held } => {
-                write!(f, "this replica may take {held} units of the stock, and {asked} need rights of others")
+                write!(f, "this replica may take {held} units of the stock, and {asked} need rights of others, or a delivery that not all members have yet")
             }
             Self::KeyReused => f.write_str("the key was used for another request"),
         }

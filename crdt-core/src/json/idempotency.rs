@@ -1,30 +1,139 @@
 //! Requests that count once, however often they are sent.
+//!
+//! A request leaves a *claim* on its key at the root, so a replica that has the claim does not run it again. Replicas that
+//! have not met can each make a *run*. The one with the earliest claim is the first run, on all replicas.
+//!
+//! | change of a later run | counts once because |
+//! |---|---|
+//! | addition to a counter | it has a receipt, and reads subtract the copies (`counter.rs`) |
+//! | change of a stock | the same, and delivered units are held until an agreement (`stock.rs`) |
+//! | inserted item | all runs give it the same id (`edit/items.rs`) |
+//! | value, characters | [`Doc::repair_repeats`] removes them |
 
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
-use super::node::notes::{self, CLAIM, Topic};
-use super::{Error, JsonEditor};
-use crate::clock::Stamp;
+use super::node::notes::{self, ANSWER, CLAIM, Note, RUN, Topic};
+use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
+use crate::clock::{CausalContext, Stamp};
+use crate::doc::{Delta, Doc};
+use crate::dot::Dot;
+use crate::register::Latest;
 use crate::sort;
+use crate::view::{KeyedRun, LocalDot, Place};
 
 /// A document keeps the keys of this time.
 const KEPT_MILLIS: u64 = 10 * 60_000;
 /// It also keeps this number of the latest keys.
 const KEPT_KEYS: usize = 256;
-/// About one in this number of requests removes older keys.
-const SWEEP: u64 = 64;
+/// The least and the most requests between two sweeps of old keys, on average.
+const SWEEP: (usize, usize) = (64, 2048);
+
+/// A request with an idempotency key, for [`JsonEditor::run_once`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Request {
+    key: (u64, u64),
+    /// The hash that a run writes, and another one that also stands for this request.
+    hashes: [u64; 2],
+    /// Whether delivered units are held until an agreement.
+    holds_units: bool,
+}
+
+impl Request {
+    /// Describes a request. `key` is unique for each intent of a user, and `content` describes the changes.
+    ///
+    /// Equal JSON is one request, whatever the spaces, the escapes and the order of the keys were in its text.
+    #[must_use]
+    pub fn new(key: &[u8], content: &Value) -> Self {
+        Self { hashes: [content.stable_hash(); 2], holds_units: true, ..Self::of_bytes(key, &[]) }
+    }
+
+    /// Describes a request as version 0.1.2 does.
+    fn of_bytes(key: &[u8], bytes: &[u8]) -> Self {
+        let hash = |bytes| SipHasher24::new().hash(bytes).as_u64();
+        Self { key: hash(key), hashes: [hash(bytes).0; 2], holds_units: false }
+    }
+
+    /// Also matches a key that [`once`](JsonEditor::once) has stored for these bytes. Unless all members are upgraded, the
+    /// request runs as it does on version 0.1.2, so that runs on both versions count once.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or_bytes(self, bytes: &[u8], are_all_upgraded: bool) -> Self {
+        let (parsed, raw) = (self.hashes[0], Self::of_bytes(&[], bytes).hashes[0]);
+        let hashes = if are_all_upgraded { [parsed, raw] } else { [raw, parsed] };
+        Self { hashes, holds_units: are_all_upgraded, ..self }
+    }
+
+    fn topic(&self, subject: u8) -> Topic {
+        (subject, self.key.0, self.key.1)
+    }
+}
 
 impl JsonEditor<'_> {
+    /// Runs `changes`, unless the document has the request already. Returns whether they ran. Call it at the root.
+    ///
+    /// Two replicas can both run the request before they meet. Afterwards:
+    ///
+    /// | change | result |
+    /// |---|---|
+    /// | [addition](JsonEditor::add) to a counter, [insertion](JsonEditor::insert) into a list | counts once |
+    /// | creation, delivery or sale of a [stock](Kind::Stock) | counts once |
+    /// | a value | the second run does not replace newer values, after [`Doc::repair_repeats`] |
+    /// | characters of a text | appear once after that repair, unless one copy was edited |
+    ///
+    /// The second run still counts if the first one was removed, or its counter was set, before the replicas met. Two
+    /// different requests with one key both count, and are a [conflict](super::Reason::Reused).
+    ///
+    /// Delivered units show at once. They are *held* until all replicas have them, because two runs could otherwise both sell
+    /// them. Until then a sale that needs them gives [`Error::Rights`]. Nodes of `crdt-sync` release them, and make the
+    /// repair. Without nodes, [`collect_tombstones`](Doc::collect_tombstones) releases them.
+    ///
+    /// A document keeps the keys of the last ten minutes, and at least the last 256.
+    ///
+    /// ```
+    /// use crdt_core::json::{Request, Value};
+    /// use crdt_core::{Doc, Json, Replica};
+    ///
+    /// let payment = Request::new(b"order 17", &Value::from([("pay", 5)]));
+    /// let pay = |doc: &mut Doc<Json>| {
+    ///     doc.try_update(&mut Replica::random(), |account| account.run_once(&payment, || account.entry("paid")?.add(5)))
+    /// };
+    /// let (mut here, mut there) = (Doc::new(), Doc::new());
+    /// assert_eq!([pay(&mut here)?.0, pay(&mut here)?.0, pay(&mut there)?.0], [true, false, true]);
+    /// here.merge_from(&there);
+    /// assert_eq!(here.to_string(), r#"{"paid":5}"#);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If the document has the key for another request. The error of `changes`: return it from
+    /// [`try_update`](Doc::try_update), so that the key is not stored either.
+    #[doc(alias("idempotency key", "retry", "exactly once"))]
+    pub fn run_once<E: From<Error>>(
+        &self,
+        request: &Request,
+        changes: impl FnOnce() -> Result<(), E>,
+    ) -> Result<bool, E> {
+        if !self.claim(request)? {
+            return Ok(false);
+        }
+        let changed = changes();
+        // The dots between the claim and this note are those of the run.
+        if let Some(KeyedRun { stamp, replaced: Some(replaced), .. }) = self.tx.run.take() {
+            self.write_note(request.topic(RUN), stamp, replaced.to_bits().into());
+        }
+        changed.map(|()| true)
+    }
+
     /// Begins a request that must count once. Returns `false` if the document has it already: then write nothing.
     ///
     /// Call it at the root, before the changes of the request. `key` is unique for each intent of a user, and `request`
     /// describes the changes. If two replicas run the request before they meet, its [additions](JsonEditor::add) to counters
-    /// and its [insertions](JsonEditor::insert) into lists count once afterwards. Its other changes happen twice. So does an
-    /// addition or insertion whose first run was reset or removed before the replicas met.
-    ///
-    /// A document keeps the keys of the last ten minutes, and at least the last 256.
+    /// and its [insertions](JsonEditor::insert) into lists count once afterwards. Its other changes happen twice.
+    /// [`run_once`](JsonEditor::run_once) also covers stock, values and texts.
     ///
     /// ```
     /// use crdt_core::{Doc, Json, Replica};
@@ -44,39 +153,220 @@ impl JsonEditor<'_> {
     ///
     /// # Errors
     /// If the document has the key for another request.
-    #[doc(alias("idempotency key", "retry", "exactly once"))]
     pub fn once(&self, key: &[u8], request: &[u8]) -> Result<bool, Error> {
-        let (high, low) = SipHasher24::new().hash(key).as_u64();
-        let (request, _) = SipHasher24::new().hash(request).as_u64();
-        let topic = (CLAIM, high, low);
-        let known: Vec<u64> =
-            self.base.into_iter().flat_map(|base| base.notes_on(topic)).map(|claim| claim.value.1).collect();
-        if !known.is_empty() {
-            return if known.contains(&request) { Ok(false) } else { Err(Error::KeyReused) };
+        self.claim(&Request::of_bytes(key, request))
+    }
+
+    /// Writes the claim of a request and begins its run. Returns `false` if the document has the claim.
+    fn claim(&self, request: &Request) -> Result<bool, Error> {
+        if self.base.map_or(Ok(false), |base| base.has_run(request))? {
+            return Ok(false);
         }
-        let now = self.tx.stamp(None);
-        if low % SWEEP == 0 {
-            self.forget_keys(now);
+        let (stamp, (high, low), [hash, _]) = (self.tx.stamp(None), request.key, request.hashes);
+        // A sweep reads all notes, so it gets rarer as they grow.
+        let gap = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP.0, SWEEP.1);
+        if low % gap as u64 == 0 {
+            self.forget_keys(stamp);
         }
-        self.write_note(topic, now, request.into());
-        self.tx.step.set(Some(notes::hash_of(&[high, low, request])));
+        self.write_note(request.topic(CLAIM), stamp, hash.into());
+        let (name, holds_units) = (notes::hash_of(&[high, low, hash]), request.holds_units);
+        self.tx.run.set(Some(KeyedRun { name, step: name, stamp, holds_units, replaced: None }));
         Ok(true)
+    }
+
+    /// Keeps a part of the answer to a request that has just run, for [`Json::answer`].
+    #[doc(hidden)]
+    pub fn keep_answer(&self, request: &Request, answer: u128) {
+        let stamp = self.note(request.topic(CLAIM)).first().map(|claim| claim.stamp).unwrap_or_default();
+        for (subject, half) in ANSWER.into_iter().zip([(answer >> 64) as u64, answer as u64]) {
+            self.write_note(request.topic(subject), stamp, half.into());
+        }
     }
 
     /// Returns a name for the next addition or insertion that is equal in each run of a request.
     pub(super) fn next_step(&self) -> Option<u64> {
-        self.tx.step.replace(self.tx.step.get().map(|step| notes::hash_of(&[step])))
+        let run = self.tx.run.get()?;
+        self.tx.run.set(Some(KeyedRun { step: notes::hash_of(&[run.step]), ..run }));
+        Some(run.step)
     }
 
+    /// Notes that the run writes something that [`Doc::repair_repeats`] may have to remove.
+    pub(super) fn note_values(&self) {
+        let Some(run) = self.tx.run.get() else { return };
+        let before =
+            self.base.into_iter().flat_map(|base| base.held().inner.iter()).map(|value| value.stamp).max();
+        self.tx
+            .run
+            .set(Some(KeyedRun { replaced: run.replaced.max(before.or(Some(Stamp::default()))), ..run }));
+    }
+
+    /// Removes the notes of old requests. A key with a conflict stays.
     fn forget_keys(&self, now: Stamp) {
-        let claims =
-            self.base.into_iter().flat_map(|base| base.notes()).filter(|(topic, _)| topic.0 == CLAIM);
-        let mut claims: Vec<(u64, Topic)> =
-            claims.filter_map(|(topic, place)| Some((place.first()?.stamp.millis(), *topic))).collect();
-        sort::ascending(&mut claims);
-        claims.truncate(claims.len().saturating_sub(KEPT_KEYS));
-        for (_, topic) in claims.iter().take_while(|(millis, _)| millis + KEPT_MILLIS < now.millis()) {
-            self.notes.open().remove(topic);
+        let Some(base) = self.base else { return };
+        let millis = |place: &Place<Note, Latest>| place.first().map_or(0, |note| note.stamp.millis());
+        let mut times: Vec<u64> =
+            base.notes().filter(|(topic, _)| topic.0 == CLAIM).map(|(_, place)| millis(place)).collect();
+        let Some(oldest_kept) = times.len().checked_sub(KEPT_KEYS) else { return };
+        // The age counts from a stored key, so a clock that jumps ahead does not end the keys of the last minutes.
+        let end = now.millis().min(*times.select_nth_unstable(oldest_kept).1).saturating_sub(KEPT_MILLIS);
+        let is_old = |topic: &Topic, place| {
+            [CLAIM, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
+                && millis(place) < end
+                && !base.is_reused((CLAIM, topic.1, topic.2))
+        };
+        let old = base.notes().filter(|(topic, place)| is_old(topic, place));
+        let mut dots: Vec<_> = old.flat_map(|(_, place)| place.dots()).collect();
+        sort::by_key(&mut dots, |dot| (dot.seq(), self.tx.ids().id(dot.replica())));
+        // The limit keeps the update small, and removes more notes than come until the next sweep.
+        dots.into_iter().take(16 * SWEEP.1).for_each(|dot| self.tx.supersede(dot));
+    }
+
+    /// Ends the conflicts of keys. Each then stands for its first request.
+    pub(super) fn accept_reused_keys(&self) {
+        for (topic, claims) in self.base.into_iter().flat_map(Json::reused_keys) {
+            let first = claims.iter().next_back().map(|claim| claim.value);
+            self.note(topic).retain(|claim| Some(claim.value) == first);
         }
+    }
+}
+
+impl Json {
+    /// Returns whether the document has run a request.
+    ///
+    /// # Errors
+    /// If the document has the key for another request.
+    pub fn has_run(&self, request: &Request) -> Result<bool, Error> {
+        let mut claims = self.notes_on(request.topic(CLAIM)).peekable();
+        match claims.peek() {
+            None => Ok(false),
+            Some(_) => claims
+                .any(|claim| request.hashes.contains(&claim.value.1))
+                .then_some(true)
+                .ok_or(Error::KeyReused),
+        }
+    }
+
+    /// Returns what the first run of a request has given to [`keep_answer`](JsonEditor::keep_answer).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn answer(&self, request: &Request) -> Option<u128> {
+        let half = |subject| Some(u128::from(self.notes_on(request.topic(subject)).last()?.value.1));
+        Some(half(ANSWER[0])? << 64 | half(ANSWER[1])?)
+    }
+
+    /// Returns a number that changes when a request gets a further run, or 0 if no request has two. The cost is constant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repeats(&self) -> u64 {
+        self.note_index().map_or(0, |index| index.repeats())
+    }
+
+    /// Returns whether different requests have run with the key of this claim.
+    pub(super) fn is_reused(&self, claim: Topic) -> bool {
+        let mut hashes = self.notes_on(claim).map(|claim| claim.value);
+        hashes.next().is_some_and(|first| hashes.any(|hash| hash != first))
+    }
+
+    pub(super) fn reused_keys(&self) -> impl Iterator<Item = (Topic, &Place<Note, Latest>)> {
+        self.indexed_notes(CLAIM).filter(|(topic, _)| self.is_reused(*topic))
+    }
+}
+
+/// The live entries of a run that has written values or characters.
+#[derive(Default)]
+struct Run {
+    entries: Delta<Json>,
+    /// A value with a stamp up to these bits may be one that the run has replaced, although it is still in this document.
+    doubtful: Option<u64>,
+}
+
+/// The characters of one run in each text, with their dots.
+type Inserted<'a> = BTreeMap<Vec<Step<'a>>, (String, CausalContext)>;
+
+impl Doc<Json> {
+    /// Returns a delta that removes what the later runs of [requests](JsonEditor::run_once) should not have written. Merge and
+    /// send it like any other delta. It repairs about `most` places, so call it until it is empty. Nodes do that themselves.
+    ///
+    /// It removes a value of a later run that hides another value, and characters that an earlier run has inserted too. Any
+    /// number of replicas may repair at once, because none removes the oldest value of a place.
+    ///
+    /// Deltas can arrive in any order, so a hidden value may be replaced already. It counts if it is newer than all that the
+    /// run has replaced, or if the run is in `stable`: see [`collect_tombstones`](Doc::collect_tombstones). `stable` can be empty.
+    #[must_use]
+    pub fn repair_repeats(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+        let mut dead = CausalContext::default();
+        for (topic, claims) in self.indexed_notes(CLAIM) {
+            if dead.runs() >= most {
+                break;
+            }
+            let runs = claims.dots().zip(claims.iter());
+            let runs: Vec<_> = runs
+                .map(|(dot, claim)| (claim.value, self.run_of(topic, dot, stable).unwrap_or_default()))
+                .collect();
+            let mut earlier: BTreeMap<_, Vec<Inserted<'_>>> = BTreeMap::new();
+            for (hash, run) in runs.iter().rev() {
+                let earlier = earlier.entry(hash).or_default();
+                let inserted = self.repair_run(run, earlier, &mut dead);
+                earlier.push(inserted);
+            }
+        }
+        Delta::new(Vec::new(), dead)
+    }
+
+    fn run_of(&self, topic: Topic, claim: LocalDot, stable: &CausalContext) -> Option<Run> {
+        let ends = self.note_place((RUN, topic.1, topic.2))?;
+        let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
+        let (end, note) = ends.dots().zip(ends.iter()).find(|(dot, _)| is_own(dot))?;
+        let (claim, mut dots) = (self.ids().dot(claim), CausalContext::default());
+        dots.insert_range(claim.replica, claim.seq, end.seq());
+        Some(Run {
+            entries: self.entries_of(&dots),
+            doubtful: (!stable.contains(claim)).then_some(note.value.1),
+        })
+    }
+
+    /// Adds the entries of a run that must go to `dead`, and returns its characters.
+    fn repair_run<'a>(
+        &self,
+        run: &'a Run,
+        earlier: &[Inserted<'a>],
+        dead: &mut CausalContext,
+    ) -> Inserted<'a> {
+        let mut inserted = Inserted::new();
+        for (dot, entry) in run.entries.entries.iter() {
+            let Write { path, content, .. } = Write::new(*dot, entry, false);
+            match content {
+                Content::Characters(characters) => {
+                    let (text, dots) = inserted.entry(path.0).or_default();
+                    text.push_str(&characters);
+                    dots.insert_range(dot.replica, dot.seq, dot.seq + characters.chars().count() as u64 - 1);
+                }
+                Content::Container(Kind::Stock) => {}
+                Content::Value(_) | Content::Container(_)
+                    if !earlier.is_empty() && self.hides_other(&path.0, *dot, run) =>
+                {
+                    dead.insert(*dot);
+                }
+                _ => {}
+            }
+        }
+        for (path, (text, dots)) in &inserted {
+            if earlier.iter().any(|earlier| earlier.get(path).is_some_and(|(same, _)| same == text)) {
+                dead.union_with(dots);
+            }
+        }
+        inserted
+    }
+
+    /// Returns whether the value with this dot wins against a different one that its run has not replaced.
+    fn hides_other(&self, path: &[Step<'_>], dot: Dot, run: &Run) -> bool {
+        let Some(node) = path.iter().try_fold(&**self, |node, step| node.stored_at(*step)) else {
+            return false;
+        };
+        let register = &node.held().inner;
+        let mut values =
+            register.dots().zip(register.iter()).skip_while(|(other, _)| self.ids().dot(*other) != dot);
+        let Some((_, own)) = values.next() else { return false };
+        values.any(|(_, other)| other.value != own.value && Some(other.stamp.to_bits()) > run.doubtful)
     }
 }

@@ -29,6 +29,7 @@ pub use conflicts::{Conflict, Reason};
 pub use edit::typed::SetFrom;
 pub use edit::{JsonEditor, JsonScratch};
 pub use error::Error;
+pub use idempotency::Request;
 pub use kinds::Kinds;
 pub use node::parts::{JsonEntry, JsonSlot};
 pub use offers::pattern::PathPattern;
@@ -77,6 +78,7 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// | two maps under one new key | one map with the keys of both |
 /// | two plain values in one place | the later one shows, the other is in [`others`](Json::others) |
 /// | values of different kinds in one place | the later one shows, the other is in [`others`](Json::others) |
+/// | a new stock, and any other value in its place | the stock shows; subtractions from a counter there are taken from it |
 /// | a plain value replaces a map, and an edit in that map | the plain value shows, and the edit is in [`others`](Json::others) |
 /// | a removal, and an edit inside the removed value | the value is removed, and the edit is in [`conflicts`](Json::conflicts) |
 /// | a removal, and a write of the whole value | the written value stays |

@@ -1,27 +1,37 @@
 //! Numbers that never fall below zero.
+//!
+//! A stock is one or more bounded counters. A request with a key changes them as any other edit does, and leaves notes from
+//! which reads *correct* the counters:
+//!
+//! - A later run of the request is void. Its delivery gives no units, and the units of its sale return to its writer.
+//! - The units of a delivery are *held*: they show, but their writer can neither sell them nor give them away. The hold goes
+//!   after an agreement (I35), when all runs are known. That is only a removal, so any number of members may do it.
 
 use alloc::vec::Vec;
 
-use super::node::notes;
+use super::node::notes::{self, ACCEPTED, HOLD, RECEIPT, START, UNITS};
 use super::node::register::Atom;
-use super::{Error, Json, JsonEditor, Kind};
-use crate::counter::{BoundedCounter, BoundedCounterEditor};
-
-/// Returns the id of a stock.
-fn id(atom: &Atom) -> Option<u64> {
-    if let Atom::Stock(id) = atom { Some(*id) } else { None }
-}
+use super::{Error, Json, JsonEditor, JsonEntry, Kind};
+use crate::clock::CausalContext;
+use crate::counter::{BoundedCounterEditor, Correction, PnCounter};
+use crate::doc::{Delta, Doc};
+use crate::dot::ReplicaId;
+use crate::register::Stamped;
+use crate::view::{Crdt, LocalDot, Place};
 
 /// Returns the ids of the stocks among these values, each once. Stocks that were created at the same time add up.
 fn ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
-    let mut ids: Vec<u64> = atoms.filter_map(id).collect();
+    let mut ids: Vec<u64> =
+        atoms.filter_map(|atom| if let Atom::Stock(id) = atom { Some(*id) } else { None }).collect();
     crate::sort::ascending(&mut ids);
     ids.dedup();
     ids
 }
 
-fn total(units: impl Iterator<Item = u128>) -> i128 {
-    i128::try_from(units.fold(0, u128::saturating_add)).unwrap_or(i128::MAX)
+/// Returns the sum of the counters, less the sales that have passed them by.
+fn total(units: impl Iterator<Item = u128>, unchecked: i128) -> i128 {
+    let sum = i128::try_from(units.fold(0, u128::saturating_add)).unwrap_or(i128::MAX);
+    sum.saturating_add(unchecked.min(0)).max(0)
 }
 
 impl Json {
@@ -29,47 +39,198 @@ impl Json {
     pub(super) fn units(&self) -> i128 {
         let stocks = self.parts().and_then(|parts| parts.stocks.get());
         let ids = ids(self.held().inner.iter().map(|written| &written.value));
-        total(ids.iter().filter_map(|id| stocks?.get(id)).map(BoundedCounter::value))
+        let value = |id: &u64| Some(stocks?.get(id)?.corrected_value(&self.corrections(*id)));
+        total(ids.iter().filter_map(value), self.unchecked().unwrap_or(0))
+    }
+
+    /// Returns the void runs and the holds of the counter with this id.
+    fn corrections(&self, stock: u64) -> Vec<Correction> {
+        let Some(index) = self.note_index() else { return Vec::new() };
+        let mut corrections = Vec::new();
+        for ((_, _, units), runs) in self.indexed_notes(UNITS) {
+            let later = runs.dots().zip(runs.iter()).take(runs.len() - 1);
+            corrections.extend(later.filter(|(_, run)| run.value.1 == stock).map(|(dot, run)| {
+                let void = if run.value.0 { Correction::VoidSale } else { Correction::VoidDelivery };
+                void(index.writer(dot), units)
+            }));
+        }
+        for ((_, step, units), holds) in self.indexed_notes(HOLD) {
+            let first = self.note_place((UNITS, step, units)).and_then(|runs| runs.dots().last());
+            let counts = |dot: &LocalDot| first.is_none_or(|first| first.replica() == dot.replica());
+            let held =
+                holds.dots().zip(holds.iter()).filter(|(dot, hold)| hold.value.1 == stock && counts(dot));
+            corrections.extend(held.map(|(dot, _)| Correction::Hold(index.writer(dot), units)));
+        }
+        corrections
+    }
+
+    /// Calls `each` for the counters of this node in which a replica has rights, or will have them after its holds.
+    pub(super) fn stocks_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
+        for (id, stock) in
+            self.parts().and_then(|parts| parts.stocks.get()).iter().flat_map(|stocks| stocks.iter())
+        {
+            let mut corrections = self.corrections(*id);
+            corrections.retain(|correction| !matches!(correction, Correction::Hold(..)));
+            stock.corrected_rights_of(holder, &corrections, &mut |at| each(JsonEntry::Stocks((*id, at))));
+        }
+    }
+
+    /// Returns whether a stock with the [mark](Atom::marked_id) shows here.
+    pub(super) fn is_marked_stock(&self) -> bool {
+        self.held().inner.first().is_some_and(|first| first.value.is_marked_stock())
+    }
+
+    /// Returns the sum of the additions that replicas made to a counter here, because they did not know the marked stock.
+    pub(super) fn unchecked(&self) -> Option<i128> {
+        if !self.is_marked_stock() || !self.has(Kind::Counter) {
+            return None;
+        }
+        let added = self.parts()?.count.get().map_or(0, PnCounter::value);
+        let starts: i128 = self.notes_on(START).map(notes::number).sum();
+        // A request counts once, and in the stock if one of its runs has found that.
+        let receipts = self.notes().filter(|(topic, _)| topic.0 == RECEIPT);
+        let copies =
+            receipts.flat_map(|(topic, runs)| runs.iter().skip(usize::from(!self.has_twin(*topic, runs))));
+        Some(added.saturating_sub(starts + copies.map(notes::number).sum::<i128>()))
+    }
+
+    /// Returns whether a `set` has ended the conflict of this [unchecked](Self::unchecked) sum.
+    pub(super) fn has_accepted(&self, sum: i128) -> bool {
+        self.notes_on(ACCEPTED).any(|note| notes::number(note) == sum)
+    }
+
+    /// Calls `each` with the dots of the holds of each delivery, here and below.
+    fn holds(&self, each: &mut dyn FnMut(&mut dyn Iterator<Item = LocalDot>)) {
+        let Some(parts) = self.parts().filter(|_| self.has_rights()) else { return };
+        self.indexed_notes(HOLD).for_each(|(_, holds)| each(&mut Place::dots(holds)));
+        let values = parts.map.get().into_iter().flat_map(|map| map.values());
+        values.chain(parts.list.get().into_iter().flatten()).for_each(|child| child.json.holds(each));
+    }
+
+    /// Returns whether a stock here or below has units that wait for an agreement.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_held_units(&self) -> bool {
+        let mut has_any = false;
+        self.holds(&mut |_| has_any = true);
+        has_any
+    }
+}
+
+impl Doc<Json> {
+    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `most` dots.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn release_units(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+        let mut dots = Vec::new();
+        self.holds(&mut |holds| {
+            let holds: Vec<_> = holds.map(|dot| self.ids().dot(dot)).collect();
+            if dots.len() < most && holds.iter().all(|dot| stable.contains(*dot)) {
+                dots.extend(holds);
+            }
+        });
+        crate::sort::ascending(&mut dots);
+        Delta::new(Vec::new(), dots.into_iter().collect())
+    }
+}
+
+/// One counter of a stock in an edit.
+pub(super) struct Counter<'a> {
+    id: u64,
+    stored: BoundedCounterEditor<'a>,
+    corrections: Vec<Correction>,
+}
+
+impl Counter<'_> {
+    pub(super) fn edit(&self) -> BoundedCounterEditor<'_> {
+        self.stored.corrected(&self.corrections)
     }
 }
 
 impl<'a> JsonEditor<'a> {
-    fn stocks(&self) -> Vec<BoundedCounterEditor<'a>> {
+    /// The corrections are those from before the edit. So a request can sell units that it delivers itself: both steps
+    /// count, or both are void.
+    pub(super) fn stock(&self, id: u64) -> Counter<'a> {
+        let corrections = self.base.map(|base| base.corrections(id)).unwrap_or_default();
+        Counter { id, stored: self.stocks.open().entry(&id), corrections }
+    }
+
+    fn stocks(&self) -> Vec<Counter<'a>> {
         let ids = self.value.inner.read(|seen| ids(seen.iter().map(|written| &written.value)));
-        ids.iter().map(|id| self.stocks.open().entry(id)).collect()
+        ids.into_iter().map(|id| self.stock(id)).collect()
+    }
+
+    fn unchecked(&self) -> Option<i128> {
+        self.base.filter(|_| self.has(Kind::Counter))?.unchecked()
     }
 
     /// Returns the number of a stock.
     pub(super) fn units(&self) -> i128 {
-        total(self.stocks().iter().map(BoundedCounterEditor::value))
+        total(self.stocks().iter().map(|stock| stock.edit().value()), self.unchecked().unwrap_or(0))
     }
 
-    /// Replaces the value here by a new stock. This replica has all its rights.
-    pub(super) fn create_stock(&self, units: i128) -> Result<(), Error> {
+    /// Replaces the value here by a new stock, and returns its id. This replica has all its rights.
+    fn create_stock(&self, units: i128) -> Result<u64, Error> {
         let units = u64::try_from(units).map_err(|_| Error::Declared { kind: Kind::Stock })?;
         self.remove_content_except(Kind::Value);
         let writer = self.tx.replica().as_u128();
-        let id = notes::hash_of(&[(writer >> 64) as u64, writer as u64, self.tx.next_seq()]);
+        let id = Atom::marked_id(notes::hash_of(&[(writer >> 64) as u64, writer as u64, self.tx.next_seq()]));
         self.write(Atom::Stock(id));
         self.stocks.open().entry(&id).add(units);
+        Ok(id)
+    }
+
+    /// Creates a stock for `set`.
+    pub(super) fn assign_stock(&self, units: i128) -> Result<(), Error> {
+        let id = self.create_stock(units)?;
+        match self.tx.run.get().filter(|run| run.holds_units) {
+            // Another run may find the stock and write nothing, so this takes none of the numbered steps.
+            Some(run) => self.note_units(!run.name, id, units),
+            None => self.write_receipt(units),
+        }
+        Ok(())
+    }
+
+    /// Accepts the present number of a stock, and ends its conflicts.
+    pub(super) fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
+        let units = self.units();
+        if number != Some(units) {
+            return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
+        }
+        self.value.inner.retain(|seen| seen.value.kind() == Kind::Stock);
+        match self.base.zip(self.unchecked()) {
+            None => self.remove_number_notes(),
+            Some((base, sum)) if base.has_accepted(sum) => {}
+            Some((_, sum)) => self.write_note(ACCEPTED, self.tx.stamp(None), sum),
+        }
         Ok(())
     }
 
     pub(super) fn add_to_stock(&self, amount: i64) -> Result<(), Error> {
-        let (stocks, asked, units) = (self.stocks(), amount.unsigned_abs(), self.units());
-        match stocks.first() {
-            _ if units < -i128::from(amount) => return Err(Error::SoldOut { asked, units: units as u64 }),
-            None => return self.create_stock(amount.into()),
-            Some(first) if amount >= 0 => {
-                first.add(asked);
-                return Ok(());
+        let (stocks, asked) = (self.stocks(), amount.unsigned_abs());
+        let id = match stocks.first() {
+            _ if amount < 0 => self.sell(&stocks, asked)?,
+            None => self.create_stock(amount.into())?,
+            Some(first) => {
+                first.edit().add(asked);
+                first.id
             }
-            Some(_) => {}
+        };
+        match self.tx.run.get().filter(|run| run.holds_units).and_then(|_| self.next_step()) {
+            Some(step) => self.note_units(step, id, amount.into()),
+            None => self.write_receipt(amount.into()),
         }
+        Ok(())
+    }
+
+    /// Takes units from the counters, and returns the id of the first one.
+    fn sell(&self, stocks: &[Counter<'_>], asked: u64) -> Result<u64, Error> {
         let small = |units: u128| u64::try_from(units).unwrap_or(u64::MAX);
-        let held = stocks.iter().map(|stock| small(stock.rights())).fold(0, u64::saturating_add);
+        let units = small(self.units().unsigned_abs());
+        let first = stocks.first().filter(|_| units >= asked).ok_or(Error::SoldOut { asked, units })?;
+        let held = stocks.iter().map(|stock| small(stock.edit().rights())).fold(0, u64::saturating_add);
         let (mut rest, mut lacking) = (asked, asked.saturating_sub(held));
-        for stock in &stocks {
+        for stock in stocks.iter().map(Counter::edit) {
             let own = small(stock.rights()).min(rest);
             let more = small(stock.value()).saturating_sub(own).min(lacking);
             // A refused subtraction writes nothing, and makes a node ask its peers for rights.
@@ -78,13 +239,27 @@ impl<'a> JsonEditor<'a> {
             }
             (rest, lacking) = (rest - own, lacking - more);
         }
-        if held >= asked { Ok(()) } else { Err(Error::Rights { asked, held }) }
+        if held >= asked { Ok(first.id) } else { Err(Error::Rights { asked, held }) }
+    }
+
+    /// Notes that a step of a request has changed the counter with this id, and holds the units of a delivery.
+    fn note_units(&self, step: u64, id: u64, amount: i128) {
+        let Some(run) = self.tx.run.get().filter(|_| amount != 0) else { return };
+        let (_, step, units) = self.unused_topic((UNITS, step, amount.unsigned_abs() as u64));
+        // With the stamp of the claim, all steps have the same first run.
+        let note = Stamped { stamp: run.stamp, value: (amount < 0, id) };
+        self.note((UNITS, step, units)).write(note.clone());
+        if amount > 0 {
+            self.note((HOLD, step, units)).write(note);
+            self.stocks.open().entry(&id).draw_attention();
+        }
     }
 
     /// Removes the entries of all stocks here. Their ids are never used again.
     pub(super) fn remove_stocks(&self) {
         if !self.stocks.is_untouched() {
             self.stocks.open().iter().for_each(|(_, stock)| stock.discard());
+            self.remove_notes(|topic| [UNITS, HOLD, ACCEPTED.0].contains(&topic.0));
         }
     }
 }

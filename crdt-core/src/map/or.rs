@@ -106,6 +106,12 @@ impl<K, V: Crdt> OrMap<K, V> {
         slots.into_iter().for_each(|slot| self.change(slot, at, change));
     }
 
+    /// Returns the key in a slot.
+    #[cfg(feature = "derive")]
+    pub(crate) fn key_at(&self, slot: u32) -> &K {
+        self.values.get(slot).0
+    }
+
     /// Returns the key in `slot`, its value, and the context to read the value.
     pub(crate) fn value<'a>(&'a self, at: Look<'a>, slot: u32) -> (&'a K, &'a V, Look<'a>) {
         let (key, value) = self.values.get(slot);

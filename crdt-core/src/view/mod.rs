@@ -41,6 +41,8 @@ pub use runs::{Characters, Positioned};
 pub(crate) use standing::Presence;
 pub use standing::Standing;
 pub(crate) use through::{take_back_through, view_through};
+#[cfg(feature = "derive")]
+pub(crate) use tx::KeyedRun;
 pub use tx::Tx;
 pub(crate) use unknown::Unknown;
 pub use unknown::{At, Look, Opaque};

@@ -13,6 +13,12 @@ pub trait Rights {
     /// this update.
     fn holders(&self) -> Vec<(ReplicaId, u128)>;
 
+    /// Returns the number of units that count, but give no rights until all members have agreed.
+    #[doc(hidden)]
+    fn held_back(&self) -> u128 {
+        0
+    }
+
     /// Transfers up to `most` rights of the writer to `to`. Returns the number of transferred rights.
     ///
     /// The receiver can use them after this update has arrived.

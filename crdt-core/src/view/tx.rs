@@ -31,9 +31,23 @@ pub struct Tx<'a> {
     /// Whether the writer has written something that the document has not seen.
     is_behind: bool,
     superseded: RefCell<Few<(u32, Intervals)>>,
-    /// The name of the next step of a request that can run on several replicas.
+    /// The request that the edit runs, if it has a key.
     #[cfg(feature = "derive")]
-    pub(crate) step: Cell<Option<u64>>,
+    pub(crate) run: Cell<Option<KeyedRun>>,
+}
+
+/// One run of a request that can run on several replicas.
+#[cfg(feature = "derive")]
+#[derive(Clone, Copy)]
+pub(crate) struct KeyedRun {
+    /// The names of the request and of its next step. They are equal in each run.
+    pub(crate) name: u64,
+    pub(crate) step: u64,
+    pub(crate) stamp: Stamp,
+    /// Whether delivered units of a stock wait for an agreement.
+    pub(crate) holds_units: bool,
+    /// If the run has written values or characters, the latest stamp of the values in their places before.
+    pub(crate) replaced: Option<Stamp>,
 }
 
 impl<'a> Tx<'a> {
@@ -63,7 +77,7 @@ impl<'a> Tx<'a> {
             is_behind,
             superseded,
             #[cfg(feature = "derive")]
-            step: Cell::new(None),
+            run: Cell::new(None),
         }
     }
 
@@ -73,8 +87,8 @@ impl<'a> Tx<'a> {
     where
         'a: 'b,
     {
-        let (hlc, next, step) = (self.hlc.clone(), self.next.clone(), Cell::new(None));
-        Tx { observed: Some(observed), superseded: RefCell::default(), hlc, next, step, ..*self }
+        let (hlc, next, run) = (self.hlc.clone(), self.next.clone(), Cell::new(None));
+        Tx { observed: Some(observed), superseded: RefCell::default(), hlc, next, run, ..*self }
     }
 
     /// Returns the document's replica ids, as they were before the edit.

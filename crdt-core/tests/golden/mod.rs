@@ -318,7 +318,29 @@ fn json_with_rules() {
         |json, _| json.with_kinds(&kinds).set(value.clone()).expect("it is new"),
         |json, _| json.once(b"key", b"").and_then(|_| json.at("/n")?.add(1)).expect("it is a counter"),
     );
-    check_paths("Rules", &json, "grouped");
+    // The id of a new stock has a mark, which this one lacks.
+    let line = GOLDEN.lines().find_map(|line| line.strip_prefix("Rules-compact ")).expect("it is there");
+    let released =
+        Doc::<Json>::decode(&bytes_of(line), &Limits::default()).expect("what was written is read");
+    assert!(released.value() == json.value() && released.live_len() == json.live_len());
+    check_paths("Rules", &released, "grouped");
+}
+
+/// The notes of a request that creates a stock on two replicas.
+#[test]
+fn json_with_requests() {
+    let kinds = serde_json::from_str(r#"{"/tea": "stock"}"#).expect("they are valid");
+    let value = crdt_core::json::Value::from([("tea", 5)]);
+    let request = crdt_core::json::Request::new(b"key", &value);
+    let json = written::<Json>(
+        |json, _| {
+            assert_eq!(json.run_once(&request, || json.with_kinds(&kinds).set(value.clone())), Ok(true));
+            json.keep_answer(&request, 7);
+        },
+        |_, _| {},
+    );
+    assert_eq!(json.value(), value);
+    check("Requests", &json);
 }
 
 #[test]
@@ -327,6 +349,6 @@ fn every_line_is_checked() {
     let types = "GCounter PnCounter BoundedCounter EwFlag DwFlag LwwRegister MvRegister RankedRegister Max Min \
                  OrSet OrSet-compact GSet RwSet LwwMap LwwMap-compact OrMap OrMap-compact OrMap-grouped Shop \
                  Shop-compact Shops Shops-compact Shops-grouped Text Text-compact Text-grouped \
-                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree Rules-compact Rules-grouped Rules-tree";
+                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree Rules-compact Rules-grouped Rules-tree Requests";
     assert_eq!(names, types.split_whitespace().collect::<Vec<_>>());
 }

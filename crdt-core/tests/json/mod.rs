@@ -10,6 +10,7 @@ mod numbers;
 mod offers;
 mod patches;
 mod removals;
+mod requests;
 mod rust_values;
 mod whole;
 

@@ -3,9 +3,6 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
-use core::hash::Hasher;
-
-use siphasher::sip::SipHasher13;
 
 use super::diff::{self, Change};
 use crate::dot::Dot;
@@ -55,7 +52,12 @@ struct Item<'a> {
 impl<'a> Item<'a> {
     fn new(value: &'a Value, field: &str, is_pinned: bool) -> Self {
         let id = value.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
-        Self { value, key: id.map_or_else(|| hash(value), key_of_id), has_id: id.is_some(), is_pinned }
+        Self {
+            value,
+            key: id.map_or_else(|| value.stable_hash(), key_of_id),
+            has_id: id.is_some(),
+            is_pinned,
+        }
     }
 
     fn is_container(&self) -> bool {
@@ -64,7 +66,7 @@ impl<'a> Item<'a> {
 }
 
 fn key_of_id(id: &Value) -> u64 {
-    !hash(id)
+    !id.stable_hash()
 }
 
 impl JsonEditor<'_> {
@@ -266,42 +268,6 @@ fn pair_up(
 
 /// A string counts as this many other values, because strings usually tell items apart.
 const STRING: usize = 3;
-
-/// Returns a hash that is equal on all machines and in all releases.
-fn hash(value: &Value) -> u64 {
-    notes::hash(|hasher| write(value, hasher))
-}
-
-fn write(value: &Value, hasher: &mut SipHasher13) {
-    let mut head = |tag: u8, number: u64| {
-        hasher.write_u8(tag);
-        hasher.write(&number.to_le_bytes());
-    };
-    match value {
-        Value::Null => head(0, 0),
-        Value::Bool(value) => head(1, u64::from(*value)),
-        Value::Number(number) => match number.as_integer() {
-            Some(integer) => head(2 + u8::from(integer < 0), integer as u64),
-            None => head(4, number.as_f64().to_bits()),
-        },
-        Value::String(text) => {
-            head(5, text.len() as u64);
-            hasher.write(text.as_bytes());
-        }
-        Value::List(items) => {
-            head(6, items.len() as u64);
-            items.iter().for_each(|item| write(item, hasher));
-        }
-        Value::Map(map) => {
-            head(7, map.len() as u64);
-            for (key, value) in map {
-                hasher.write(&(key.len() as u64).to_le_bytes());
-                hasher.write(key.as_bytes());
-                write(value, hasher);
-            }
-        }
-    }
-}
 
 /// Returns the weight of the plain values in an item.
 fn weight(value: &Value) -> usize {

@@ -258,6 +258,7 @@ impl<'a> JsonEditor<'a> {
             self.create_text(stamp, &plain);
         }
         self.declare(Atom::Text)?;
+        self.note_values();
         Ok(self.text.open())
     }
 
@@ -390,6 +391,7 @@ impl<'a> JsonEditor<'a> {
         if !self.place.is_child && self.base.is_none_or(Json::is_bottom) {
             self.hide_fragments();
         }
+        self.note_values();
         self.value.inner.write(Stamped { stamp, value });
     }
 }

@@ -43,7 +43,7 @@ impl JsonEditor<'_> {
     pub fn set(&self, value: impl Into<Value>) -> Result<(), Error> {
         let value = value.into();
         self.check(&value)?;
-        self.assign(&value)
+        self.assign(&value).map(|()| self.accept_reused_keys())
     }
 
     /// Applies a JSON Merge Patch (RFC 7396): objects are merged key by key, `null` removes a key, and any other
@@ -91,13 +91,11 @@ impl JsonEditor<'_> {
         let wanted = self.declared_kind().or(kind.filter(|kind| *kind != Kind::Value || self.is_whole()));
         match (value, integer, wanted) {
             _ if kind == Some(Kind::Stock) => return self.assign_units(integer),
-            (_, Some(units), Some(Kind::Stock)) => {
-                self.create_stock(units)?;
-                self.write_receipt(units);
-            }
+            (_, Some(units), Some(Kind::Stock)) => self.assign_stock(units)?,
             (_, Some(number), Some(Kind::Counter)) => self.assign_count(number),
             (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
                 self.settle(Atom::Text);
+                self.note_values();
                 replace_words(&self.text.open(), new);
             }
             (Value::String(new), _, Some(Kind::Text)) => self.create_text(self.stamp(), new),
@@ -145,17 +143,6 @@ impl JsonEditor<'_> {
         self.remove_content_except(Kind::Value);
         self.write_stamped(stamp, Atom::Text);
         self.text.open().push_str(content);
-    }
-
-    /// Accepts the present number of a stock, and ends its conflicts.
-    fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
-        let units = self.units();
-        if number != Some(units) {
-            return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
-        }
-        self.value.inner.retain(|seen| seen.value.kind() == Kind::Stock);
-        self.remove_number_notes();
-        Ok(())
     }
 }
 

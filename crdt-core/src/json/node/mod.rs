@@ -19,8 +19,8 @@ use super::{Json, JsonEditor, JsonEntry, JsonSlot};
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Opaque, Positioned, Renames, Reset, Rights, Standing,
-    Tx, Vetting,
+    At, Change, Characters, Crdt, Flaw, Ids, LocalDot, Look, Opaque, Positioned, Renames, Reset, Rights,
+    Standing, Tx, Vetting,
 };
 use child::Child;
 use lazy::Lazy;
@@ -43,6 +43,7 @@ pub(super) struct Full {
     pub(super) routes: Routes,
     /// The number of entries of stocks, here and below.
     stock_entries: u32,
+    note_index: Option<Box<notes::Index>>,
     /// Whether this node or one above it has the marker of [`JsonEditor::hide_fragments`].
     hides_fragments: bool,
 }
@@ -110,14 +111,33 @@ impl Json {
         }
     }
 
-    /// Counts an entry that was added or removed, if it belongs to a stock.
-    pub(super) fn counted(&mut self, slot: JsonSlot, change: i32) -> JsonSlot {
-        if let Node::Full(full) = &mut self.0
-            && Routes::is_stock(slot)
-        {
+    /// Returns the topic of the note in a slot of this node.
+    fn topic_at(&self, slot: JsonSlot) -> Option<notes::Topic> {
+        let JsonSlot::Notes((slot, ())) = slot else { return None };
+        Some(*self.parts()?.notes.get()?.key_at(slot))
+    }
+
+    /// Records that a slot has got this many entries, from `dot` on.
+    fn added(&mut self, at: &At<'_>, dot: LocalDot, slot: JsonSlot, count: i32) -> JsonSlot {
+        self.counted(slot, count, self.topic_at(slot), Some((at.ids(), dot)));
+        slot
+    }
+
+    /// Counts entries that were added or removed if they belong to a stock, and indexes them if they are notes on a topic.
+    fn counted(
+        &mut self,
+        slot: JsonSlot,
+        change: i32,
+        topic: Option<notes::Topic>,
+        added: Option<(&Ids, LocalDot)>,
+    ) {
+        let Node::Full(full) = &mut self.0 else { return };
+        if Routes::is_stock(slot) {
             full.stock_entries = full.stock_entries.wrapping_add_signed(change);
         }
-        slot
+        if let Some(topic) = topic {
+            notes::Index::update(&mut full.note_index, full.parts.notes.get(), topic, added);
+        }
     }
 }
 
@@ -139,7 +159,7 @@ impl Crdt for Json {
             }
             (_, entry) => self.change(at, |parts, at| parts.take_in(at, dot, entry)),
         };
-        self.counted(slot, 1)
+        self.added(at, dot, slot, 1)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &JsonEntry) -> JsonSlot {
@@ -147,7 +167,7 @@ impl Crdt for Json {
             return self.take_in(at, dot, entry.clone());
         }
         let slot = self.change(at, |parts, at| parts.take_in_copy(at, dot, entry));
-        self.counted(slot, 1)
+        self.added(at, dot, slot, 1)
     }
 
     fn take_in_from(
@@ -163,7 +183,7 @@ impl Crdt for Json {
         }
         let slot =
             self.change(at, |parts, at| parts.take_in_from(at, dot, other.stored(), look, (there, slot)));
-        self.counted(slot, 1)
+        self.added(at, dot, slot, 1)
     }
 
     fn look_ahead(&self, other: &Self, slot: JsonSlot) -> u32 {
@@ -171,11 +191,12 @@ impl Crdt for Json {
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: JsonSlot) {
+        let topic = self.topic_at(slot);
         match &mut self.0 {
             Node::Plain(held) => held.take_out(at, dot, ()),
             Node::Full(_) => self.change(at, |parts, at| parts.take_out(at, dot, slot)),
         }
-        self.counted(slot, -1);
+        self.counted(slot, -1, topic, None);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: JsonSlot) -> JsonEntry {
@@ -209,15 +230,16 @@ impl Crdt for Json {
         let slot = self.change(at, |parts, at| {
             parts.take_in_run(at, first, &mut run.inspect(|_| count = count.wrapping_add(1)))
         });
-        self.counted(slot, count)
+        self.added(at, first, slot, count)
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: JsonSlot) {
+        let topic = self.topic_at(slot);
         match &mut self.0 {
             Node::Plain(held) => held.take_out_run(at, first, count, ()),
             Node::Full(_) => self.change(at, |parts, at| parts.take_out_run(at, first, count, slot)),
         }
-        self.counted(slot, (count as i32).wrapping_neg());
+        self.counted(slot, (count as i32).wrapping_neg(), topic, None);
     }
 
     fn run_at(
@@ -282,7 +304,10 @@ impl Crdt for Json {
     fn heap_bytes(&self) -> usize {
         match &self.0 {
             Node::Plain(held) => held.heap_bytes(),
-            Node::Full(full) => size_of::<Full>() + full.parts.heap_bytes() + full.routes.heap_bytes(),
+            Node::Full(full) => {
+                let index = full.note_index.as_deref().map_or(0, notes::Index::heap_bytes);
+                size_of::<Full>() + full.parts.heap_bytes() + full.routes.heap_bytes() + index
+            }
         }
     }
 
@@ -297,7 +322,7 @@ impl Crdt for Json {
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         if let Some(parts) = self.parts() {
             parts.tombstones(each);
-            parts.notes.get().into_iter().for_each(|notes| notes::single_receipts(notes, each));
+            self.spare_notes(each);
         }
     }
 
@@ -334,12 +359,18 @@ impl Crdt for Json {
     }
 
     fn rights(editor: &JsonEditor<'_>, at: &JsonEntry, with: &mut dyn FnMut(&dyn Rights)) {
-        Parts::rights(&editor.parts(), at, with);
+        match at {
+            JsonEntry::Stocks((id, _)) => with(&editor.stock(*id).edit()),
+            _ => Parts::rights(&editor.parts(), at, with),
+        }
     }
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
         if self.has_rights() {
-            self.stored().rights_of(holder, each);
+            let parts = self.stored();
+            parts.map.rights_of(holder, &mut |at| each(JsonEntry::Map(at)));
+            parts.list.rights_of(holder, &mut |at| each(JsonEntry::List(at)));
+            self.stocks_of(holder, each);
         }
     }
 

@@ -1,7 +1,9 @@
 //! Entries of a node that are no part of its value.
 //!
-//! Version 0.1.1 keeps them as entries of an unknown field.
+//! Version 0.1.1 keeps them as entries of an unknown field. Later versions keep the notes of subjects that they do not know.
 
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::hash::Hash;
 
@@ -12,11 +14,11 @@ use crate::dot::ReplicaId;
 use crate::json::{Json, JsonEditor};
 use crate::map::OrMap;
 use crate::register::{Latest, Stamped};
-use crate::view::{LocalDot, Place, PlaceEditor};
+use crate::view::{Ids, LocalDot, Place, PlaceEditor};
 
 pub(in crate::json) type Notes = OrMap<Topic, Place<Note, Latest>>;
 
-/// One of the constants below, and a key of 128 bits.
+/// A *subject*, which is one of the constants below, and a key of 128 bits.
 pub(in crate::json) type Topic = (u8, u64, u64);
 
 /// A number: whether it is negative, and its absolute value.
@@ -32,6 +34,73 @@ pub(in crate::json) const RECEIPT: u8 = 2;
 pub(in crate::json) const CLAIM: u8 = 3;
 /// At the root: the number of an update, by its replica id.
 pub(in crate::json) const FLOOR: u8 = 4;
+/// At the root: the end of a run of a request, by the hash of its key. It has the latest stamp that the run has replaced.
+pub(in crate::json) const RUN: u8 = 5;
+/// At the root: the two halves of the answer to a request, by the hash of its key.
+pub(in crate::json) const ANSWER: [u8; 2] = [6, 7];
+/// At a stock: whether a run has sold or delivered, and the id of the counter. The key is the name of the step and the units.
+pub(in crate::json) const UNITS: u8 = 8;
+/// At a stock: a copy of the note [`UNITS`] of a delivery, until all members have it.
+pub(in crate::json) const HOLD: u8 = 9;
+/// At a stock: the sum of a concurrent counter when a `set` ended its conflict.
+pub(in crate::json) const ACCEPTED: Topic = (10, 0, 0);
+
+/// The few notes of a node that reads need. A node can have one other note for each request of the last minutes.
+#[derive(Clone, Default)]
+pub(in crate::json) struct Index {
+    /// Floors, holds, and the requests and steps that ran more than once.
+    topics: BTreeSet<Topic>,
+    /// The ids of the replicas that have written notes about units, by their numbers in the document.
+    writers: BTreeMap<u32, ReplicaId>,
+    /// Counts the changes of claims with several runs.
+    repeats: u64,
+}
+
+impl Index {
+    /// Brings an index up to date after a change of the notes on a topic. `added` is the dot of a new note.
+    pub(super) fn update(
+        index: &mut Option<Box<Self>>,
+        notes: Option<&Notes>,
+        topic: Topic,
+        added: Option<(&Ids, LocalDot)>,
+    ) {
+        let least = match topic.0 {
+            FLOOR | HOLD => 1,
+            CLAIM | RECEIPT | UNITS => 2,
+            _ => return,
+        };
+        if let Some((ids, dot)) = added.filter(|_| [UNITS, HOLD].contains(&topic.0)) {
+            index.get_or_insert_default().writers.insert(dot.replica(), ids.id(dot.replica()));
+        }
+        if notes.and_then(|notes| notes.get(&topic)).is_some_and(|place| place.len() >= least) {
+            let index = index.get_or_insert_default();
+            index.topics.insert(topic);
+            index.repeats += u64::from(topic.0 == CLAIM);
+        } else if let Some(index) = index {
+            index.topics.remove(&topic);
+        }
+    }
+
+    fn topics(&self, subject: u8) -> impl Iterator<Item = Topic> + '_ {
+        self.topics.range((subject, 0, 0)..=(subject, u64::MAX, u64::MAX)).copied()
+    }
+
+    /// Returns the writer of a note about units.
+    pub(in crate::json) fn writer(&self, dot: LocalDot) -> ReplicaId {
+        self.writers[&dot.replica()]
+    }
+
+    pub(in crate::json) fn repeats(&self) -> u64 {
+        self.topics(CLAIM).next().map_or(0, |_| self.repeats)
+    }
+
+    /// The estimate assumes that tree nodes are half full.
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of::<Self>()
+            + 2 * (self.topics.len() * size_of::<Topic>()
+                + self.writers.len() * size_of::<(u32, ReplicaId)>())
+    }
+}
 
 pub(in crate::json) fn has_marker(notes: &Notes) -> bool {
     notes.contains_key(&MARKER)
@@ -40,12 +109,6 @@ pub(in crate::json) fn has_marker(notes: &Notes) -> bool {
 pub(in crate::json) fn number(note: &Note) -> i128 {
     let (is_negative, amount) = note.value;
     if is_negative { -i128::from(amount) } else { amount.into() }
-}
-
-/// Calls `each` for the receipts of additions that ran once. They are useless when all replicas have them.
-pub(in crate::json) fn single_receipts(notes: &Notes, each: &mut dyn FnMut(&[LocalDot])) {
-    let single = notes.iter().filter(|(topic, place)| topic.0 == RECEIPT && place.dots().len() == 1);
-    single.flat_map(|(_, place)| place.dots()).for_each(|dot| each(&[dot]));
 }
 
 /// Returns a hash that is equal on all machines and in all releases.
@@ -65,16 +128,55 @@ impl Json {
         self.parts().and_then(|parts| parts.notes.get()).into_iter().flat_map(OrMap::iter)
     }
 
+    pub(in crate::json) fn notes_len(&self) -> usize {
+        self.parts().and_then(|parts| parts.notes.get()).map_or(0, OrMap::len)
+    }
+
+    pub(in crate::json) fn note_place(&self, topic: Topic) -> Option<&Place<Note, Latest>> {
+        self.parts()?.notes.get()?.get(&topic)
+    }
+
+    /// Returns the notes on a topic, the latest first.
     pub(in crate::json) fn notes_on(&self, topic: Topic) -> impl Iterator<Item = &Note> {
-        self.parts().and_then(|parts| parts.notes.get()?.get(&topic)).into_iter().flat_map(Place::iter)
+        self.note_place(topic).into_iter().flat_map(Place::iter)
+    }
+
+    pub(in crate::json) fn note_index(&self) -> Option<&Index> {
+        self.full()?.note_index.as_deref()
+    }
+
+    /// Returns the notes of a subject that are in the [`Index`], sorted by their topics.
+    pub(in crate::json) fn indexed_notes(
+        &self,
+        subject: u8,
+    ) -> impl Iterator<Item = (Topic, &Place<Note, Latest>)> {
+        let topics = self.note_index().into_iter().flat_map(move |index| index.topics(subject));
+        topics.filter_map(|topic| Some((topic, self.note_place(topic)?)))
+    }
+
+    /// Returns whether a step has changed a stock in one run, and a counter in another one.
+    pub(in crate::json) fn has_twin(&self, (subject, step, _): Topic, runs: &Place<Note, Latest>) -> bool {
+        let units = runs.first().map_or(0, |run| run.value.1);
+        self.note_place(if subject == UNITS { (RECEIPT, step, 0) } else { (UNITS, step, units) }).is_some()
+    }
+
+    /// Calls `each` for the notes that are useless when all replicas have them: holds, and those of steps that ran once.
+    pub(super) fn spare_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        for (topic, place) in self.notes() {
+            let ran_once =
+                [RECEIPT, UNITS].contains(&topic.0) && place.len() == 1 && !self.has_twin(*topic, place);
+            if ran_once || topic.0 == HOLD {
+                each(&place.dots().collect::<Vec<_>>());
+            }
+        }
     }
 
     /// Returns the numbers of [`raise_floor`](JsonEditor::raise_floor), the highest one for each replica.
     #[doc(hidden)]
     #[must_use]
     pub fn floor(&self) -> Vec<(ReplicaId, u64)> {
-        let floors = self.notes().filter(|(topic, _)| topic.0 == FLOOR);
-        let id = |topic: &Topic| ReplicaId::from_u128(u128::from(topic.1) << 64 | u128::from(topic.2));
+        let floors = self.indexed_notes(FLOOR);
+        let id = |topic: Topic| ReplicaId::from_u128(u128::from(topic.1) << 64 | u128::from(topic.2));
         floors
             .map(|(topic, place)| (id(topic), place.iter().map(|note| note.value.1).max().unwrap_or(0)))
             .collect()
@@ -106,6 +208,20 @@ impl<'a> JsonEditor<'a> {
 
     pub(in crate::json) fn note(&self, topic: Topic) -> PlaceEditor<'a, Note, Latest> {
         self.notes.open().entry(&topic)
+    }
+
+    /// Returns a topic for a step without notes. A request whose key is forgotten runs anew, and must not replace old ones.
+    pub(in crate::json) fn unused_topic(&self, mut topic: Topic) -> Topic {
+        while self.base.is_some_and(|base| base.note_place(topic).is_some()) {
+            topic.1 = hash_of(&[topic.1, 0]);
+        }
+        topic
+    }
+
+    pub(in crate::json) fn remove_notes(&self, is_chosen: impl Fn(&Topic) -> bool) {
+        if !self.notes.is_untouched() {
+            self.notes.open().retain(|topic, _| !is_chosen(topic));
+        }
     }
 
     pub(in crate::json) fn write_note(&self, topic: Topic, stamp: Stamp, number: i128) {

@@ -9,11 +9,12 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
+use crate::clock::Stamp;
 #[cfg(feature = "codec")]
-use crate::codec::{DecodeError, EncodeError, Reader, Trace, Wire, Writer};
+use crate::codec::{DecodeError, EncodeError, Reader, Trace, Wire, WireOrder, Writer};
 use crate::json::{Kind, Number, Value};
 use crate::register::{Latest, Stamped};
-use crate::view::{LocalDot, Place, PlaceEditor, take_back_through, view_through};
+use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, take_back_through, view_through};
 
 /// A plain value, or the kind of container that the node is. The contents of a container are in other parts of
 /// the node.
@@ -36,7 +37,20 @@ pub enum Atom {
     Whole(Box<Value>),
 }
 
+/// The upper half of the id of a *marked* stock, which shows against each concurrent value. Version 0.1.2 takes all of an id
+/// from a hash. So its stocks have no mark, and stored documents keep their values.
+const MARK: u64 = 0x5354_4f4b;
+
 impl Atom {
+    /// Returns the id of a new stock, which has the [mark](MARK).
+    pub(in crate::json) fn marked_id(hash: u64) -> u64 {
+        MARK << 32 | hash >> 32
+    }
+
+    pub(in crate::json) fn is_marked_stock(&self) -> bool {
+        matches!(self, Self::Stock(id) if id >> 32 == MARK)
+    }
+
     pub(in crate::json) fn kind(&self) -> Kind {
         match self {
             Self::Map => Kind::Map,
@@ -145,7 +159,39 @@ impl<'de> Visitor<'de> for AtomVisitor {
     }
 }
 
-type Written = Place<Stamped<Atom>, Latest>;
+/// The order of concurrent values: marked stocks, and then the latest. A value that hid a stock would end its guarantee.
+#[derive(Clone, Copy, Debug)]
+pub struct StockFirst;
+
+impl Order<Stamped<Atom>> for StockFirst {
+    fn precedes(ids: &Ids, new: (LocalDot, &Stamped<Atom>), old: (LocalDot, &Stamped<Atom>)) -> bool {
+        match (new.1.value.is_marked_stock(), old.1.value.is_marked_stock()) {
+            (is_stock, other) if is_stock != other => is_stock,
+            _ => Latest::precedes(ids, new, old),
+        }
+    }
+
+    fn stamp(entry: &Stamped<Atom>) -> Option<Stamp> {
+        Some(entry.stamp)
+    }
+}
+
+#[cfg(feature = "codec")]
+impl WireOrder<Stamped<Atom>> for StockFirst {
+    fn encode(entry: &Stamped<Atom>, out: &mut Writer) -> Result<(), EncodeError> {
+        Latest::encode(entry, out)
+    }
+
+    fn decode(input: &mut Reader<'_>) -> Result<Stamped<Atom>, DecodeError> {
+        Latest::decode(input)
+    }
+
+    fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
+        <Latest as WireOrder<Stamped<Atom>>>::trace(input, trace)
+    }
+}
+
+type Written = Place<Stamped<Atom>, StockFirst>;
 
 /// The plain value or the kind of a node. It is an [`LwwRegister`](crate::LwwRegister) without conflicts between
 /// equal values. So two replicas can create one map at the same time.
@@ -182,13 +228,13 @@ view_through!([] Held, HeldEditor<>, Written; {
 /// Changes a [`Held`] value.
 #[derive(Clone, Copy, Debug)]
 pub struct HeldEditor<'a> {
-    pub(in crate::json) inner: PlaceEditor<'a, Stamped<Atom>, Latest>,
+    pub(in crate::json) inner: PlaceEditor<'a, Stamped<Atom>, StockFirst>,
 }
 
 // Only this editor is `Copy`. For the entries of users, that would change how their closures capture it.
-impl Copy for PlaceEditor<'_, Stamped<Atom>, Latest> {}
+impl Copy for PlaceEditor<'_, Stamped<Atom>, StockFirst> {}
 
-impl Clone for PlaceEditor<'_, Stamped<Atom>, Latest> {
+impl Clone for PlaceEditor<'_, Stamped<Atom>, StockFirst> {
     fn clone(&self) -> Self {
         *self
     }

@@ -58,7 +58,7 @@ impl Wire for Json {
             return Ok(self.take_in(at, dot, Self::decode_entry(input)?));
         }
         let slot = self.change(at, |parts, at| parts.decode_slot(at, dot, before, input))?;
-        Ok(self.counted(slot, 1))
+        Ok(self.added(at, dot, slot, 1))
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {

@@ -7,7 +7,7 @@ use core::fmt;
 use crate::counter::RunEntry;
 use crate::doc::Offered;
 use crate::dot::Dot;
-use crate::json::node::notes::{CLAIM, FLOOR, MARKER, RECEIPT, START};
+use crate::json::node::notes::{ACCEPTED, ANSWER, CLAIM, FLOOR, HOLD, MARKER, RECEIPT, RUN, START, UNITS};
 use crate::json::path;
 use crate::json::{Json, JsonEntry, Kind, Value};
 use crate::view::Crdt;
@@ -55,7 +55,7 @@ pub enum Content<'a> {
     Reset,
     /// The units or the rights of one replica in a stock.
     Units,
-    /// A record that an addition to a counter or a stock belongs to a [request with a key](crate::json::JsonEditor::once).
+    /// A record that an addition to a counter or a stock belongs to a [request with a key](crate::json::JsonEditor::run_once).
     Receipt,
     /// The marker of [`hide_fragments`](crate::json::JsonEditor::hide_fragments). The first change of a document adds it.
     Marker,
@@ -135,8 +135,10 @@ impl<'a> Content<'a> {
             JsonEntry::Notes((topic, _)) => match topic.0 {
                 _ if *topic == MARKER => Self::Marker,
                 _ if *topic == START => Self::Amount,
-                RECEIPT => Self::Receipt,
-                CLAIM | FLOOR if is_root => Self::Note,
+                RECEIPT | UNITS | HOLD => Self::Receipt,
+                _ if *topic == ACCEPTED => Self::Receipt,
+                CLAIM | FLOOR | RUN if is_root => Self::Note,
+                subject if is_root && ANSWER.contains(&subject) => Self::Note,
                 _ => Self::Unknown,
             },
             _ => match Json::positioned(entry).and_then(|found| found.characters) {

@@ -1,6 +1,7 @@
 //! JSON values.
 
 pub(super) mod de;
+mod hash;
 pub(super) mod ser;
 
 use alloc::borrow::ToOwned;

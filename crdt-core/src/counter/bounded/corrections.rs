@@ -1,0 +1,90 @@
+//! Changes of a counter that the type around it declares void, or holds back.
+//!
+//! A correction is no entry. A read turns it into records of a replica that never writes. So all sums count it, and the
+//! totals of the writers stay as they are.
+
+use alloc::collections::BTreeMap;
+
+#[cfg(feature = "derive")]
+use super::{BoundedCounter, HERE, RightsEntry};
+use super::{BoundedCounterEditor, Line, Lines, Record};
+use crate::dot::ReplicaId;
+use crate::view::LocalDot;
+
+/// The replica of the corrections. Its rights are the held units.
+pub(super) const NOBODY: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"corrected rights"));
+
+/// Each variant has a writer and its number of units.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` corrects its counters"))]
+pub(crate) enum Correction {
+    /// An addition does not count.
+    VoidDelivery(ReplicaId, u64),
+    /// A subtraction does not count.
+    VoidSale(ReplicaId, u64),
+    /// An addition counts, but gives no rights yet.
+    Hold(ReplicaId, u64),
+}
+
+impl Lines {
+    pub(super) fn corrected(mut self, corrections: &[Correction]) -> Self {
+        let mut lines = BTreeMap::<Line, (u128, u128)>::new();
+        let mut add = |of, to, (more, less): (u64, u64)| {
+            let totals = lines.entry(Line { of, to }).or_default();
+            *totals = (totals.0 + u128::from(more), totals.1 + u128::from(less));
+        };
+        for correction in corrections {
+            match *correction {
+                Correction::Hold(of, units) => add(of, Some(NOBODY), (units, 0)),
+                Correction::VoidDelivery(of, units) => {
+                    add(of, Some(NOBODY), (units, 0));
+                    add(NOBODY, None, (0, units));
+                }
+                Correction::VoidSale(of, units) => {
+                    add(NOBODY, None, (units, 0));
+                    add(NOBODY, Some(of), (units, 0));
+                }
+            }
+        }
+        let dot = LocalDot::new(0, 1);
+        self.records.extend(lines.into_iter().map(|(line, totals)| Record { line, totals, dot }));
+        self
+    }
+}
+
+#[cfg(feature = "derive")]
+impl BoundedCounter {
+    pub(crate) fn corrected_value(&self, corrections: &[Correction]) -> u128 {
+        self.records.read(|lines| lines.clone().corrected(corrections).value())
+    }
+
+    /// Works like [`Crdt::rights_of`](crate::view::Crdt::rights_of).
+    pub(crate) fn corrected_rights_of(
+        &self,
+        holder: ReplicaId,
+        corrections: &[Correction],
+        each: &mut dyn FnMut(RightsEntry),
+    ) {
+        if self.records.read(|lines| lines.clone().corrected(corrections).rights(holder)) > 0 {
+            each(HERE);
+        }
+    }
+}
+
+impl<'a> BoundedCounterEditor<'a> {
+    #[cfg(feature = "derive")]
+    pub(crate) fn corrected(self, corrections: &'a [Correction]) -> Self {
+        Self { corrections, ..self }
+    }
+
+    /// Makes a node look at this counter after the edit, as it does after a subtraction.
+    #[cfg(feature = "derive")]
+    pub(crate) fn draw_attention(&self) {
+        self.scratch.drawn.set(self.scratch.drawn.get().max(Some(0)));
+    }
+
+    /// Returns the entries that the edit sees, with the corrections.
+    pub(super) fn balanced(&self) -> Lines {
+        self.seen().corrected(self.corrections)
+    }
+}
