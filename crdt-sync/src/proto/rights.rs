@@ -118,6 +118,8 @@ pub(super) struct InheritedRights {
     pub(super) transfer_id: Replica,
     /// Whether an operator has said that no other copy of the store runs.
     pub(super) is_sole: bool,
+    /// Whether earlier starts may have units that give rights only after an agreement.
+    pub(super) awaits_release: bool,
     /// The time until which peers may bring transfers to earlier starts, and the time of the next search for
     /// them.
     late: (Duration, Duration),
@@ -133,7 +135,13 @@ impl InheritedRights {
         of.push(transfer_id);
         of.sort_unstable();
         of.dedup();
-        Self { of, transfer_id: Replica::new(transfer_id), is_sole, late: Default::default() }
+        Self {
+            of,
+            transfer_id: Replica::new(transfer_id),
+            is_sole,
+            awaits_release: false,
+            late: Default::default(),
+        }
     }
 
     /// Adds the ids of other starts.

@@ -15,6 +15,7 @@ mod names;
 mod outages;
 mod push;
 mod reconcile;
+mod requests;
 mod retire;
 mod rights;
 mod saving;

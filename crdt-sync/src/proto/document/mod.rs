@@ -13,7 +13,7 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Shape, Unreadable};
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
-use crdt_core::{Dot, Past, Replica, ReplicaId, Span};
+use crdt_core::{Delta, Doc, Dot, Json, Past, Replica, ReplicaId, Span};
 
 pub(crate) use self::empty::Nothing;
 use self::guest_changes::GuestChanges;
@@ -131,6 +131,16 @@ pub(crate) trait Document {
     /// Stages the removal of about `most` dots of stable tombstones. Returns whether there are any. See
     /// [`Doc::collect_removed_keys`](crdt_core::Doc::collect_removed_keys).
     fn stage_collection(&mut self, stable: &CausalContext, most: usize) -> bool;
+
+    /// Returns the document if it is a [`Json`] on a node that can be a member.
+    fn json(&self) -> Option<&Doc<Json>> {
+        None
+    }
+
+    /// Stages the delta that `change` returns for [`json`](Document::json). Returns whether it changes something.
+    fn stage_json(&mut self, _change: &dyn Fn(&Doc<Json>) -> Delta<Json>) -> bool {
+        false
+    }
 
     /// Returns the index of the receipts, if this document can admit the changes of checked guests.
     fn ledger(&self) -> Option<&Ledger> {

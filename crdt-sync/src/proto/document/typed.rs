@@ -1,12 +1,13 @@
 //! A document of one type, as the protocol sees it.
 
+use std::any::Any;
 use std::mem;
 
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
-use crdt_core::{Delta, Doc, Dot, Journal, Observed, Past, Replica, ReplicaId, Span, Walk};
+use crdt_core::{Delta, Doc, Dot, Journal, Json, Observed, Past, Replica, ReplicaId, Span, Walk};
 
 use super::guest_changes::GuestChanges;
 use super::{Chunk, Document, Drawn, Form, MaxChunk, TransferId, is_tree, merge_staged};
@@ -328,6 +329,15 @@ impl<T: Wire> Document for Typed<T> {
     fn stage_collection(&mut self, stable: &CausalContext, most: usize) -> bool {
         self.staged = self.doc.collect_removed_keys(stable, most);
         !self.staged.is_empty()
+    }
+
+    fn json(&self) -> Option<&Doc<Json>> {
+        if const { CAN_BE_MEMBER && T::GAINS_RIGHTS } { (&self.doc as &dyn Any).downcast_ref() } else { None }
+    }
+
+    fn stage_json(&mut self, change: &dyn Fn(&Doc<Json>) -> Delta<Json>) -> bool {
+        let Some(delta) = self.json().map(change).filter(|delta| !delta.is_empty()) else { return false };
+        (&mut self.staged as &mut dyn Any).downcast_mut().map(|staged| *staged = delta).is_some()
     }
 
     fn ledger(&self) -> Option<&Ledger> {

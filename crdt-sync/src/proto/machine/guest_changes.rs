@@ -34,7 +34,7 @@ const WASTE_EACH: Duration = Duration::from_micros(20);
 const MAX_WASTE: Duration = Duration::from_secs(10);
 
 /// A run of removed dots takes fewer bytes in an update, even with its own replica id.
-const MAX_RUN_BYTES: usize = 64;
+pub(super) const MAX_RUN_BYTES: usize = 64;
 
 const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
 
@@ -200,7 +200,7 @@ impl Machine {
     }
 
     /// Returns whether this node is a member whose updates reach the others.
-    fn may_repair(&self) -> bool {
+    pub(super) fn may_repair(&self) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member()).peekable();
         let is_heard = members.peek().is_none() || members.any(|peer| peer.takes_updates);
         self.content == Content::Readable && self.offering.is_none() && !self.state.is_frozen() && is_heard

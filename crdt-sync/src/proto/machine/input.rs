@@ -40,6 +40,7 @@ impl Machine {
         self.hand_on_rights(now);
         if CAN_BE_MEMBER {
             self.void_forks(now);
+            self.repair_repeats(now);
         }
         self.seek_transfer(now);
         taken

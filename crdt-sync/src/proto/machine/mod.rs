@@ -7,6 +7,7 @@ mod freeze;
 mod guest_changes;
 mod guests;
 pub(super) mod handover;
+mod idempotency;
 mod input;
 mod lineage;
 mod links;
@@ -90,6 +91,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     content: Content,
     stability: Stability,
     guests: CheckedGuests,
+    /// The numbers of repeated requests and of conflicts at the last repair of such requests.
+    repaired: Option<(u64, u64)>,
     /// Set for a guest that can offer changes.
     offering: Option<Box<Offering>>,
     unreported: Unreported,
@@ -218,6 +221,7 @@ impl<D> Machine<D> {
             content: Content::Readable,
             stability: Stability { due, ..Stability::default() },
             guests: CheckedGuests::default(),
+            repaired: None,
             offering: None,
             unreported: Unreported::default(),
             report_at: None,

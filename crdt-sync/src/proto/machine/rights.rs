@@ -168,8 +168,9 @@ impl Machine {
     }
 
     pub(super) fn inherit_all(&mut self, now: Now) {
-        let Some(inherited) = &self.rights.inherited else { return };
         let (doc, longest) = (self.state.doc(), self.longest_place());
+        let Some(inherited) = &mut self.rights.inherited else { return };
+        inherited.awaits_release = false;
         let mut places: Vec<CounterPath> = inherited.of.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.retain(|place| place.len() <= longest);
         places.sort_unstable();
@@ -187,7 +188,7 @@ impl Machine {
         }
         let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.rights.inherited) else { return };
         let (doc, _) = self.state.writing();
-        let InheritedRights { of, transfer_id, .. } = &mut **inherited;
+        let InheritedRights { of, transfer_id, awaits_release, .. } = &mut **inherited;
         // A store from a backup can list starts whose rights a start that it does not list has taken over.
         let mut all: Vec<ReplicaId> =
             self.roster.own_ids().filter(|id| *id != own).chain(of.clone()).collect();
@@ -195,6 +196,7 @@ impl Machine {
         all.dedup();
         let drawn = doc.edit_rights(transfer_id, &places, &self.config.update_limits(), &mut |_, rights| {
             let is_taken = all.len() > of.len() && rights.together(&all) < rights.together(of);
+            *awaits_release |= rights.held_back() > 0;
             rights.inherit(if is_taken { &all } else { of }, own);
         });
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
@@ -379,14 +381,18 @@ impl Machine {
         let (places, holders) = (looked.iter().map(|looked| &looked.place[..]).collect(), self.holders());
         let may_visit = self.config.few_links && looked.iter().any(|looked| looked.lacking(0) > 0);
         let unlinked = if may_visit { self.unlinked_members(&holders) } else { Vec::new() };
-        let mut asked = Vec::new();
+        let (mut asked, mut awaits_release) = (Vec::new(), None);
         // This edit only reads the rights.
         let _ = self.edit_rights(places, now, &mut |at, rights| {
             let held = held(&rights.holders(), own);
             let lacking = looked[at].lacking(held);
+            awaits_release = awaits_release.max((rights.held_back() > 0).then_some(lacking > 0));
             let far = members_to_visit(rights, lacking, &holders, &unlinked);
             asked.push((at, (held, lacking), peers_to_ask(rights, (own, lacking), &holders), far));
         });
+        if let Some(is_awaited) = awaits_release {
+            self.hasten_release(is_awaited, now);
+        }
         let is_short = asked.iter().any(|(_, (_, lacking), ..)| *lacking > 0);
         self.rights.lacks_peers |= is_short && holders.is_empty();
         for (at, (held, lacking), asked, far) in asked {
@@ -509,7 +515,7 @@ impl Machine {
         let has_clones = self.has_clones();
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
         let Some(inherited) = &mut self.rights.inherited else { return };
-        if has_clones {
+        if has_clones || inherited.awaits_release {
             inherited.expect_late(now.mono);
         }
         if inherited.looks_for_late(now.mono, pause) {

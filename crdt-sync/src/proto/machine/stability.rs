@@ -62,13 +62,19 @@ impl Machine {
             self.close_retirements();
             self.count_stranded(now);
             self.void_forks(now);
+            self.repaired = None;
+            self.repair_repeats(now);
         }
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
                 // The rights of a retired member need two agreements. Stranded rights may have waited for the store.
                 let moves_rights =
                     !self.roster.retirements().is_empty() || self.rights.stranded.transfer_id.is_some();
-                return if moves_rights { RETRY } else { self.stability_pause() };
+                return if moves_rights || self.requests_need_stability() {
+                    RETRY
+                } else {
+                    self.stability_pause()
+                };
             }
             self.stability.stable = Some(stable);
             return NEXT;
@@ -119,7 +125,7 @@ impl Machine {
         self.take_over_all_retired(now);
         self.take_over_stranded(now);
         self.end_guests_round();
-        let collects = self.is_collector() || self.collects_receipts();
+        let collects = self.is_collector() || self.collects_receipts() || self.requests_need_stability();
         self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| collects);
         NEXT
     }
@@ -136,6 +142,7 @@ impl Machine {
         let reclaims = self.rights.stranded.transfer_id.is_some();
         is_heir
             || reclaims
+            || self.requests_need_stability()
             || self.guests_need_stability()
             || self.is_collector() && self.state.doc().has_tombstones()
     }
@@ -211,7 +218,8 @@ impl Machine {
         }
         // State transfers and snapshots keep the removed entries that they have not sent yet.
         let most = (self.config.walk_stash / 2).min(self.config.max_update_bytes / 32).max(1);
-        let is_staged = self.stage_spare_receipts(stable, most)
+        let is_staged = self.stage_agreed_requests(stable, most)
+            || self.stage_spare_receipts(stable, most)
             || self.is_collector() && self.state.doc_mut().stage_collection(stable, most);
         is_staged && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
     }
