@@ -42,9 +42,6 @@ class Shop:
                 failure = answer.text
             except (requests.ConnectionError, requests.Timeout) as error:
                 failure = str(error)
-            if name.startswith("stock/"):
-                # A second sale cannot be taken back, so the next host must first learn of the first one.
-                headers["crdt-after"] = "all"
             time.sleep(0.1 * 2**attempt)
         raise ConnectionError(f"{method} {name} failed {ATTEMPTS} times: {failure}")
 

@@ -12,6 +12,7 @@ mod encodings;
 mod events;
 mod hosts;
 mod http2;
+mod idempotency;
 mod layering;
 mod limits;
 mod monitoring;

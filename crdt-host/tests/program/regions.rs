@@ -16,7 +16,7 @@ fn start(dir: &Dir, name: &str, peer: Option<&Host>) -> Host {
 }
 
 /// Returns three hosts that know each other.
-fn cluster(dir: &Dir) -> [Host; 3] {
+pub(crate) fn cluster(dir: &Dir) -> [Host; 3] {
     assert!(run(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"]).status.success());
     let tokyo = start(dir, "tokyo", None);
     let hosts = [start(dir, "oslo", Some(&tokyo)), start(dir, "lima", Some(&tokyo)), tokyo];

@@ -136,8 +136,10 @@ pub(crate) async fn perform(
     let key = Key::from_headers(&headers)?;
     headers.remove(KEY);
     let bytes = body::decoded(request, app.limits.request_bytes).await?;
-    let batch = Batch { app, caller, shared, headers, key: key.map(|key| key.of_batch(&bytes)) };
-    let mut changes = heavy::run(bytes.len() > 4 * heavy::BYTES, || batch.read(&bytes))?;
+    let is_large = bytes.len() > 4 * heavy::BYTES;
+    let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
+    let batch = Batch { app, caller, shared, headers, key };
+    let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
     let further = changes.len().saturating_sub(1) as f64;
     batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use crdt_core::json::{Kind, Value};
+use crdt_core::json::{Kind, Request, Value};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
@@ -13,7 +13,7 @@ use super::acknowledgement::{Applied, Pending};
 use super::action::Action;
 use super::change::Change;
 use super::edit_error::{Cause, EditError, refusal};
-use super::idempotency::Once;
+use super::idempotency::{as_answer, from_answer};
 use super::{deletion, expiry};
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
@@ -101,7 +101,7 @@ impl Change {
         let locate = |error| self.locate(error, &Doc::new());
         let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
         self.wait().await?;
-        let (node, written) = loop {
+        let (node, mut written) = loop {
             let node = app.documents.open_draft(name).await?;
             let initialize =
                 || node.initialize_if(content.clone(), |change, doc| self.check_rules(change, doc));
@@ -111,9 +111,25 @@ impl Change {
             }
         };
         let is_created = written.update.is_some();
+        // Initial content is equal on all hosts, so its key needs an update of its own.
+        let is_repeated = match self.request() {
+            Some(request) if is_created => {
+                let claim = node.try_update(|json| json.run_once(&request, || Ok::<_, EditError>(())));
+                written.token = claim.map_or(written.token, |claim| claim.token);
+                false
+            }
+            Some(request) => node.read(|doc| doc.has_run(&request))??,
+            None => false,
+        };
         let has_tombstone = is_created && expiry::set_expiry(&self.call, &node).await?;
         let update = Some((node, written.token));
-        Ok(Applied { update, has_tombstone, created: Some(is_created), ..Applied::default() })
+        Ok(Applied {
+            update,
+            has_tombstone,
+            created: Some(is_created || is_repeated),
+            is_repeated,
+            ..Applied::default()
+        })
     }
 
     /// Makes the change, when the host has the state that the client knows.
@@ -160,15 +176,15 @@ impl Change {
     fn update(&self, node: &Node<Json>) -> Result<Written<Outcome>, TryError<EditError>> {
         let (at, plain) = (&self.call.parameters.at, |json: JsonEditor<'_>| self.edit(json));
         let read = match &self.seen {
-            None => return self.try_update(node, None, |json| self.guard(json, &plain)),
+            None => return self.try_update(node, None, |json| self.guard(json, true, &plain)),
             Some(Seen::Dots(observed)) => {
-                return self.try_update(node, Some(observed), |json| self.guard(json, &plain));
+                return self.try_update(node, Some(observed), |json| self.guard(json, true, &plain));
             }
             Some(Seen::Read(read)) => read,
         };
         let observed = node.read(|doc| read.observed(doc)).map_err(TryError::Node)?;
         let first = self.try_update(node, None, |json| {
-            self.guard(json, &|json| self.edit_present(json, read, observed.as_ref()))
+            self.guard(json, true, &|json| self.edit_present(json, read, observed.as_ref()))
         });
         let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
         let Some(observed) = observed.filter(|_| is_stale) else { return first };
@@ -183,9 +199,7 @@ impl Change {
             if is_safe { Ok(()) } else { Err(EditError::stale()) }
         };
         // The editor does not see the whole new value, so the answer has no `ETag`.
-        self.try_update(node, Some(&observed), |json| {
-            Ok(Outcome { digest: None, ..self.guard(json, &as_read)? })
-        })
+        self.try_update(node, Some(&observed), |json| self.guard(json, false, &as_read))
     }
 
     /// Edits the present document for a client that has read an earlier state. Refuses if the difference matters.
@@ -213,23 +227,35 @@ impl Change {
         if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }
 
-    /// Runs an edit, unless the request has run before or one of its conditions fails.
+    /// Runs an edit, unless the request has run before or one of its conditions fails. A repeat gets the first answer.
     fn guard(
         &self,
         json: JsonEditor<'_>,
+        may_have_etag: bool,
         edit: &dyn Fn(JsonEditor<'_>) -> Result<(), EditError>,
     ) -> Result<Outcome, EditError> {
-        let at = &self.call.parameters.at;
-        if let Some(Once { key, request }) = &self.once
-            && !json.once(key, request)?
-        {
-            return Ok(Outcome { is_repeated: true, digest: None });
+        let (at, mut tag) = (&self.call.parameters.at, None);
+        let mut run = || {
+            self.conditions.check(json.before(), at)?;
+            edit(json)?;
+            let value =
+                (may_have_etag && !self.conditions.is_empty() && json.kind().is_some()).then(|| json.value());
+            tag = value.and_then(|value| Some(digest(&conditions::json_of(value.pointer(at)?))));
+            Ok(())
+        };
+        let Some(request) = self.request() else {
+            return run().map(|()| Outcome { is_repeated: false, digest: tag });
+        };
+        if !json.run_once(&request, run)? {
+            let answer = json.before().and_then(|doc| doc.answer(&request));
+            return Ok(Outcome { is_repeated: true, digest: answer.map(from_answer) });
         }
-        self.conditions.check(json.before(), at)?;
-        edit(json)?;
-        let value = (!self.conditions.is_empty() && json.kind().is_some()).then(|| json.value());
-        let digest = value.and_then(|value| Some(digest(&conditions::json_of(value.pointer(at)?))));
-        Ok(Outcome { is_repeated: false, digest })
+        tag.into_iter().for_each(|tag| json.keep_answer(&request, as_answer(tag)));
+        Ok(Outcome { is_repeated: false, digest: tag })
+    }
+
+    fn request(&self) -> Option<Request> {
+        Some(self.once.as_ref()?.request(self.call.app.documents.host()))
     }
 
     fn edit(&self, json: JsonEditor<'_>) -> Result<(), EditError> {

@@ -99,7 +99,7 @@ impl Head {
         let action =
             heavy::run(is_large, || form.parse(body, &call.parameters.at, call.app.limits.request_bytes))?;
         call.hold = growth::admit(&call, &action, body.len()).await?;
-        let once = key.map(|key| key.once(&call, &method, body));
+        let once = key.map(|key| heavy::run(is_large, || key.once(&call, &method, body)));
         let is_heavy = is_large || matches!(&action, Action::JsonPatch(patch) if patch.copies());
         Ok(Change { call, action, conditions, seen, kinds, once, is_followed, is_heavy })
     }

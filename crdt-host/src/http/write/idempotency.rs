@@ -3,8 +3,10 @@
 //! Documents store what this module returns, and hosts of all versions compare it.
 
 use axum::http::{HeaderMap, Method, StatusCode};
+use crdt_core::json::{Request, Value};
+use crdt_sync::Host;
 
-use crate::http::message::conditions::{Digest, digest, etag};
+use crate::http::message::conditions::{Digest, digest, etag, json_of};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 
@@ -15,16 +17,39 @@ const MAX_KEY_BYTES: usize = 255;
 #[derive(Clone)]
 pub(crate) struct Key {
     text: Vec<u8>,
-    /// The hash of the batch. It takes the place of the body in each change that has its key from there.
-    batch: Option<Digest>,
+    /// The hashes of the bytes of the batch and of its value. They take the place of the body in each change that has its key
+    /// from there.
+    batch: Option<(Digest, Digest)>,
 }
 
-/// The arguments of [`JsonEditor::once`](crdt_core::JsonEditor::once).
+/// The identity of a change with a key.
 pub(crate) struct Once {
-    /// The user and the key.
-    pub(crate) key: Vec<u8>,
-    /// The hashes of the method and of the body, and the pointer. DELETE has only the pointer.
-    pub(crate) request: Vec<u8>,
+    /// The user and the key, with the method, the pointer and the value of the body.
+    parsed: Request,
+    /// The form of version 0.1.2: the hashes of the method and of the body, and the pointer. DELETE has only the pointer.
+    bytes: Vec<u8>,
+}
+
+impl Once {
+    /// Returns the request in the form that all members understand.
+    pub(crate) fn request(&self, host: &Host) -> Request {
+        self.parsed.or_bytes(&self.bytes, host.all_keep_promises())
+    }
+}
+
+/// Returns the value of a body. A batch can have a change that is no valid value, and then counts by its bytes.
+fn parsed(body: &[u8]) -> Value {
+    serde_json::from_slice(body).unwrap_or_else(|_| etag(&digest(body)).into())
+}
+
+/// Returns a hash as the answer that a document keeps.
+pub(crate) fn as_answer(digest: Digest) -> u128 {
+    digest.into_iter().fold(0, |answer, byte| answer << 8 | u128::from(byte))
+}
+
+pub(crate) fn from_answer(answer: u128) -> Digest {
+    let [_, digest @ ..] = answer.to_be_bytes();
+    digest
 }
 
 impl Key {
@@ -39,7 +64,7 @@ impl Key {
 
     /// Makes it the key of a batch with this body.
     pub(crate) fn of_batch(self, body: &[u8]) -> Self {
-        Self { batch: Some(digest(body)), ..self }
+        Self { batch: Some((digest(body), digest(&json_of(&parsed(body))))), ..self }
     }
 
     /// Returns the key for the change at this index of the batch, if an earlier change has the same document. The first
@@ -50,12 +75,19 @@ impl Key {
 
     /// Identifies a change with this key.
     pub(crate) fn once(&self, call: &Call, method: &Method, body: &[u8]) -> Once {
-        let mut request = Vec::new();
+        let (mut bytes, at) = (Vec::new(), call.parameters.at.as_str());
+        let mut content = vec![Value::from(method.as_str()), at.into()];
         if method != Method::DELETE {
-            request.extend(digest(method.as_str().as_bytes()));
-            request.extend(self.batch.unwrap_or_else(|| digest(body)));
+            bytes.extend(digest(method.as_str().as_bytes()));
+            bytes.extend(self.batch.map_or_else(|| digest(body), |(bytes, _)| bytes));
+            content.push(self.batch.map_or_else(|| parsed(body), |(_, value)| etag(&value).into()));
         }
-        request.extend(call.parameters.at.as_bytes());
-        Once { key: [call.caller.0.name.as_bytes(), b"\n", &self.text].concat(), request }
+        bytes.extend(at.as_bytes());
+        if call.parameters.initial {
+            bytes.extend(b"initial");
+            content.push("initial".into());
+        }
+        let key = [call.caller.0.name.as_bytes(), b"\n", &self.text].concat();
+        Once { parsed: Request::new(&key, &Value::List(content)), bytes }
     }
 }

@@ -1,0 +1,105 @@
+//! Requests with an `Idempotency-Key` that run again, on one host or on both sides of a partition.
+
+use serde_json::{Value, json};
+
+use crate::regions::cluster;
+use crate::{Dir, Host, until};
+
+const ALL: &str = "crdt-after: all\r\n";
+const KEY: &str = "Idempotency-Key: k\r\n";
+const STOCK: &str = "crdt-kinds: {\"/seats\": \"stock\"}\r\n";
+
+fn add(at: &str, amount: i64) -> String {
+    json!([{ "op": "add", "at": at, "amount": amount }]).to_string()
+}
+
+/// Sends a request to the document with this name, which must succeed.
+fn send(host: &Host, (method, name): (&str, &str), headers: &[&str], body: &str) -> Value {
+    let (status, answer) = host.ask_with(&format!("{method} /documents/{name}"), &headers.concat(), body);
+    assert_eq!(status, 200, "{method} {name}: {answer}");
+    answer
+}
+
+/// Returns a document when the host has the changes of all, and the reasons of its conflicts.
+fn merged(host: &Host, name: &str) -> (Value, Vec<Value>) {
+    let read = format!("GET /documents/{name}");
+    until("all have answered", || host.ask_with(&read, ALL, "").0 == 200);
+    let conflicts = host.get(&format!("/documents/{name}?conflicts=true"));
+    let reasons = conflicts.as_array().unwrap().iter().map(|conflict| conflict["reason"].clone());
+    (host.ask(&read, "").1, reasons.collect())
+}
+
+#[test]
+fn a_repeat_in_another_spelling_gets_the_first_answer() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let initial = || send(&host, ("PUT", "d?initial=true"), &["Idempotency-Key: first\r\n"], "1");
+    assert_eq!(initial(), json!({ "stored": true, "copies": 0, "created": true }));
+    assert_eq!(initial(), json!({ "stored": true, "copies": 0, "created": true, "repeated": true }));
+    assert_eq!(send(&host, ("PUT", "d?initial=true"), &[KEY], "1")["created"], false);
+
+    let headers = host.header("GET /documents/d", "", "", ("etag", "If-Match")) + KEY;
+    let put = |body| host.header("PUT /documents/d", &headers, body, ("etag", "ETag"));
+    let first = put(r#"{"a":"x/y","b":1}"#);
+    host.change("PUT /documents/d", "2");
+    assert_eq!((put(r#"{ "b": 1, "a": "x\/y" }"#), host.get("/documents/d")), (first, json!(2)));
+    assert_eq!(host.ask_with("PUT /documents/d", &headers, r#"{"a":"x/y","b":2}"#).0, 422);
+
+    for batch in [
+        r#"[{"method":"POST","name":"n","body":[{"op":"add","at":"","amount":5}]}]"#,
+        r#"[ { "name": "n", "body": [ { "amount": 5, "at": "", "op": "add" } ], "method": "POST" } ]"#,
+    ] {
+        let (_, answer) = host.ask_with("POST /batch", KEY, batch);
+        assert_eq!(
+            (&answer["results"][0]["status"], host.get("/documents/n")),
+            (&json!(200), json!(5)),
+            "{answer}"
+        );
+    }
+}
+
+#[test]
+fn a_single_host_sells_a_delivery_with_a_key() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    send(&host, ("POST", "d"), &[KEY, STOCK], &add("/seats", 2));
+    assert_eq!([0; 3].map(|_| host.ask("POST /documents/d", &add("/seats", -1)).0), [200, 200, 409]);
+}
+
+#[test]
+fn requests_that_run_on_both_sides_of_a_partition_count_once() {
+    let dir = Dir::new();
+    let [near, far, _] = &cluster(&dir);
+    send(near, ("PUT", "delivered?copies=2"), &[STOCK], r#"{"seats": 0}"#);
+    send(near, ("PUT", "order?copies=2"), &[], r#"{"status": "new"}"#);
+    far.change("POST /admin/cut", "");
+    send(near, ("PUT", "early"), &[STOCK], r#"{"seats": 5}"#);
+    send(far, ("POST", "early"), &[], &add("/seats", -1));
+    for (host, payment, cents) in [
+        (near, r#"[{"op":"add","at":"/paid","amount":100}]"#, 100),
+        (far, r#"[{"amount": 100, "at": "\/paid", "op": "add"}]"#, 7),
+    ] {
+        send(host, ("POST", "spelled"), &[KEY], payment);
+        send(host, ("POST", "reused"), &[KEY], &add("/paid", cents));
+        send(host, ("POST", "delivered"), &[KEY, STOCK], &add("/seats", 100));
+        send(host, ("PUT", "created"), &[KEY, STOCK], r#"{"seats": 50}"#);
+        send(host, ("POST", "noted"), &[KEY], r#"[{"op": "text", "at": "/note", "insert": "once"}]"#);
+        send(host, ("PATCH", "order"), &[KEY], r#"{"status": "paid"}"#);
+        if cents == 100 {
+            send(host, ("PATCH", "order"), &[], r#"{"status": "shipped"}"#);
+        }
+    }
+    far.change("POST /admin/heal", "");
+
+    assert_eq!(merged(near, "spelled"), (json!({ "paid": 100 }), vec![]));
+    assert_eq!(merged(near, "reused"), (json!({ "paid": 107 }), vec![json!("reused")]));
+    assert_eq!(merged(near, "noted"), (json!({ "note": "once" }), vec![]));
+    assert_eq!(merged(near, "order").0, json!({ "status": "shipped" }));
+    for (name, seats, conflicts) in
+        [("delivered", 100, vec![]), ("created", 50, vec![]), ("early", 4, vec![json!("unchecked")])]
+    {
+        assert_eq!(merged(far, name), (json!({ "seats": seats }), conflicts));
+        let sell = |units: i64| far.ask(&format!("POST /documents/{name}"), &add("/seats", -units)).0;
+        assert_eq!([sell(seats + 1), sell(seats), sell(1)], [409, 200, 409], "{name}");
+    }
+}
