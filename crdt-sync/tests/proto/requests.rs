@@ -5,6 +5,8 @@ use std::time::Duration;
 use crdt_core::json::{Error, Kind, Kinds, Request};
 use crdt_core::{Json, JsonEditor};
 use crdt_sync::proto::Config;
+use crdt_sync::sim::{Cluster, SimConfig};
+use crdt_sync::store::DiskFault;
 
 use crate::proto::lab::{Lab, config};
 
@@ -84,4 +86,38 @@ fn members_repair_a_later_run_when_they_meet_or_agree() {
             assert_eq!(lab.engine(name).doc().to_string(), r#"{"status":"shipped"}"#);
         }
     }
+}
+
+#[test]
+fn units_that_were_held_at_a_crash_reach_other_members_after_the_next_start() {
+    let mut config = SimConfig::quic(3);
+    (config.names, config.disk) = (true, Some((STEP / 10, STEP / 5)));
+    let mut cluster = Cluster::<Json>::new(config, 1).expect("a configuration that works");
+    let kinds = Kinds::default().with("/seats", Kind::Stock).expect("it is a pointer");
+    let change = |cluster: &mut Cluster<Json>, node, units: i64| {
+        let request = Request::new(&units.to_le_bytes(), &units.into());
+        let add = |json: JsonEditor<'_>| json.with_kinds(&kinds).at("/seats")?.add(units);
+        let written = cluster.write(node, |json| {
+            if units > 1 { json.run_once(&request, || add(json)).map(drop) } else { add(json) }
+        });
+        cluster.run_for(10 * STEP);
+        written.expect("the node runs").value.is_ok()
+    };
+    cluster.run_for(20 * STEP);
+    // This simulation lists the ids of a start only if the document has a stock by then.
+    assert!(change(&mut cluster, 1, 1));
+    for node in 0..3 {
+        cluster.crash(node);
+        cluster.restart(node).expect("a good disk");
+    }
+    cluster.fail_disk(0, Some(DiskFault::Full));
+    assert!(change(&mut cluster, 1, 100));
+    cluster.crash(1);
+    cluster.restart(1).expect("a good disk");
+    // The new start has long been linked to all members when the agreement becomes possible.
+    cluster.run_for(600 * STEP);
+    assert!(!change(&mut cluster, 2, -100));
+    cluster.fail_disk(0, None);
+    cluster.run_for(300 * STEP);
+    assert!((0..5).any(|_| change(&mut cluster, 2, -100)));
 }
