@@ -87,7 +87,12 @@ run_callers() {
         fi
     done
     # The first of these takes a minute, and the step `network` has it. The others read only the pages of the release.
-    cargo test --quiet --workspace "${tests[@]}" -- --skip real_network --skip every_use_case --skip every_link
+    local skipped=(real_network every_use_case every_link)
+    if [[ "$1" == 0.1.1 ]]; then
+        # It expects an error for a certificate that exists. The changelog of 0.1.2 lists that error as a corrected fault.
+        skipped+=(certificates_are_private_and_never_overwritten)
+    fi
+    cargo test --quiet --workspace "${tests[@]}" -- "${skipped[@]/#/--skip=}"
 }
 
 # Nodes of each release and of this commit in one cluster, through an upgrade and back.
