@@ -183,7 +183,10 @@ pub enum PeerError {
         name: String,
     },
     /// The store of the peer belonged to a member that was retired.
-    #[error("the store of the peer belonged to the retired member {name:?}; start with an empty store")]
+    #[error(
+        "the store of the peer belonged to the retired member {name:?}; start with an empty store, or take only its \
+         documents with `crdt-host restore --as-new`"
+    )]
     RetiredStore {
         /// The name of the retired member.
         name: String,

@@ -76,7 +76,7 @@ pub(super) fn make(path: &Path) -> Result<(), StoreFault> {
 }
 
 /// Writes the new file. It gets the old file and the new one.
-type Fill<'a> = &'a mut dyn FnMut(&File, File) -> Result<(), StoreFault>;
+pub(super) type Fill<'a> = &'a mut dyn FnMut(&File, File) -> Result<(), StoreFault>;
 
 /// Replaces the content of a path, if it is as expected. Returns `false` if it is not: another process was faster.
 ///

@@ -1,5 +1,7 @@
 //! Backups: the live data of a store as a stream of bytes.
 
+#[cfg(feature = "quic")]
+mod as_new;
 mod blocks;
 mod encoding;
 mod restore;

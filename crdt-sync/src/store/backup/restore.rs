@@ -12,7 +12,7 @@ use super::{SIGNATURE, encoding, is_backup};
 use crate::proto::{Batch, Snapshot};
 use crate::store::entry::{Entries, Entry};
 use crate::store::faults::{fault, guarded, opening, reading};
-use crate::store::file::{self, Found};
+use crate::store::file::{self, Fill, Found};
 use crate::store::{
     NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, named, root, starts, tombstones,
 };
@@ -71,11 +71,15 @@ fn restore(from: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
         return Err(StoreFault::BadBackup { reason: "it is empty".to_owned() });
     }
     let mut from = start.as_slice().chain(from);
-    let is_made = file::replace(path, Found::Nothing, &mut |_, new| match is_backup(&start) {
+    create(path, &mut |_, new| match is_backup(&start) {
         true => import(encoding::read(&mut from)?, new),
         false => copy_database(&mut from, new),
-    })?;
-    if is_made {
+    })
+}
+
+/// Makes a new file, which appears when it is complete.
+pub(super) fn create(path: &Path, fill: Fill<'_>) -> Result<(), StoreFault> {
+    if file::replace(path, Found::Nothing, fill)? {
         return Ok(());
     }
     let reason = "the file exists, and a restore replaces no data; move it away first".to_owned();
@@ -112,7 +116,7 @@ fn copy_database(from: &mut dyn Read, mut new: File) -> Result<(), StoreFault> {
 }
 
 /// Writes the entries to an empty file, in one transaction. The database moves its pages to the file as its cache fills.
-fn import(entries: Entries<'_>, new: File) -> Result<(), StoreFault> {
+pub(super) fn import(entries: Entries<'_>, new: File) -> Result<(), StoreFault> {
     let database = database_in(new)?;
     let mut write = database.begin_write().map_err(reading)?;
     write.set_two_phase_commit(true);

@@ -8,7 +8,7 @@ mod addresses;
 pub(in crate::proto) mod clones;
 pub(in crate::proto) mod lags;
 mod sets;
-mod stored;
+pub(in crate::proto) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;

@@ -14,6 +14,24 @@ use crate::proto::wire::{Reader, Writer};
 /// The format of the stored roster. Version 1 has no shape.
 const VERSION: u8 = 2;
 
+/// Returns a stored roster without its owner, for the store of a new host. It keeps only the lines that say whose rights a
+/// replica id has. Otherwise nobody could take them over.
+#[cfg(all(feature = "quic", feature = "redb"))]
+pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
+    let config = Config { max_members: usize::MAX, ..Config::new("") };
+    let mut old = Roster::default();
+    old.recall(bytes, &config)?;
+    old.rows.retain(|_, row| !row.ids.is_empty());
+    let mut new = Roster {
+        rows: old.rows,
+        facts: old.facts,
+        shape: old.shape,
+        is_shape_unsaved: true,
+        ..Roster::default()
+    };
+    Ok(new.save().unwrap_or_default())
+}
+
 impl Roster {
     /// Returns whether the store lacks a change.
     pub(in crate::proto) fn is_unsaved(&self) -> bool {
@@ -115,7 +133,7 @@ impl Roster {
         }
         from.finish()?;
         self.is_unsaved = name != self.own;
-        if name != self.own {
+        if name != self.own && !name.is_empty() {
             self.former.insert(name);
         }
         // The machine asks whether a member is retired.

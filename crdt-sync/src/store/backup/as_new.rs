@@ -1,0 +1,108 @@
+//! Builds the store of a new host from the documents of a backup.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::Backup;
+use super::restore::{create, import};
+use crate::proto::{Key, Stored, disown_roster, key_of};
+use crate::store::entry::Entry;
+use crate::store::{StoreError, StoreFault};
+
+impl Backup {
+    /// Creates the file of a store with the documents and their deadlines, but without the identity and the age of the old
+    /// store. With prefixes, it takes only the documents whose names begin with one of them.
+    ///
+    /// Peers accept this store even if the backup is older than their tombstones, or from a retired member. So **documents
+    /// that were deleted after the backup can return.** Prefer [`RedbStore::restore`](crate::store::RedbStore::restore).
+    ///
+    /// ```
+    /// use crdt_sync::store::{RedbStore, StoreFile};
+    ///
+    /// # let dir = std::env::temp_dir().join(format!("crdt-sync-as-new-{}", std::process::id()));
+    /// # std::fs::create_dir_all(&dir)?;
+    /// # drop(RedbStore::open(dir.join("old.redb"))?);
+    /// let backup = || StoreFile::open(dir.join("old.redb")).map(StoreFile::into_backup);
+    /// assert!(backup()?.restore_as_new(dir.join("new.redb"), &["eu/"]).is_err(), "no document has this prefix");
+    /// backup()?.restore_as_new(dir.join("new.redb"), &[])?;
+    /// # std::fs::remove_dir_all(&dir)?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`RedbStore::restore`](crate::store::RedbStore::restore). [`StoreFault::Disk`] with [`ErrorKind::NotFound`] if a
+    /// prefix matches no document. No new file is left.
+    pub fn restore_as_new(self, path: impl AsRef<Path>, prefixes: &[&str]) -> Result<(), StoreError> {
+        self.restore_new_at(path.as_ref(), prefixes)
+    }
+
+    fn restore_new_at(&self, path: &Path, prefixes: &[&str]) -> Result<(), StoreError> {
+        let keys = self.keys(prefixes).map_err(|fault| StoreError::new(&self.place, fault))?;
+        let made = create(path, &mut |_, new| {
+            let mut is_taken = false;
+            let keys = &keys;
+            let entries = self.source.entries().filter_map(move |entry| {
+                entry.and_then(|entry| select(entry, &mut is_taken, prefixes, keys)).transpose()
+            });
+            import(Box::new(entries), new)
+        });
+        made.map_err(|fault| StoreError::new(path.display().to_string(), fault))
+    }
+
+    /// Returns the keys under which the chosen documents have their tombstones.
+    fn keys(&self, prefixes: &[&str]) -> Result<BTreeSet<Key>, StoreFault> {
+        let (mut names, mut cluster) = (Vec::new(), None);
+        for entry in self.source.entries() {
+            match entry? {
+                Entry::Document { name, .. } if !name.is_empty() && is_chosen(&name, prefixes) => {
+                    names.push(name)
+                }
+                Entry::Piece(head) if cluster.is_none() => {
+                    cluster = Stored { state: vec![head], ..Stored::default() }.cluster().map_err(bad)?;
+                }
+                _ => {}
+            }
+        }
+        if let Some(unused) =
+            prefixes.iter().find(|prefix| !names.iter().any(|name| name.starts_with(**prefix)))
+        {
+            let reason = format!("no document begins with {unused:?}");
+            return Err(StoreFault::Disk { kind: ErrorKind::NotFound, reason });
+        }
+        Ok(cluster.iter().flat_map(|cluster| names.iter().map(|name| key_of(cluster, name))).collect())
+    }
+}
+
+/// Returns what the new store gets of an entry. `is_taken` tells whether it gets the current document.
+fn select(
+    entry: Entry,
+    is_taken: &mut bool,
+    prefixes: &[&str],
+    keys: &BTreeSet<Key>,
+) -> Result<Option<Entry>, StoreFault> {
+    let stays = match &entry {
+        Entry::Document { name, .. } => {
+            *is_taken = is_chosen(name, prefixes);
+            // Each store has the document without a name.
+            *is_taken || name.is_empty()
+        }
+        Entry::Members(roster) if *is_taken => {
+            return Ok(Some(Entry::Members(disown_roster(roster).map_err(bad)?)));
+        }
+        Entry::Piece(_) | Entry::Record(_) => *is_taken,
+        Entry::Members(_) | Entry::Start { .. } => false,
+        // The other rows have the age of the store, its placements, and old deadlines that could end newer documents.
+        Entry::Tombstone((key, _)) => keys.contains(key),
+    };
+    Ok(stays.then_some(entry))
+}
+
+fn is_chosen(name: &str, prefixes: &[&str]) -> bool {
+    prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
+fn bad(error: impl ToString) -> StoreFault {
+    StoreFault::BadBackup { reason: error.to_string() }
+}
