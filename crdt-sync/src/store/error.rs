@@ -53,6 +53,12 @@ pub enum StoreFault {
         /// The defect that was found.
         reason: String,
     },
+    /// A backup of this host could lack acknowledged data, so none was begun.
+    #[error("a backup of this host could lack data ({reason}); back up another host")]
+    Incomplete {
+        /// Why the host or its store may lack data.
+        reason: String,
+    },
 }
 
 impl StoreError {

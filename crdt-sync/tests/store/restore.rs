@@ -7,10 +7,12 @@ use std::time::Duration;
 use crdt_core::{BoundedCounter, Dot, LwwMap, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Snapshot};
-use crdt_sync::store::{DifferenceKind, DocumentInfo, NamedBatch, RedbStore, Store, StoreFault, StoreFile};
-use crdt_sync::{GoneForGood, Host, Node, Reason};
+use crdt_sync::store::{
+    DifferenceKind, DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreFault, StoreFile,
+};
+use crdt_sync::{GoneForGood, Health, Host, Node, Reason};
 
-use crate::net::support::{eager, loopback, pace, until};
+use crate::net::support::{eager, loopback, pace, reserved, until};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -314,6 +316,72 @@ async fn a_backup_has_the_writes_that_the_store_still_gathers() {
         checks.iter().map(|check| (check.name.as_str(), check.updates)).collect::<Vec<_>>(),
         [("prices", 1)]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_may_lack_data_gives_no_backup() {
+    pace();
+    let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::generate("shop").unwrap());
+    let builder = |name| {
+        let mut net = eager();
+        net.drain_timeout = Duration::from_millis(300);
+        Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(net).keep_all()
+    };
+    let refuses = async |host: &Host, why: &str| {
+        let fault = host.back_up(dir.path().join("backup")).await.unwrap_err().fault;
+        assert!(matches!(&fault, StoreFault::Incomplete { reason } if reason.contains(why)), "{fault}");
+        assert_eq!(host.begin_backup().await.unwrap_err().fault, fault);
+        assert!(!dir.path().join("backup").exists());
+    };
+    let joining = builder("a").must_join().peers([reserved()]);
+    let joining = joining.store(RedbStore::open(dir.path().join("a")).unwrap()).start().await.unwrap();
+    refuses(&joining, "its peers").await;
+    joining.begin_partial_backup().await.unwrap().save(dir.path().join("forced"), |_| {}).unwrap();
+
+    let disk = FaultyStore::default();
+    let failing = builder("b").store(disk.clone()).start().await.unwrap();
+    let prices = failing.open::<LwwMap<String, u32>>("prices").await.unwrap();
+    disk.fail(Some(DiskFault::Full));
+    prices.update(|prices| prices.insert("tea".to_owned(), 3)).unwrap();
+    until("the failure", || failing.status().health != Health::Healthy).await;
+    refuses(&failing, "its store fails").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_restored_as_new_has_the_deadlines_and_units_but_no_members() {
+    pace();
+    let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::generate("shop").unwrap());
+    let start = async |name, file: &str, peer: Option<&Host>| {
+        let host =
+            Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager()).keep_all();
+        let host =
+            host.peers(peer.map(Host::local_addr)).store(RedbStore::open(dir.path().join(file)).unwrap());
+        host.start().await.unwrap()
+    };
+    let a = start("a", "a", None).await;
+    let b = start("b", "b", Some(&a)).await;
+    a.deletions_replicated(1, LIMIT).await.unwrap();
+    until("it can delete", || a.check_deletion().is_ok()).await;
+    b.shutdown().await;
+    for name in ["eu/tea", "eu/gone", "am/tea"] {
+        a.open::<BoundedCounter>(name).await.unwrap().update(|stock| stock.add(40)).unwrap();
+        assert!(a.expire(name, Some(Duration::from_secs(3_600))).await.unwrap());
+    }
+    assert!(a.delete("eu/gone").await.unwrap());
+    let deadline = a.expires_at("eu/tea");
+    a.shutdown().await;
+
+    let backup = StoreFile::open(dir.path().join("a")).unwrap().into_backup();
+    backup.restore_as_new(dir.path().join("new"), &["eu/"]).unwrap();
+    let a = start("a", "new", None).await;
+    assert_eq!((a.documents(), a.tombstone_count()), (vec!["eu/tea".to_owned()], 1));
+    assert!(deadline.is_some() && a.expires_at("eu/tea") == deadline);
+    assert_eq!(a.check_deletion(), Ok(()));
+    assert!(a.status().peers.is_empty() && a.members().is_empty());
+    let tea = a.open::<BoundedCounter>("eu/tea").await.unwrap();
+    assert!(tea.try_update(|stock| stock.sub(1)).is_err(), "a copy has no rights");
+    tea.reclaim_rights(GoneForGood).unwrap();
+    until("all units sell", || tea.try_update(|stock| stock.sub(40)).is_ok()).await;
 }
 
 #[test]

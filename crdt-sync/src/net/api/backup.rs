@@ -2,18 +2,24 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
 
 use super::host::Host;
 use super::node::Node;
 use crate::net::document::store::panicked;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::status::store_health::Health;
 use crate::net::tasks::persist::deletions;
-#[cfg(feature = "redb")]
 use crate::net::tasks::wait;
-use crate::store::StoreError;
 #[cfg(feature = "redb")]
-use crate::store::{Backup, StoreFault};
+use crate::store::Backup;
+use crate::store::{StoreError, StoreFault};
+
+/// The interval between two checks whether a host has the documents of its peers.
+const POLL: Duration = Duration::from_millis(25);
 
 impl<T: Replicated> Node<T> {
     /// Writes a backup of the store to a new file, while the node continues. It has all updates that were
@@ -52,7 +58,12 @@ impl<T: Replicated> Node<T> {
     /// If the file exists or cannot be written, the store has no file, or the node was shut down.
     #[doc(alias("backup", "snapshot", "copy"))]
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
-        back_up(self.hub(), file.as_ref()).await
+        // No backup has a deleted document.
+        deletions::write(self.hub()).await?;
+        if !wait::flush_store(self.hub()).await {
+            warn_of_loss(self.hub());
+        }
+        copy(self.hub(), file.as_ref()).await
     }
 }
 
@@ -60,44 +71,90 @@ impl Host {
     /// Copies all documents to a new file, while the host continues: see [`Node::back_up`].
     ///
     /// # Errors
-    /// As [`Node::back_up`].
+    /// As [`Node::back_up`]. [`StoreFault::Incomplete`] if the store fails, or if a host that keeps all documents has not
+    /// got those of its peers yet. It waits for `NetConfig::drain_timeout` first.
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
-        back_up(self.hub(), file.as_ref()).await
+        self.store_all().await?;
+        copy(self.hub(), file.as_ref()).await
     }
 
     /// Returns all documents as a [`Backup`], which the caller then writes to a file or a connection.
     ///
-    /// The store first commits the updates that it has gathered. If that takes longer than `NetConfig::drain_timeout`, the
-    /// host logs a warning, and the backup has only the [durable](Node::durable) ones.
+    /// The store first commits the updates that it has gathered.
     /// The host continues to commit while the backup is written. The methods of `Backup` block: call them in
     /// `tokio::task::spawn_blocking`.
     ///
     /// # Errors
-    /// If the store has no file or cannot be read, or if the host was shut down.
+    /// If the store has no file or cannot be read, or if the host was shut down. [`StoreFault::Incomplete`] as for
+    /// [`back_up`](Self::back_up).
     #[cfg(feature = "redb")]
     pub async fn begin_backup(&self) -> Result<Backup, StoreError> {
-        begin_backup(self.hub()).await?.ok_or_else(|| {
-            let (kind, reason) =
-                (std::io::ErrorKind::Unsupported, "this store cannot stream a backup".to_owned());
-            StoreError::new(&self.hub().store_handle.place, StoreFault::Disk { kind, reason })
-        })
+        self.store_all().await?;
+        stream(self.hub()).await
+    }
+
+    /// Like [`begin_backup`](Self::begin_backup), but takes whatever the store has. Use it to rescue the data of a host
+    /// that is cut off, or whose disk fails. The backup can lack documents, changes and deletions.
+    ///
+    /// # Errors
+    /// If the store has no file or cannot be read, or if the host was shut down.
+    #[cfg(feature = "redb")]
+    #[doc(alias("force"))]
+    pub async fn begin_partial_backup(&self) -> Result<Backup, StoreError> {
+        if flush(self.hub()).await.is_err() {
+            warn_of_loss(self.hub());
+        }
+        stream(self.hub()).await
+    }
+
+    /// Waits until the host has the documents of its peers, and its store has those of the host.
+    async fn store_all(&self) -> Result<(), StoreError> {
+        let hub = self.hub();
+        let joined = async {
+            while hub.keeps_all && !hub.is_stopping() && !self.is_complete() {
+                sleep(POLL).await;
+            }
+        };
+        let checked = match wait::within(hub.net.drain_timeout, joined).await {
+            Some(()) => flush(hub).await,
+            None => Err("it has not got the documents of its peers".to_owned()),
+        };
+        checked.map_err(|reason| StoreError::new(&hub.store_handle.place, StoreFault::Incomplete { reason }))
     }
 }
 
+/// Lets the store commit all present updates and deletions. The error is the reason why it lacks some.
+async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
+    deletions::write(hub).await.map_err(|error| format!("its store fails: {}", error.fault))?;
+    if let Health::StoreFailing { error, .. } = hub.store.health() {
+        return Err(format!("its store fails: {}", error.fault));
+    }
+    if wait::flush_store(hub).await { Ok(()) } else { Err("its store lacks accepted writes".to_owned()) }
+}
+
+fn warn_of_loss(hub: &Hub) {
+    tracing::warn!(node = %hub.name, "backup lacks writes that are not durable");
+}
+
 #[cfg(feature = "redb")]
-async fn begin_backup(hub: &Arc<Hub>) -> Result<Option<Backup>, StoreError> {
-    // No backup has a deleted document.
-    deletions::write(hub).await?;
-    wait::flush_store(hub).await;
+async fn begin(hub: &Hub) -> Result<Option<Backup>, StoreError> {
     let begun = hub.store_handle.with(|store| store.begin_backup()).await;
     begun.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
 }
 
-async fn back_up(hub: &Arc<Hub>, file: &Path) -> Result<(), StoreError> {
-    deletions::write(hub).await?;
+#[cfg(feature = "redb")]
+async fn stream(hub: &Hub) -> Result<Backup, StoreError> {
+    begin(hub).await?.ok_or_else(|| {
+        let (kind, reason) =
+            (std::io::ErrorKind::Unsupported, "this store cannot stream a backup".to_owned());
+        StoreError::new(&hub.store_handle.place, StoreFault::Disk { kind, reason })
+    })
+}
+
+async fn copy(hub: &Hub, file: &Path) -> Result<(), StoreError> {
     let file = file.to_owned();
     #[cfg(feature = "redb")]
-    if let Some(backup) = begin_backup(hub).await? {
+    if let Some(backup) = begin(hub).await? {
         let saved = tokio::task::spawn_blocking(move || backup.save(file, |_| {}).map(drop)).await;
         return saved.unwrap_or_else(|_| Err(panicked(&hub.store_handle.place)));
     }

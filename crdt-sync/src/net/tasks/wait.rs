@@ -183,9 +183,8 @@ impl Drop for Demand<'_> {
     }
 }
 
-/// Lets the store commit all present updates before a backup. A failing store delays the backup, but does not prevent it.
-#[cfg(feature = "redb")]
-pub(in crate::net) async fn flush_store(hub: &Hub) {
+/// Lets the store commit all present updates before a backup. Returns whether it has done so in time.
+pub(in crate::net) async fn flush_store(hub: &Hub) -> bool {
     let mut waiting = Vec::new();
     for document in hub.loaded() {
         let token = document.read(Machine::token);
@@ -197,8 +196,8 @@ pub(in crate::net) async fn flush_store(hub: &Hub) {
         let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(&token);
         let left = hub.net.drain_timeout.saturating_sub(begun.elapsed());
         if document.wait(hub, left, is_stored).await == Ok(false) {
-            tracing::warn!(node = %hub.name, "backup lacks writes that are not durable");
-            return;
+            return false;
         }
     }
+    true
 }
