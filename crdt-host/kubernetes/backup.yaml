@@ -41,7 +41,11 @@ spec:
                 - |
                   # A killed job leaves an incomplete file.
                   rm -f /backups/.backup-*.part
-                  crdt-host backup --url http://crdt-host:8080 "/backups/crdt-$(date -u +%Y%m%dT%H%M%SZ).redb"
+                  code=0
+                  crdt-host backup --url http://crdt-host:8080 "/backups/crdt-$(date -u +%Y%m%dT%H%M%SZ).redb" || code=$?
+                  # The file is written, but a member was silent. Older files stay, because they may have its data.
+                  [ "$code" -ne 3 ] || exit 0
+                  [ "$code" -eq 0 ] || exit "$code"
                   find /backups/crdt-*.redb -mtime +13 -delete
               env:
                 - { name: CRDT_HOST_TOKEN_FILE, value: /etc/crdt-host/backup/backup.token }

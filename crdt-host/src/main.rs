@@ -45,6 +45,10 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
         Err(Failure::Task(error)) => fail(&error, 1),
+        Err(Failure::Silent(names)) => fail(
+            &format!("no answer from {names}; the file is written, but lacks changes that only they have"),
+            3,
+        ),
     }
 }
 
@@ -52,6 +56,8 @@ enum Failure {
     /// A required option is missing.
     Usage(&'static str),
     Task(String),
+    /// A backup is written, but these members did not answer.
+    Silent(String),
 }
 
 fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
@@ -69,8 +75,14 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
             add_token(file, &name, &rights)
         }
         Task::Backup { to } => backup::copy(settings, to.as_ref()),
-        Task::Download { to } => backup::download(settings, to.as_ref()),
-        Task::Restore { from } => backup::restore(settings, from.as_ref()),
+        Task::Download { to } => match backup::download(settings, to.as_ref()) {
+            Ok(Some(silent)) => return Err(Failure::Silent(silent)),
+            done => done.map(drop),
+        },
+        Task::Restore { prefixes, .. } if !prefixes.is_empty() && !settings.is_new => {
+            return Err(Failure::Usage("restore needs one file; prefixes before it need --as-new"));
+        }
+        Task::Restore { from, prefixes } => backup::restore(settings, from.as_ref(), &prefixes),
         Task::Compact => backup::compact(settings),
         #[cfg(not(feature = "mirror"))]
         Task::Mirror => {

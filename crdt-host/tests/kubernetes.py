@@ -109,6 +109,13 @@ class Story:
         for name, days in ages.items():
             (backups / name).touch()
             os.utime(backups / name, (time.time() - days * 86400,) * 2)
+        self.cluster.stop(["crdt-host-2"])
+        self.follow("backup")
+        *old, lacking = sorted(backups.iterdir())
+        assert len(old) == 2 and lacking.stat().st_size > 0, "a backup beside a silent member replaces no old one"
+        lacking.unlink()
+        self.cluster.reconcile()
+        self.cluster.wait_until_ready()
         self.follow("backup")
         kept, new = sorted(backups.iterdir())
         assert kept.name == "crdt-20000103T000000Z.redb" and new.stat().st_size > 0

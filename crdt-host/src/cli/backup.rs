@@ -23,8 +23,9 @@ pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
     print(&format!("{}: {}\n", to.display(), describe(to)?))
 }
 
-/// Copies the documents of a running host. The file appears when it is complete and checked.
-pub(crate) fn download(settings: &Settings, to: &Path) -> Result<(), String> {
+/// Copies the documents of a running host. The file appears when it is complete and checked. Returns the members that
+/// did not answer, if there are any.
+pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>, String> {
     if to.symlink_metadata().is_ok() {
         return Err(format!("{} exists; a backup overwrites no file", to.display()));
     }
@@ -34,9 +35,14 @@ pub(crate) fn download(settings: &Settings, to: &Path) -> Result<(), String> {
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let file = options.write(true).create_new(true).open(&part);
     let file = file.map_err(|error| format!("cannot write {}: {error}", to.display()))?;
-    let done = block_on(receive(settings, file)).and_then(|()| describe(&part));
-    match done.and_then(|content| fs::rename(&part, to).map(|()| content).map_err(text)) {
-        Ok(content) => print(&format!("{}: {content}\n", to.display())),
+    let done = block_on(receive(settings, file)).and_then(|silent| Ok((describe(&part)?, silent)));
+    match done.and_then(|done| fs::rename(&part, to).map(|()| done).map_err(text)) {
+        Ok((content, silent)) => {
+            if settings.is_forced {
+                eprintln!("crdt-host: warning: a forced backup can lack documents, changes and deletions");
+            }
+            print(&format!("{}: {content}\n", to.display())).map(|()| silent)
+        }
         Err(error) => {
             // The first error is the one that counts.
             let _ = fs::remove_file(&part);
@@ -45,8 +51,14 @@ pub(crate) fn download(settings: &Settings, to: &Path) -> Result<(), String> {
     }
 }
 
-async fn receive(settings: &Settings, mut file: File) -> Result<(), String> {
-    let response = remote::request(settings, Method::GET, "/backup").await?;
+/// Returns the members that did not answer the host.
+async fn receive(settings: &Settings, mut file: File) -> Result<Option<String>, String> {
+    let path = if settings.is_forced { "/backup?force=true" } else { "/backup" };
+    let response = remote::request(settings, Method::GET, path).await?;
+    let silent = response
+        .headers()
+        .get("crdt-silent")
+        .map(|names| String::from_utf8_lossy(names.as_bytes()).into_owned());
     let size =
         response.headers().get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
     let mut progress = size.map(|size| Progress::new("received", size));
@@ -62,11 +74,11 @@ async fn receive(settings: &Settings, mut file: File) -> Result<(), String> {
             progress.show(done);
         }
     }
-    file.sync_all().map_err(text)
+    file.sync_all().map(|()| silent).map_err(text)
 }
 
 /// Makes the store of a data directory from a backup. Replaces no store.
-pub(crate) fn restore(settings: &Settings, from: &Path) -> Result<(), String> {
+pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> Result<(), String> {
     let store = settings.store_file();
     if store.metadata().is_ok_and(|file| file.len() > 0) {
         return Err(format!("{} exists; stop the host and move this file away first", store.display()));
@@ -75,7 +87,17 @@ pub(crate) fn restore(settings: &Settings, from: &Path) -> Result<(), String> {
     let file = File::open(from).map_err(unreadable)?;
     let mut progress = Progress::new("restored", file.metadata().map_err(unreadable)?.len());
     settings.make_data_dir()?;
-    RedbStore::restore(file, &store, move |done| progress.show(done)).map_err(text)?;
+    if settings.is_new {
+        let prefixes: Vec<&str> = prefixes.iter().map(String::as_str).collect();
+        StoreFile::open(from)
+            .and_then(|file| file.into_backup().restore_as_new(&store, &prefixes))
+            .map_err(text)?;
+        eprintln!(
+            "crdt-host: warning: documents that were deleted after this backup can return on all hosts"
+        );
+    } else {
+        RedbStore::restore(file, &store, move |done| progress.show(done)).map_err(text)?;
+    }
     print(&format!("{}: {}\n", store.display(), describe(&store)?))
 }
 

@@ -50,7 +50,9 @@ pub(crate) const ALL: &[Command] = &[
         .details(RIGHTS)
         .options(&["tokens"]),
     Command::new(Kind::Stopped, &["backup"], "FILE", "copy all documents to a new file"),
-    Command::new(Kind::Stopped, &["restore"], "FILE", "fill an empty data directory from a backup"),
+    Command::new(Kind::Stopped, &["restore"], "FILE", "fill an empty data directory from a backup")
+        .details(AS_NEW)
+        .options(&["as-new"]),
     Command::new(Kind::Stopped, &["compact"], "", "give unused space of the store back"),
     Command::new(
         Kind::Running,
@@ -63,7 +65,9 @@ pub(crate) const ALL: &[Command] = &[
         &["backup"],
         "--url URL FILE",
         "copy all documents of a running host to a new file",
-    ),
+    )
+    .details(GAPS)
+    .options(&["force"]),
     Command::new(
         Kind::Running,
         &["mirror"],
@@ -93,6 +97,16 @@ pub(crate) const ALL: &[Command] = &[
     Command::new(Kind::Running, &["cut"], "[NAME]", "block all links for a drill, or those to one member"),
     Command::new(Kind::Running, &["heal"], "", "end all cuts"),
 ];
+
+const AS_NEW: &str = "\
+`restore --as-new [PREFIX...] FILE` is for a backup that peers refuse: it is too old, or from a retired member. It takes
+all documents, or those with one of the prefixes. Documents that were deleted after the backup can return.
+";
+
+const GAPS: &str = "\
+A running host gives no backup while it lacks the documents of its peers, or while its store fails. If only a member
+does not answer, the command writes the file, names the member, and exits with 3.
+";
 
 const RIGHTS: &str = "\
 A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
@@ -163,6 +177,7 @@ pub(crate) enum Task {
     },
     Restore {
         from: String,
+        prefixes: Vec<String>,
     },
     Compact,
     Status,
@@ -189,7 +204,9 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
         }
         ("backup", [to]) if has_url => Task::Download { to: to.clone() },
         ("backup", [to]) => Task::Backup { to: to.clone() },
-        ("restore", [from]) => Task::Restore { from: from.clone() },
+        ("restore", [prefixes @ .., from]) => {
+            Task::Restore { from: from.clone(), prefixes: prefixes.to_vec() }
+        }
         ("retire" | "revoke" | "reinstate" | "add-peer" | "remove-peer" | "cut", [_])
         | ("cut" | "heal", []) => Task::Admin { command: command.clone(), argument: rest.first().cloned() },
         ("certs" | "retire" | "revoke" | "reinstate" | "cut", _) => {

@@ -162,6 +162,8 @@ pub(crate) const COMMANDS: &[Opt] = options! {
     "database-ca" "FILE", mirror.authorities = path, "the authorities of the database; default as for --url-ca";
     "table" "NAME", mirror.table = text, "the table, or SCHEMA.TABLE; default documents";
     "prefix" "START", mirror.prefix = text, "only documents whose names have this beginning";
+    "force" "", is_forced = flag, "copy a host even if it may lack data";
+    "as-new" "", is_new = flag, "take the documents without the identity and the age of the old store";
     "renew" "", renews = flag, "replace the certificates of these names";
     "gone-for-good" "", is_gone_for_good = flag, "confirm that the host has stopped and never starts again";
 };

@@ -59,6 +59,8 @@ pub(crate) struct Settings {
     pub(crate) mirror: MirrorOptions,
     pub(crate) renews: bool,
     pub(crate) is_gone_for_good: bool,
+    pub(crate) is_forced: bool,
+    pub(crate) is_new: bool,
 }
 
 /// The options of a mirror.
@@ -121,6 +123,8 @@ impl Default for Settings {
             mirror: MirrorOptions::default(),
             renews: false,
             is_gone_for_good: false,
+            is_forced: false,
+            is_new: false,
         }
     }
 }

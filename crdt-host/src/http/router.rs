@@ -27,7 +27,6 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/live", get(monitoring::live))
         .route("/status", get(monitoring::status))
         .route("/metrics", get(monitoring::metrics))
-        .route("/backup", get(backup::send))
         .route("/admin/retire/{name}", post(admin::retire))
         .route("/admin/revoke/{name}", post(admin::revoke))
         .route("/admin/reinstate/{name}", post(admin::reinstate))
@@ -39,6 +38,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/changes/absent", post(feed::absent))
         // Each layer applies to the routes above it.
         .route_layer(from_fn(description::without_parameters))
+        .route("/backup", get(backup::send))
         .route("/replicas/{*name}", get(replica::attach))
         .route("/documents", get(listing::list))
         .route("/documents/", any(description::no_name))

@@ -2,7 +2,100 @@
 
 use std::fs;
 
+use serde_json::json;
+
 use crate::{Dir, Host, expect, until};
+
+/// Starts a member with the data directory of this name. Its tombstones last for a second.
+fn member(dir: &Dir, (name, data): (&str, &str), more: &[&str]) -> Host {
+    let certs = dir.join("certs");
+    if !dir.0.join("certs").exists() {
+        expect(&["certs", "--dir", &certs, "tokyo", "oslo", "lima"], 0, "");
+    }
+    let options = ["--certs", &certs, "--name", name, "--keep-tombstones", "1", "--max-rate", "100000"];
+    Host::start(&dir.0.join(data), &[&options, more].concat())
+}
+
+/// Starts two members that have the document `a`.
+fn pair(dir: &Dir) -> (Host, Host) {
+    let tokyo = member(dir, ("tokyo", "tokyo"), &[]);
+    let oslo = member(dir, ("oslo", "oslo"), &["--peer", &tokyo.links]);
+    until("a copy", || tokyo.ask("PUT /documents/a?copies=1", "1").0 == 200);
+    until("both are ready", || [&tokyo, &oslo].iter().all(|host| host.ask("GET /ready", "").0 == 200));
+    (tokyo, oslo)
+}
+
+#[test]
+fn a_backup_names_a_silent_member_and_a_joining_host_gives_one_only_by_force() {
+    let dir = Dir::new();
+    let [whole, lacking, empty] = ["whole", "lacking", "empty"].map(|name| dir.join(name));
+    let (tokyo, oslo) = pair(&dir);
+    expect(&["backup", "--url", &tokyo.url(), &whole], 0, "1 document,");
+    let gone = oslo.links.clone();
+    assert!(oslo.stop());
+    expect(&["backup", "--url", &tokyo.url(), &lacking], 3, "no answer from oslo");
+    expect(&["restore", "--data", &dir.join("restored"), &lacking], 0, "1 document,");
+
+    drop(tokyo);
+    let joining = member(&dir, ("tokyo", "new disk"), &["--must-join", "--peer", &gone]);
+    expect(&["backup", "--url", &joining.url(), &empty], 1, "could lack data");
+    assert!(!dir.0.join("empty").exists());
+    let asked =
+        ["", "?force=maybe", "?forced=true"].map(|query| joining.ask(&format!("GET /backup{query}"), "").0);
+    assert_eq!(asked, [503, 400, 400]);
+    expect(&["backup", "--url", &joining.url(), "--force", &empty], 3, "a forced backup can lack");
+    assert!(dir.0.join("empty").exists());
+}
+
+#[test]
+fn a_backup_that_is_older_than_the_tombstones_returns_as_new() {
+    let dir = Dir::new();
+    let [backup, old, new] = ["backup", "old", "new"].map(|name| dir.join(name));
+    let (tokyo, oslo) = pair(&dir);
+    oslo.change("PUT /documents/eu/kept?copies=1", "2");
+    expect(&["backup", "--url", &oslo.url(), &backup], 0, "2 documents,");
+    tokyo.change("DELETE /documents/a?copies=1", "");
+    until("the purge", || tokyo.ask("POST /changes/absent", r#"["a"]"#).1["unknown"] == json!(["a"]));
+    drop(oslo);
+
+    expect(&["restore", "--data", &old, &backup], 0, "2 documents,");
+    let refused = member(&dir, ("oslo", "old"), &["--peer", &tokyo.links]);
+    until("the refusal", || {
+        refused.exchange("GET /metrics", "", "").1.contains("store_refused{node=\"oslo\"} 1")
+    });
+    expect(&["backup", "--url", &refused.url(), &dir.join("again")], 1, "--as-new");
+    drop(refused);
+
+    expect(&["restore", "--data", &new, "eu/", &backup], 2, "need --as-new");
+    expect(&["restore", "--data", &new, "--as-new", "eu/", "am/", &backup], 1, "begins with \"am/\"");
+    let text = expect(&["restore", "--data", &new, "--as-new", "eu/", &backup], 0, "1 document,");
+    assert!(text.contains("deleted after this backup can return"), "{text}");
+    let oslo = member(&dir, ("oslo", "new"), &["--peer", &tokyo.links]);
+    until("a copy", || oslo.ask("PUT /documents/late?copies=1", "3").0 == 200);
+    tokyo.wait_for("/documents", &json!(["eu/kept", "late"]));
+}
+
+#[test]
+fn the_backup_of_a_retired_member_returns_as_new() {
+    let dir = Dir::new();
+    let [backup, old, new] = ["backup", "old", "new"].map(|name| dir.join(name));
+    let (tokyo, oslo) = pair(&dir);
+    expect(&["cut", "--url", &oslo.url()], 0, "");
+    oslo.change("PUT /documents/only", "2");
+    expect(&["backup", "--url", &oslo.url(), &backup], 3, "2 documents,");
+    drop(oslo);
+    until("the retirement", || tokyo.ask("POST /admin/retire/oslo", "").0 == 200);
+
+    expect(&["restore", "--data", &old, &backup], 0, "");
+    let refused = member(&dir, ("lima", "old"), &["--peer", &tokyo.links]);
+    until("the advice", || refused.get("/status").to_string().contains("restore --as-new"));
+    drop(refused);
+    expect(&["restore", "--data", &new, "--as-new", &backup], 0, "2 documents,");
+    let lima = member(&dir, ("lima", "new"), &["--peer", &tokyo.links]);
+    tokyo.wait_for("/documents/only", &json!(2));
+    until("it is ready", || lima.ask("GET /ready", "").0 == 200);
+    lima.change("PUT /documents/a?copies=1", "3");
+}
 
 #[test]
 fn a_backup_of_a_wrong_folder_fails_and_makes_no_file() {

@@ -60,13 +60,13 @@ fn the_help_of_a_command_has_only_its_options() {
     let remote = "http tls-cert token token-file url url-ca";
     for (line, options) in [
         ("compact --help", "data"),
-        ("--help restore", "data"),
+        ("--help restore", "as-new data"),
         ("--data x compact -h", "data"),
         ("certs --help", "certs cluster renew"),
         ("token --help-all", "tokens"),
         ("status --help", remote),
         ("remove-peer --help", remote),
-        ("backup --help", &format!("data {remote}")),
+        ("backup --help", &format!("data force {remote}")),
         ("retire --help", &format!("gone-for-good {remote}")),
         (
             "mirror --help",

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::extract::{Query, State};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use crdt_sync::Host;
+use crdt_sync::store::{Backup, StoreFault};
 use futures_util::stream::poll_fn;
+use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -21,6 +24,18 @@ use crate::http::message::problem::Problem;
 const PARTS: usize = 4;
 /// The wait for the end of another backup. Its client can have the last byte before its thread ends.
 const HANDOVER: Duration = Duration::from_secs(2);
+/// The wait for the answers of all members.
+const ANSWERS: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Parameters {
+    /// Whether to copy a host that may lack data.
+    force: bool,
+    /// See [`Caller`].
+    #[serde(rename = "token")]
+    _token: Option<String>,
+}
 
 /// Passes bytes to the body of the answer, and waits while the client is behind.
 struct Parts(mpsc::Sender<io::Result<Bytes>>);
@@ -38,16 +53,20 @@ impl Write for Parts {
 }
 
 /// Streams the live data of the store. After a failure, the body is shorter than its announced length.
-pub(crate) async fn send(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
+pub(crate) async fn send(State(app): State<Arc<App>>, caller: Caller, uri: Uri) -> Result<Response, Problem> {
     caller.check_operator()?;
     if !caller.0.reads_all() {
         let text = "a backup has all documents, so it needs a token with the right `*=read`";
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
+    let Query(Parameters { force, .. }) = Query::try_from_uri(&uri)
+        .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
+    let host = app.documents.host();
+    let silent = host.hear_all(ANSWERS).await.err();
     let busy = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later");
     let permit = timeout(HANDOVER, app.backups.permit.clone().acquire_owned()).await;
     let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
-    let backup = app.documents.host().begin_backup().await.map_err(failed)?;
+    let backup = if force { host.begin_partial_backup().await.map_err(failed)? } else { begin(host).await? };
     let measured = spawn_blocking(move || backup.size().map(|size| (backup, size, permit))).await;
     let (backup, size, permit) = measured.map_err(failed)?.map_err(failed)?;
     let (sender, mut parts) = mpsc::channel(PARTS);
@@ -63,7 +82,28 @@ pub(crate) async fn send(State(app): State<Arc<App>>, caller: Caller) -> Result<
         (header::CONTENT_LENGTH, size.to_string()),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"documents.redb\"".to_owned()),
     ];
-    Ok((headers, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
+    let silent = silent.map(|silent| [("crdt-silent", silent.names.join(", ").escape_default().to_string())]);
+    Ok((headers, silent, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
+}
+
+/// Begins a backup, unless the host or its store may lack data.
+async fn begin(host: &Host) -> Result<Backup, Problem> {
+    let reason = if host.is_complete() {
+        match host.begin_backup().await {
+            Ok(backup) => return Ok(backup),
+            Err(error) => match error.fault {
+                StoreFault::Incomplete { reason } => reason,
+                _ => return Err(failed(error)),
+            },
+        }
+    } else {
+        let reasons: Vec<_> = host.readiness().reasons.iter().map(ToString::to_string).collect();
+        format!("it is not sure to have the documents of its peers: {}", reasons.join("; "))
+    };
+    let text = format!(
+        "a copy of this host could lack data, because {reason}. Back up another host, or add --force or ?force=true"
+    );
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
 /// Logs a failure, and returns its answer.

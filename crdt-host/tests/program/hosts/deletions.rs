@@ -88,7 +88,7 @@ fn a_host_that_was_offline_drops_its_edits_of_a_deleted_cart_also_at_a_restored_
     tokyo.change("DELETE /documents/gone", "");
     tokyo.change("DELETE /documents/cart", "");
     tokyo.change("PUT /documents/cart", r#"{"new": 1}"#);
-    expect(&["backup", "--url", &tokyo.url(), &dir.join("backup")], 0, "1 document,");
+    expect(&["backup", "--url", &tokyo.url(), &dir.join("backup")], 3, "no answer from oslo");
     drop(tokyo);
 
     let oslo = start(&dir, "oslo", &[]);
