@@ -29,6 +29,19 @@ tests:
       - { alertname: HostNotReady, eval_time: 90m }
   - interval: 1m
     input_series:
+      - series: crdt_sync_store_refused{node="tokyo"}
+        values: 0x4 1x19 0x200
+    alert_rule_test:
+      - { alertname: StoreRefused, eval_time: 4m }
+      - alertname: StoreRefused
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { node: "tokyo" }
+            exp_annotations:
+              summary: The peers refuse this store, because it has missed deletions. Run `crdt-host status`.
+      - { alertname: StoreRefused, eval_time: 90m }
+  - interval: 1m
+    input_series:
       - series: crdt_sync_store_healthy{node="tokyo"}
         values: 1x4 0x19 1x200
     alert_rule_test:

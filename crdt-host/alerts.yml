@@ -17,6 +17,11 @@ groups:
         for: 1m
         annotations:
           summary: No new write is durable. Free space, or repair the disk.
+      - alert: StoreRefused
+        expr: crdt_sync_store_refused == 1
+        for: 1m
+        annotations:
+          summary: The peers refuse this store, because it has missed deletions. Run `crdt-host status`.
       - alert: StoreBehind
         expr: delta(crdt_sync_updates_not_durable[5m]) > 100
         for: 10m

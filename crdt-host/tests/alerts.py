@@ -106,6 +106,19 @@ def full_disk():
     yield ["StoreFailing", "StoreBehind"], calm, host.reaches("crdt_sync_updates_not_durable", 150)
 
 
+def old_backup():
+    tokyo, oslo, _ = pair("--keep-tombstones", "1")
+    calm = oslo.reaches("crdt_sync_ready", 1)
+    backup, data = Path(FOLDER, "old.redb"), Path(FOLDER, "restored")
+    subprocess.run([PROGRAM, "backup", "--url", f"http://{oslo.http}", backup], check=True, capture_output=True)
+    tokyo.ask("DELETE", "/documents/a?copies=1")
+    until("the purge", lambda: json.loads(tokyo.ask("POST", "/changes/absent", ["a"]))["unknown"])
+    oslo.kill()
+    subprocess.run([PROGRAM, "restore", "--data", data, backup], check=True, capture_output=True)
+    oslo = Host("oslo", "--data", data, "--peer", tokyo.links, "--keep-tombstones", "1")
+    yield ["StoreRefused"], calm, oslo.reaches("crdt_sync_store_refused", 1)
+
+
 def old_certificate():
     calm = Host("tokyo").scrape()
     later = {series: value - 355 * 86400 * ("_timestamp_seconds" in series) for series, value in calm.items()}
@@ -183,7 +196,7 @@ with tempfile.TemporaryDirectory() as FOLDER:
     subprocess.run([PROGRAM, "certs", "--dir", FOLDER, "tokyo", "oslo"], check=True, stdout=subprocess.DEVNULL)
     tests, fired = [], set()
     faults = (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock)
-    for case in (*faults, limits, bad_keys):
+    for case in (*faults, old_backup, limits, bad_keys):
         with contextlib.ExitStack() as CLEANUP:
             for result in case():
                 tests.append(rule_test(*result))

@@ -76,7 +76,7 @@
 //! | `crdt_sync_documents`, `crdt_sync_documents_loaded`, `crdt_sync_documents_missing` | named documents: all, those in memory, and those of a newly linked peer that have not arrived |
 //! | `crdt_sync_log_updates`, `crdt_sync_log_bytes` | the log |
 //! | `crdt_sync_held_updates`, `crdt_sync_held_bytes` | deferred updates of a frozen node; compare with [`Config::held_bytes`](proto::Config::held_bytes) |
-//! | `crdt_sync_ready`, `crdt_sync_partial`, `crdt_sync_frozen`, `crdt_sync_store_healthy` | 1 means yes, 0 means no |
+//! | `crdt_sync_ready`, `crdt_sync_partial`, `crdt_sync_frozen`, `crdt_sync_store_healthy`, `crdt_sync_store_refused` | 1 means yes, 0 means no |
 //! | `crdt_sync_certificate_end_timestamp_seconds` | the end of the node's own certificate, in Unix time |
 //! | `crdt_sync_conflicts_open`, `crdt_sync_conflict_siblings_max` | listed conflicts that no later write has settled, and the highest number of writes in one of them |
 //! | `crdt_sync_inbound_waiting`, `crdt_sync_inbound_waiting_max` | frames of peers that wait for the document: the current and the highest number |

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use super::collect_status;
 use super::readiness;
 use crate::net::hub::Hub;
+use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::report::{LinkState, NodeStatus};
 use crate::net::status::store_health::Health;
 use crate::proto::{MemberState, PeerState};
@@ -41,7 +42,7 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
         loop {
             let status = collect_status::status(&hub);
             counters.give(&status);
-            gauges(&status, readiness::readiness(&hub).is_ready());
+            gauges(&status, &readiness::readiness(&hub));
             if *ended.borrow_and_update() {
                 return;
             }
@@ -135,12 +136,12 @@ fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'sta
 }
 
 /// Exports the current values.
-fn gauges(status: &NodeStatus, is_ready: bool) {
+fn gauges(status: &NodeStatus, readiness: &Readiness) {
     describe_gauge!("crdt_sync_limit_use", "The part of a limit in the configuration that is in use");
     for used in &status.engine.limits {
         gauge!("crdt_sync_limit_use", "node" => status.name.clone(), "limit" => used.limit).set(used.share());
     }
-    for (name, help, value) in measured(status, is_ready) {
+    for (name, help, value) in measured(status, readiness) {
         describe_gauge!(name, help);
         gauge!(name, "node" => status.name.clone()).set(value);
     }
@@ -148,7 +149,7 @@ fn gauges(status: &NodeStatus, is_ready: bool) {
 
 /// Returns the name, help text and value of each gauge.
 #[rustfmt::skip]
-fn measured(status: &NodeStatus, is_ready: bool) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
+fn measured(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
     let engine = &status.engine;
     // A revoked peer never comes back.
     let absent = || engine.absent.iter().filter(|peer| !status.revoked.contains(&peer.name));
@@ -190,7 +191,8 @@ fn measured(status: &NodeStatus, is_ready: bool) -> impl IntoIterator<Item = (&'
         ("crdt_sync_peer_lag_seconds_max", "For how long the slowest peer has been behind", lag.unwrap_or_default().as_secs_f64()),
         ("crdt_sync_inbound_missing_updates", "Updates that a linked peer has and this node does not have yet", missing.unwrap_or(0) as f64),
         ("crdt_sync_store_healthy", "1 if the store works, or there is none", f64::from(u8::from(status.health == Health::Healthy))),
-        ("crdt_sync_ready", "1 if requests may be sent to this node", f64::from(u8::from(is_ready))),
+        ("crdt_sync_ready", "1 if requests may be sent to this node", f64::from(u8::from(readiness.is_ready()))),
+        ("crdt_sync_store_refused", "1 if peers refuse the store, because it has missed deletions", f64::from(u8::from(readiness.reasons.contains(&Reason::StoreRefused)))),
         ("crdt_sync_conflicts_open", "Listed conflicts that no later write has settled", status.conflicts.open as f64),
         ("crdt_sync_conflict_siblings_max", "The most writes in one open conflict", status.conflicts.most_siblings as f64),
         ("crdt_sync_inbound_waiting", "Frames of peers that wait for the document", status.inbound.waiting as f64),
