@@ -82,6 +82,6 @@ fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a
 
 #[inline(never)]
 fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
-    let mut question = Question::default();
+    let mut question = Question::about_all();
     Box::pin(until(hub, limit, move |site| question.poll(site).check_hosts()))
 }

@@ -5,6 +5,7 @@
 //! its link lasts, and only if the peer has the same roster and the same placement.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::keepers::{Member, Silent, Survey};
@@ -24,6 +25,8 @@ const AGAIN: Duration = Duration::from_millis(250);
 pub(crate) struct Question {
     /// Set if the answers must bring the updates of this document.
     document: Option<String>,
+    /// Whether they must bring the updates of all documents.
+    is_about_all: bool,
     times: Times,
     /// By the id of the link.
     asked: BTreeMap<u64, Asked>,
@@ -38,6 +41,8 @@ struct Asked {
     last: u64,
     at: Duration,
     is_heard: bool,
+    /// For a question about all documents: those that had a substream at the answer, and may lack updates of the peer.
+    exchanged: Option<Vec<Arc<str>>>,
 }
 
 /// The answers so far.
@@ -54,6 +59,11 @@ impl Question {
     /// Returns a question for all changes of a document, with its creation and its deletion.
     pub(crate) fn about(name: &str) -> Self {
         Self { document: Some(name.to_owned()), ..Self::default() }
+    }
+
+    /// Returns a question for all changes of all documents.
+    pub(crate) fn about_all() -> Self {
+        Self { is_about_all: true, ..Self::default() }
     }
 
     pub(super) fn with_times(times: Times) -> Self {
@@ -102,18 +112,35 @@ impl Question {
                 link.mux.tell_standing(&ours, now);
                 let last = link.mux.sync().unwrap_or_default();
                 let first = asked.map_or(last, |asked| asked.first);
-                self.asked.insert(link.id, Asked { first, last, at: now.mono, is_heard: false });
+                let exchanged = asked.and_then(|asked| asked.exchanged.clone());
+                self.asked.insert(link.id, Asked { first, last, at: now.mono, is_heard: false, exchanged });
             }
         });
         let mut answers = Answers { survey, stored: Vec::new(), heard: BTreeSet::new() };
         for (id, name, state) in answered {
             let was_heard = self.asked.get(&id).is_some_and(|asked| asked.is_heard);
-            let is_heard = answers.counts(&name) && (was_heard || self.has_document_of(site, &name, state));
+            let is_heard = answers.counts(&name)
+                && (was_heard
+                    || self.has_document_of(site, &name, state) && self.has_all_of(site, id, &name));
             self.asked.entry(id).and_modify(|asked| asked.is_heard = is_heard);
             answers.heard.extend(is_heard.then(|| name.clone()));
             answers.stored.push(name);
         }
         answers
+    }
+
+    /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
+    /// opened a substream for each changed document before its answer.
+    fn has_all_of(&mut self, site: &mut impl Site, link_id: u64, peer: &str) -> bool {
+        let Some(asked) = self.asked.get_mut(&link_id).filter(|_| self.is_about_all) else { return true };
+        let mut open = BTreeSet::new();
+        site.each_link(|link| open.extend(link.mux.names().filter(|_| link.id == link_id).cloned()));
+        let names = asked.exchanged.get_or_insert_with(|| open.iter().cloned().collect());
+        names.retain(|name| {
+            let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
+            open.contains(name) && site.input(name, has_updates) != Some(true)
+        });
+        names.is_empty()
     }
 
     /// Returns whether this host has the peer's document. `probed` is the peer's answer to the probe.

@@ -541,6 +541,11 @@ impl<P: Clone> Mux<P> {
         !self.waiting.is_empty() || !self.deletions.owed.is_empty()
     }
 
+    /// Returns the documents of all substreams, and those that wait for one.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.substreams.keys().chain(self.later.keys())
+    }
+
     /// Returns the documents of all substreams with an engine.
     pub(crate) fn substreams(&self) -> Vec<(Arc<str>, P)> {
         let substreams = self.substreams.iter();
