@@ -125,6 +125,10 @@ impl Host {
 
 /// Lets the store commit all present updates and deletions. The error is the reason why it lacks some.
 async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
+    if hub.documents.len() > 0 {
+        let now = hub.now();
+        hub.edit_tombstones(|known| known.cover_backup(now));
+    }
     deletions::write(hub).await.map_err(|error| format!("its store fails: {}", error.fault))?;
     if let Health::StoreFailing { error, .. } = hub.store.health() {
         return Err(format!("its store fails: {}", error.fault));

@@ -20,6 +20,7 @@ use crate::net::link::substreams::Substream;
 use crate::net::transport::framing::{BATCH, FRAME, next_frame, write_all};
 use crate::net::transport::link_error::{LinkError, readable};
 use crate::proto::policy::{self, Action, Payload, RESUME_AFTER, RETRY_AFTER};
+use crate::proto::review;
 use crate::proto::{CloseReason, DeletionMark, Machine, Next, Now, Terms, deletion, in_frame, put_frame};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
@@ -116,6 +117,9 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
         next_frame(&mut receive, LEAST_FRAME.max(hub.max_frame + ENVELOPE), &mut frame).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.port(link), &frame).map_err(LinkError::Protocol)?;
+        if let Action::Deletes(theirs) = action {
+            review::note_horizon(&mut &**hub, &link.name, theirs).map_err(LinkError::Protocol)?;
+        }
         if let Some(pause) = perform(hub, link, action).await {
             sleep(pause).await;
         }
@@ -141,10 +145,7 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         Action::Deliver(substream, payload) => {
             return deliver(hub, link, &substream, &payload);
         }
-        Action::Deletes(theirs) => {
-            hub.edit_tombstones(|known| known.note_horizon(&link.name, theirs));
-            hub.placed.needs_review.notify_one();
-        }
+        Action::Deletes(_) => hub.placed.needs_review.notify_one(),
         Action::Members(entries) => {
             hub.tombstones.lock().add_members(entries);
             hub.placed.needs_review.notify_one();

@@ -66,7 +66,7 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`Tombstones::note_horizon`], and then [review](super::review).
+    /// Call [`note_horizon`](super::review::note_horizon) before the next frame, and then [review](super::review).
     Deletes(Horizon),
     /// Call [`Tombstones::add_members`]. After [`Tombstones::take_new_members`], call [`Mux::tell_members`] for all links.
     Members(Vec<String>),
@@ -119,6 +119,7 @@ pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Actio
             greet_deleter(port);
             return Ok(Action::Deletes(theirs));
         }
+        MuxEvent::Horizon(theirs) => return Ok(Action::Deletes(theirs)),
         MuxEvent::Members(names) => return Ok(Action::Members(names)),
         MuxEvent::Tombstone(report) => {
             if report.name.as_ref().is_some_and(|name| port.key_of(name) != report.key) {

@@ -7,7 +7,8 @@ use super::join::{Lack, Sight};
 use super::keepers::{Linked, Member, Silent, Survey};
 use super::mux::notes::{Standing, line_hash};
 use super::site::Site;
-use super::tombstones::Times;
+use super::tombstones::{Horizon, Times};
+use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
 
 /// The result of a [`review`].
@@ -79,6 +80,20 @@ pub(crate) fn review(site: &mut impl Site) -> Review {
         }
     });
     Review { survey, lack, unsure, silent, is_refused }
+}
+
+/// Checks the horizon of a peer against the present one of this host, and notes it.
+///
+/// An empty store takes the age of its sources. Its other peers then check it again, before any document of the source can
+/// reach them. Otherwise it would carry deleted documents from an old backup to them.
+///
+/// # Errors
+/// If one of the two stores has missed purged tombstones. The link must end.
+pub(crate) fn note_horizon(site: &mut impl Site, peer: &str, theirs: Horizon) -> Result<(), PeerError> {
+    if let Some(ours) = site.tombstones(|known| known.note_horizon(peer, theirs))? {
+        site.each_link(|link| link.mux.announce_again(ours));
+    }
+    Ok(())
 }
 
 /// Returns the note about this host.

@@ -251,8 +251,9 @@ impl Tombstones {
         is_due
     }
 
-    /// Notes the horizon of a new link that has passed the check.
-    pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) {
+    /// Checks and notes the horizon of a peer. Returns that of this host if its store has taken the age of the peer's.
+    pub(super) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
+        self.horizon().check(theirs)?;
         self.add_member(peer, Traits::DELETES);
         let mut times = self.times;
         if self.inherits && theirs.covered_ms > 0 {
@@ -261,7 +262,9 @@ impl Tombstones {
             times.covered_ms = if is_older { theirs.covered_ms } else { times.covered_ms };
         }
         times.purged_ms = times.purged_ms.max(theirs.purged);
+        let has_aged = times.covered_ms != self.times.covered_ms;
         self.set_times(times);
+        Ok(has_aged.then(|| self.horizon()))
     }
 
     /// Takes over the times that a peer passes on with a question. The peer has sent all its tombstones before.
@@ -304,11 +307,19 @@ impl Tombstones {
         }
     }
 
+    /// Gives a store its first covered time before a backup. A copy without one would pass for a new store at any age.
+    pub(crate) fn cover_backup(&mut self, now: Now) {
+        if self.times.covered_ms == 0 {
+            // The members have not answered, so a deletion of the last moments can be missing.
+            let covered_ms =
+                self.early(now).saturating_sub(self.keep_ms / 2).max(self.times.purged_ms).max(1);
+            self.adopt(Times { covered_ms, ..Times::default() });
+        }
+    }
+
     /// Gives a store its first covered time, when its host is sure. Each backup then has one.
     pub(super) fn begin_to_cover(&mut self, now: Now) {
-        if self.times.covered_ms == 0 {
-            self.note_contact(now);
-        }
+        self.cover_backup(now);
         self.inherits = false;
     }
 

@@ -57,6 +57,13 @@ impl<P: Clone> Mux<P> {
         self.say(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
+    /// Tells another horizon to a peer that has got one. Version 0.1.2 ignores it.
+    pub(crate) fn announce_again(&mut self, ours: Horizon) {
+        if self.deletions.ours.is_some() {
+            self.announce_deletions(ours);
+        }
+    }
+
     pub(crate) fn report(&mut self, report: Report) {
         if self.shares_deletions() {
             self.say(&Frame::Tombstone(report));
@@ -142,7 +149,8 @@ impl<P: Clone> Mux<P> {
         let is_new = !std::mem::replace(&mut self.deletions.theirs, true);
         match self.deletions.ours {
             Some(ours) if is_new => ours.check(theirs).map(|()| MuxEvent::Deletes(theirs)),
-            _ => Ok(MuxEvent::Nothing),
+            Some(_) => Ok(MuxEvent::Horizon(theirs)),
+            None => Ok(MuxEvent::Nothing),
         }
     }
 

@@ -107,6 +107,8 @@ pub(crate) enum MuxEvent<'a, P> {
     Note(Note),
     /// The peer keeps tombstones.
     Deletes(Horizon),
+    /// The store of the peer has taken the age of another one.
+    Horizon(Horizon),
     /// These members keep tombstones.
     Members(Vec<String>),
     Tombstone(Report),

@@ -40,7 +40,11 @@ impl Side {
 
     fn handle(&mut self, frame: &[u8], next_peer: &mut u32, has: impl Fn(&str) -> bool) {
         match self.mux.handle(frame).expect("both sides keep the rules") {
-            MuxEvent::Deletes(_) | MuxEvent::Members(_) | MuxEvent::Tombstone(_) | MuxEvent::Sync(_) => {
+            MuxEvent::Deletes(_)
+            | MuxEvent::Horizon(_)
+            | MuxEvent::Members(_)
+            | MuxEvent::Tombstone(_)
+            | MuxEvent::Sync(_) => {
                 unreachable!("no side has announced tombstones")
             }
             MuxEvent::Nothing
