@@ -189,6 +189,12 @@ impl Backlog {
         self.unstored.remove(key);
     }
 
+    /// Notes that this host has dropped its copy of a document. The peer can have the next one of the name.
+    pub(super) fn dropped(&mut self, key: &Key) {
+        self.delivered(key);
+        self.unstored.remove(key);
+    }
+
     /// Notes that the hosts do not exchange a document, or only in one direction.
     pub(super) fn refused(&mut self, key: &Key, now: Duration) {
         self.received(key, now);

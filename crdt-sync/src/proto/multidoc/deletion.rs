@@ -57,7 +57,10 @@ pub(crate) fn interrupt(port: &mut impl Port, name: &str) {
 pub(crate) fn spread(port: &mut impl Port, key: Key, name: Option<&str>, has_deletion: bool) {
     let (report, now) = (report(port, key, name), port.now());
     if has_deletion && !report.has_document {
-        port.backlog(|backlog| backlog.forget(&key, now));
+        // Such a peer reports the end of its own copy.
+        let reports =
+            port.mux(|mux| mux.shares_deletions() && mux.keeps_all() && mux.peer_keeps_all() == Some(true));
+        port.backlog(|backlog| if reports { backlog.dropped(&key) } else { backlog.forget(&key, now) });
     }
     // The comparison of a new link has not begun.
     let Some(keeps_all) = port.mux(|mux| mux.peer_keeps_all()) else { return };
