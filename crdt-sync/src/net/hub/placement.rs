@@ -5,7 +5,7 @@
 use super::Hub;
 use crate::net::link::connection::Link;
 use crate::net::transport::link_error::Close;
-use crate::proto::Placement;
+use crate::proto::{Backlog, Placement};
 
 impl Hub {
     /// Returns whether this host holds a name.
@@ -25,7 +25,12 @@ impl Hub {
         let is_new = self.placed.certainty.write().place(placement);
         if is_new {
             tracing::info!(node = %self.name, "placement changed");
-            self.each_link(|link| link.close(Close::Redundant, "the placement has changed"));
+            // The comparisons have left out the names that a peer did not hold.
+            self.each_link(|link| {
+                link.close(Close::Redundant, "the placement has changed");
+                link.substreams.backlog.lock().restart();
+            });
+            self.absent.lock().values_mut().for_each(Backlog::restart);
             self.placed.changed.notify_one();
             self.placed.needs_review.notify_one();
             self.retry_now();
