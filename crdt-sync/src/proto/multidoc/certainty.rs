@@ -81,7 +81,8 @@ impl Certainty {
             unsure: BTreeSet::new(),
             has_joined: is_sure,
             is_sure,
-            doubts_peers: is_new,
+            // A store without documents can still have the whole roster.
+            doubts_peers: is_new && !start.was_sure,
             is_refused: false,
             join: Join::new(start.is_empty, must_join || !is_sure && !is_new),
         };
