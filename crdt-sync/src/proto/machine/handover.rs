@@ -38,6 +38,11 @@ impl Machine {
             if !std::mem::replace(&mut handover.is_announced, true) {
                 self.give_up(now);
             }
+            // Held units can become rights of an earlier start, which no other host takes over.
+            self.inherit_all(now);
+            if self.state.doc().json().is_some_and(|json| json.has_held_units()) {
+                return false;
+            }
             // A holder can have sent rights before it got the announcement.
             if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) || self.holds_rights() {
                 return false;
