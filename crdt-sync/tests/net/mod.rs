@@ -12,6 +12,7 @@ mod few;
 mod handshake;
 mod hostile;
 mod hosts;
+mod keepers;
 mod links;
 mod membership;
 mod mesh;

@@ -91,8 +91,9 @@ async fn an_empty_host_is_the_first_one_only_if_no_peer_answers() {
     let first = server(&ca, "first", &[]).peers([reserved()]).start().await.unwrap();
     until("it continues alone", || first.readiness().is_ready()).await;
     for host in [&rejected, &revoked, &waiting] {
-        assert_eq!(problems(host), ["joining", "isolated"], "{}", host.name());
+        assert_eq!(problems(host)[..2], ["joining", "isolated"], "{}", host.name());
     }
+    assert_eq!(problems(&waiting)[2..], ["awaits_keepers"]);
     waiting.add_peer(old.local_addr()).unwrap();
     until("it has joined", || waiting.readiness().is_ready()).await;
 }

@@ -30,7 +30,8 @@ fn a_document_stays_until_each_new_holder_has_stored_it() {
     let oslo = cluster.start("oslo", NEW, &[&paris], &[]);
     until("the report", || reason(&oslo, "placement_differs").is_some_and(|text| text.ends_with("paris")));
     until("the report", || reason(&paris, "placement_differs").is_some_and(|text| text.ends_with("oslo")));
-    until("the readiness", || oslo.ask("GET /ready", "").0 == 200);
+    until("the wait", || reason(&oslo, "awaits_keepers").is_some_and(|text| text.contains("paris")));
+    assert_eq!(oslo.ask("GET /ready", "").0, 503);
     std::thread::scope(|scope| {
         for line in ["GET /documents/eu/kept", "GET /documents?prefix=eu/", "GET /changes?prefix=eu/"] {
             let oslo = &oslo;

@@ -1,0 +1,102 @@
+//! The members that must answer about a name, over real links.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
+
+use std::time::Duration;
+
+use crdt_sync::certs::Ca;
+use crdt_sync::store::FaultyStore;
+use crdt_sync::{Host, HostBuilder, OpenError};
+
+use crate::net::documents::builder;
+use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, until};
+
+/// The time for a wait that must fail.
+const MOMENT: Duration = Duration::from_millis(200);
+
+fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
+    builder(ca, name, peers).net(eager()).keep_all().store(FaultyStore::default())
+}
+
+async fn join(server: HostBuilder, first: &Host) -> Host {
+    let host = server.start().await.unwrap();
+    host.deletions_replicated(1, LIMIT).await.unwrap();
+    first.deletions_replicated(1, LIMIT).await.unwrap();
+    host
+}
+
+async fn share(host: &Host, name: &str, element: &str) {
+    let node = host.open::<Set>(name).await.unwrap();
+    node.replicated(&add(&node, element), 1, LIMIT).await.unwrap();
+}
+
+async fn cut(host: &Host) {
+    host.cut(None);
+    until("the link is gone", || host.status().links.is_empty()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_has_missed_an_extension_erases_nothing() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a", &[]).start().await.unwrap();
+    let b = join(server(&ca, "b", &[&a]), &a).await;
+    share(&a, "post", "draft").await;
+    cut(&b).await;
+    assert!(a.expire("post", None).await.unwrap());
+    for after in [Duration::from_secs(60), Duration::ZERO] {
+        assert!(b.expire("post", Some(after)).await.unwrap());
+    }
+    let Err(OpenError::Expired { silent, .. }) = b.open::<Set>("post").await else {
+        panic!("the name has opened without an answer");
+    };
+    assert_eq!(silent.names, ["a"]);
+    b.heal();
+    until("the extension has arrived", || b.contains("post")).await;
+    assert!(has(&b.open::<Set>("post").await.unwrap(), "draft"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_wait_for_all_finds_the_document_that_follows_a_deletion() {
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a", &[]).start().await.unwrap();
+    let b = join(server(&ca, "b", &[&a]), &a).await;
+    for name in ["1", "2", "3", "4", "5"] {
+        share(&a, name, "old").await;
+        assert!(b.delete(name).await.unwrap());
+        add(&b.open::<Set>(name).await.unwrap(), "new");
+        a.try_catch_up(name, LIMIT).await.unwrap();
+        let node = a.open_draft::<Set>(name).await.unwrap();
+        assert!(has(&node, "new") && !has(&node, "old"), "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_wait_for_all_needs_a_former_holder() {
+    let ca = Ca::generate("test").unwrap();
+    let placed = |name, peers: &[&Host]| server(&ca, name, peers).placement("eu/ = a b".parse().unwrap());
+    let a = placed("a", &[]).start().await.unwrap();
+    let b = join(placed("b", &[&a]), &a).await;
+    share(&a, "eu/1", "old").await;
+    cut(&a).await;
+    add(&a.open::<Set>("eu/1").await.unwrap(), "late");
+    for host in [&a, &b] {
+        host.place("eu/ = b".parse().unwrap()).unwrap();
+    }
+    assert_eq!(b.try_catch_up("eu/1", MOMENT).await.unwrap_err().names, ["a"]);
+    a.heal();
+    b.try_catch_up("eu/1", LIMIT).await.unwrap();
+    assert!(has(&b.open::<Set>("eu/1").await.unwrap(), "late"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_empty_hosts_wait_for_their_third_peer() {
+    let (ca, third) = (Ca::generate("test").unwrap(), reserved());
+    let a = server(&ca, "a", &[]).peers([third]).must_join().start().await.unwrap();
+    let b = join(server(&ca, "b", &[&a]).peers([third]).must_join(), &a).await;
+    for result in [b.wait_until_sure("cart", MOMENT).await, b.try_catch_up("cart", MOMENT).await] {
+        assert!(result.unwrap_err().names.contains(&third.to_string()));
+    }
+    assert!(!b.readiness().is_ready());
+    assert!(b.remove_peer(third));
+    until("it is ready", || b.readiness().is_ready()).await;
+}
