@@ -267,6 +267,8 @@ class Cluster:
             case ["create", "job", source, name]:
                 cron = self.objects["CronJob", source.removeprefix("--from=cronjob/")]
                 self.start_job(name, cron["spec"]["jobTemplate"]["spec"])
+            case ["wait", "--for=jsonpath={.status.phase}=Running", _, pod]:
+                assert pod.removeprefix("pod/") in self.pods
             case ["wait", "--for=condition=complete", _, job]:
                 self.jobs[job.removeprefix("job/")].wait()
             case ["delete", "job", name]:
