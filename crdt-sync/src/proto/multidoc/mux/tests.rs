@@ -52,6 +52,7 @@ impl Side {
             | MuxEvent::Ranges(_)
             | MuxEvent::Digests(..)
             | MuxEvent::Want(_)
+            | MuxEvent::Note(_)
             | MuxEvent::Long(..) => {}
             MuxEvent::Asked(name, _) => {
                 *next_peer += 1;
