@@ -236,7 +236,7 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
         let (sync, mut number) = (&link.substreams.sync, number);
         loop {
             // The peer may purge tombstones after the answer.
-            upkeep::note_contact(&mut &*here, &here.survey());
+            upkeep::prepare_answer(&mut &*here);
             if persist::deletions::write(&here).await.is_ok() {
                 question::answer(&mut &*here, link.peer.0, number);
             }

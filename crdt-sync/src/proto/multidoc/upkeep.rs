@@ -152,9 +152,18 @@ impl Round {
     }
 }
 
+/// Gives the store an age before it answers a *sync*. A copy of its file without one would pass for a new store.
+pub(crate) fn prepare_answer(site: &mut impl Site) {
+    let (survey, now) = (Survey::of(site), site.now());
+    note_contact(site, &survey);
+    if site.document_count() > 0 {
+        site.tombstones(|known| known.cover_backup(now));
+    }
+}
+
 /// Lets a link stand in for the answers of all members, if some give none: those of version 0.1.2, and those without a direct
 /// link. Returns whether there is nothing more to do in this interval.
-pub(crate) fn note_contact(site: &mut impl Site, survey: &Survey) -> bool {
+fn note_contact(site: &mut impl Site, survey: &Survey) -> bool {
     if survey.all_keep_promises() && !survey.is_sparse {
         return true;
     }
