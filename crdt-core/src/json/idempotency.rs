@@ -292,7 +292,6 @@ impl Doc<Json> {
     ///
     /// Deltas can arrive in any order, so a hidden value may be replaced already. It counts if it is newer than all that the
     /// run has replaced, or if the run is in `stable`: see [`collect_tombstones`](Doc::collect_tombstones). `stable` can be empty.
-    #[must_use]
     pub fn repair_repeats(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
         let mut dead = CausalContext::default();
         for (topic, claims) in self.indexed_notes(CLAIM) {

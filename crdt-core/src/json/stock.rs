@@ -120,7 +120,6 @@ impl Json {
 impl Doc<Json> {
     /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `most` dots.
     #[doc(hidden)]
-    #[must_use]
     pub fn release_units(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
         let mut dots = Vec::new();
         self.holds(&mut |holds| {

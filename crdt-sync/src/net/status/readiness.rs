@@ -389,12 +389,10 @@ impl fmt::Display for Reason {
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }
-            Self::TooLargeForPeer { peer, bytes } => {
-                write!(
-                    f,
-                    "{peer} accepts no update of {bytes} bytes; it receives nothing newer until its limits are raised"
-                )
-            }
+            Self::TooLargeForPeer { peer, bytes } => write!(
+                f,
+                "{peer} accepts no update of {bytes} bytes; it receives nothing newer until its limits are raised"
+            ),
         }
     }
 }

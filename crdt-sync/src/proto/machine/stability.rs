@@ -70,11 +70,8 @@ impl Machine {
                 // The rights of a retired member need two agreements. Stranded rights may have waited for the store.
                 let moves_rights =
                     !self.roster.retirements().is_empty() || self.rights.stranded.transfer_id.is_some();
-                return if moves_rights || self.requests_need_stability() {
-                    RETRY
-                } else {
-                    self.stability_pause()
-                };
+                let has_more = moves_rights || self.requests_need_stability();
+                return if has_more { RETRY } else { self.stability_pause() };
             }
             self.stability.stable = Some(stable);
             return NEXT;
