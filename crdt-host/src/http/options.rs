@@ -59,7 +59,7 @@ pub struct Options {
     pub config: Config,
     /// The file of the store, for the metric of its size. Default none.
     pub store_file: Option<PathBuf>,
-    /// The file that keeps revoked names for the next start: see [`revoked_in`]. Default none.
+    /// The file that keeps revoked names for the next start: see [`revoked_in`](super::revoked_in). Default none.
     pub revoked_file: Option<PathBuf>,
     /// The trust in pages. Default [`Guests::Open`]. Rules and limits apply only to the changes of checked ones.
     pub guests: Guests,
