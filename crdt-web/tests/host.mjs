@@ -60,7 +60,7 @@ export async function startHost(t, { users, args = [], program = process.env.CRD
     http: `http://${address}`,
     log: "",
     url: (name) => `ws://${address}/replicas/${name}`,
-    async start() {
+    async start(probe = "ready") {
       const options = ["--data", data, "--http", address, "--listen", address, "--pages", site];
       child = spawn(program, [...options, ...(users ? ["--tokens", tokenFile] : []), ...args], {
         stdio: ["ignore", "ignore", "pipe"],
@@ -70,7 +70,7 @@ export async function startHost(t, { users, args = [], program = process.env.CRD
         if (child.exitCode !== null) {
           throw new Error(`the host has ended: ${host.log}`);
         }
-        return fetch(`${host.http}/ready`).then(({ ok }) => ok, () => false);
+        return fetch(`${host.http}/${probe}`).then(({ ok }) => ok, () => false);
       });
     },
     signal: (name) => child.kill(name),

@@ -100,7 +100,8 @@ test("a host with a copied store takes changes only when it has heard its peer",
   cpSync(lima.data, `${lima.data}.copy`, { recursive: true });
   renameSync(lima.data, `${lima.data}.original`);
   renameSync(`${lima.data}.copy`, lima.data);
-  await lima.start();
+  // It is not ready without its peer.
+  await lima.start("live");
   page.add("/sum", 10);
   assert.match(await until(() => page.status.waiting), /was restored/);
   assert.equal((await lima.read("list")).sum, 1);
