@@ -115,7 +115,14 @@ pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
 
 /// Checks all documents of a store or a backup, and returns their number as a text. Changes no byte.
 pub(crate) fn describe(file: &Path) -> Result<String, String> {
-    let documents = StoreFile::open(file).and_then(|mut file| file.check()).map_err(text)?;
+    let mut opened = StoreFile::open(file).map_err(text)?;
+    if opened.lacks_writes() {
+        return Err(format!(
+            "the journal of {} is empty or cut short, so the last writes before a crash may be lost",
+            file.display()
+        ));
+    }
+    let documents = opened.check().map_err(text)?;
     let mut damaged =
         documents.iter().filter_map(|document| Some((&document.name, document.damage.as_ref()?)));
     if let Some((name, damage)) = damaged.next() {

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::entry::Entry;
 use super::faults::{guarded, opening};
 use super::file::Found;
-use super::journal::Journal;
+use super::journal::{Journal, Recovered};
 use super::overlay::Overlay;
 use super::source::Source;
 use super::{Backup, DocumentInfo, RedbOptions, StoreError, StoreFault, root};
@@ -38,6 +38,7 @@ use crate::proto::Stored;
 pub struct StoreFile {
     place: String,
     source: Source,
+    lacks_writes: bool,
 }
 
 impl fmt::Debug for StoreFile {
@@ -65,8 +66,15 @@ impl StoreFile {
     /// missing. Other faults if it is empty, damaged or neither a store nor a backup.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
         let place = path.as_ref().display().to_string();
-        let source = open(path.as_ref()).map_err(|fault| StoreError::new(&place, fault))?;
-        Ok(Self { place, source })
+        let (source, lacks_writes) = open(path.as_ref()).map_err(|fault| StoreError::new(&place, fault))?;
+        Ok(Self { place, source, lacks_writes })
+    }
+
+    /// Returns whether the journal beside the file is empty or was cut short. The last acknowledged writes before a crash
+    /// can then be missing, and a start treats the file like an older copy.
+    #[must_use]
+    pub fn lacks_writes(&self) -> bool {
+        self.lacks_writes
     }
 
     /// Returns whether the file is a [`Backup`], and not the file of a store.
@@ -122,7 +130,8 @@ impl StoreFile {
     }
 }
 
-fn open(path: &Path) -> Result<Source, StoreFault> {
+/// Returns the content of a file, and whether its journal lacks writes.
+fn open(path: &Path) -> Result<(Source, bool), StoreFault> {
     let disk = |error: io::Error| StoreFault::from(&error);
     let file = File::open(path).map_err(disk)?;
     match Found::of(&file).map_err(disk)? {
@@ -130,15 +139,16 @@ fn open(path: &Path) -> Result<Source, StoreFault> {
         Found::Backup => {
             let source = Source::Backup(file);
             source.entries().try_for_each(|entry| entry.map(drop))?;
-            Ok(source)
+            Ok((source, false))
         }
         Found::Other => guarded(|| {
             let overlay = Overlay::new(file).map_err(opening)?;
             let database = RedbOptions::default().database().create_with_backend(overlay).map_err(opening)?;
             root::check(&database)?;
             let mut journal = Journal::beside(path);
-            journal.recover(&database)?;
-            Source::owning(database, journal.logged().clone())
+            let lacks_writes =
+                matches!(journal.recover(&database)?, Recovered::GivenUp | Recovered::CutShort);
+            Ok((Source::owning(database, journal.logged().clone())?, lacks_writes))
         }),
     }
 }

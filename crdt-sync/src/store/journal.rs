@@ -17,7 +17,8 @@ use super::file::{self, FileId, file_at};
 use super::named::Logged;
 use super::{NamedBatch, StoreFault, root};
 
-/// The largest size of the file. Commits wait while a checkpoint stores this much.
+/// The length of the file. It is fixed, so that a file that was cut short differs from one with a torn last entry. Commits
+/// wait while a checkpoint stores this much.
 const MOST_BYTES: usize = 2 << 20;
 /// The file begins with its id.
 const FIRST_ENTRY: usize = size_of::<u64>();
@@ -47,6 +48,8 @@ pub(super) enum Recovered {
     Batches,
     /// An operator has put an empty file in place of the journal. The database is then like an older copy.
     GivenUp,
+    /// The end of the file is missing, and may have had further batches. This is like an older copy, too.
+    CutShort,
 }
 
 impl Journal {
@@ -57,7 +60,9 @@ impl Journal {
 
     /// Reads the entries that a crash has left.
     pub(super) fn recover(&mut self, database: &Database) -> Result<Recovered, StoreFault> {
-        let Some((id, epoch)) = root::journal(database)? else { return Ok(Recovered::Nothing) };
+        let Some((id, epoch, has_fixed_length)) = root::journal(database)? else {
+            return Ok(Recovered::Nothing);
+        };
         let (mut bytes, path) = (Vec::new(), self.path.display());
         let refusal = |kind, cause: String| StoreFault::Disk {
             kind,
@@ -81,7 +86,11 @@ impl Journal {
             .map_err(|at| refusal(ErrorKind::InvalidData, format!("is damaged at byte {at}")))?;
         batches.iter().for_each(|batch| self.keep(batch));
         (self.is_open, self.id) = (true, id);
-        Ok(Recovered::Batches)
+        Ok(if has_fixed_length && bytes.len() < MOST_BYTES {
+            Recovered::CutShort
+        } else {
+            Recovered::Batches
+        })
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -151,6 +160,7 @@ impl Journal {
         }
         file.rewind()?;
         file.write_all(&self.id.to_le_bytes())?;
+        file.set_len(MOST_BYTES as u64)?;
         file.set_permissions(store.metadata()?.permissions())?;
         file.sync_all()?;
         file::sync_directory(&self.path)?;

@@ -241,6 +241,14 @@ impl RedbStore {
                     "empty journal, the last writes before a crash are given up"
                 );
             }
+            Recovered::CutShort => {
+                store.end_journal(starts::note_loss)?;
+                #[cfg(feature = "quic")]
+                tracing::warn!(
+                    file = store.place(),
+                    "journal cut short, the last writes before a crash may be lost; this store takes over no stock"
+                );
+            }
         }
         Ok(store)
     }

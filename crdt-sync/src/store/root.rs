@@ -24,8 +24,9 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const MEMBERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("members");
 
 const FORM: &str = "form";
-/// The id and the epoch of the journal, while there is one.
-const JOURNAL: [&str; 2] = ["journal", "epoch"];
+/// The id and the epoch of the journal, while there is one. The last row repeats the id if the file has a fixed length.
+/// Version 0.1.2 neither writes nor removes it.
+const JOURNAL: [&str; 3] = ["journal", "epoch", "journal of fixed length"];
 pub(super) const COMMITS: &str = "commits";
 const VERSION: u64 = 2;
 /// The version while a journal can have further data.
@@ -51,18 +52,19 @@ pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
     }
 }
 
-/// Returns the id and the epoch of the journal that has further data.
-pub(super) fn journal(database: &Database) -> Result<Option<(u64, u64)>, StoreFault> {
+/// Returns the id and the epoch of the journal that has further data, and whether its file has a fixed length.
+pub(super) fn journal(database: &Database) -> Result<Option<(u64, u64, bool)>, StoreFault> {
     let read = database.begin_read().map_err(reading)?;
     let Some(meta) = table(&read, META)? else { return Ok(None) };
-    let [id, epoch] = JOURNAL.map(|key| meta.get(key).map(|found| found.map(|value| value.value())));
-    Ok(id.map_err(reading)?.zip(epoch.map_err(reading)?))
+    let [id, epoch, fixed] = JOURNAL.map(|key| meta.get(key).map(|found| found.map(|value| value.value())));
+    let fixed = fixed.map_err(reading)?;
+    Ok(id.map_err(reading)?.zip(epoch.map_err(reading)?).map(|(id, epoch)| (id, epoch, fixed == Some(id))))
 }
 
 /// Names a journal in a transaction. Programs that know no journal then refuse the file.
 pub(super) fn name_journal(write: &WriteTransaction, (id, epoch): (u64, u64)) -> Result<(), Error> {
     let mut meta = write.open_table(META)?;
-    for (key, value) in [(FORM, WITH_JOURNAL), (JOURNAL[0], id), (JOURNAL[1], epoch)] {
+    for (key, value) in [(FORM, WITH_JOURNAL), (JOURNAL[0], id), (JOURNAL[1], epoch), (JOURNAL[2], id)] {
         meta.insert(key, value)?;
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crdt_core::ReplicaId;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::sim::SimRng;
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFile};
@@ -52,6 +53,30 @@ fn stored(path: &Path) -> usize {
     StoreFile::open(path).unwrap().load("a").unwrap().unwrap().records.len()
 }
 
+/// Returns the size of the first entry. Its length follows the id of the file, the epoch and the checksum.
+fn entry_bytes(journal: &[u8]) -> usize {
+    20 + u32::from_le_bytes(journal[24..28].try_into().unwrap()) as usize
+}
+
+#[test]
+fn a_journal_that_was_cut_short_keeps_its_first_entries_and_makes_the_store_a_copy() {
+    let (path, ids) = (path("short-journal.redb"), [ReplicaId::from_u128(1)]);
+    let mut store = RedbStore::open(&path).unwrap();
+    store.begin_start("", &ids).unwrap();
+    drop(store);
+    let [database, journal] = crash(busy(&path), &path);
+    let entry = entry_bytes(&journal);
+    for (end, records, is_whole) in [(journal.len(), 100, true), (8 + 23 * entry, 31, false), (9, 8, false)] {
+        fs::remove_file(path.with_extension("redb.starts")).unwrap();
+        put(&path, &database, &journal[..end]);
+        assert_eq!(StoreFile::open(&path).unwrap().lacks_writes(), !is_whole);
+        let mut store = RedbStore::open(&path).unwrap();
+        assert_eq!(store.load_document("a").unwrap().records.len(), records);
+        assert_eq!(store.is_confirmed(), is_whole);
+        assert_eq!(store.begin_start("", &[]).unwrap().unwrap() == ids, is_whole);
+    }
+}
+
 #[test]
 fn a_journal_exists_only_while_commits_are_frequent() {
     let path = path("frequent.redb");
@@ -87,10 +112,12 @@ fn backups_and_the_feed_have_the_data_of_the_journal() {
 fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
     let path = path("torn-journal.redb");
     let [database, journal] = crash(busy(&path), &path);
-    let entry = (journal.len() - 8) / 92;
+    let entry = entry_bytes(&journal);
     for cut in [0, 1, 8, 19, 20, entry - 1] {
-        put(&path, &database, &journal[..8 + 91 * entry + cut]);
-        assert_eq!(stored(&path), 99, "{cut}");
+        let mut torn = journal.clone();
+        torn[8 + 91 * entry + cut..8 + 92 * entry].iter_mut().for_each(|byte| *byte = !*byte);
+        put(&path, &database, &torn);
+        assert_eq!((stored(&path), StoreFile::open(&path).unwrap().lacks_writes()), (99, false), "{cut}");
     }
     for at in (0..91 * entry).step_by(size(397, 13)) {
         let mut flipped = journal.clone();
