@@ -81,6 +81,7 @@
 //! | `crdt_sync_conflicts_open`, `crdt_sync_conflict_siblings_max` | listed conflicts that no later write has settled, and the highest number of writes in one of them |
 //! | `crdt_sync_inbound_waiting`, `crdt_sync_inbound_waiting_max` | frames of peers that wait for the document: the current and the highest number |
 //! | `crdt_sync_unreadable_entries` | live entries with a key or value that this build cannot read |
+//! | `crdt_sync_stranded_units` | units that no node can sell, because a store was lost or restored: see [`Host::reclaim`] |
 //! | `crdt_sync_limit_use` | the used fraction of each limit of [`Config`], by the label `limit` |
 //! | `crdt_sync_members`, `crdt_sync_members_missed` | the members of the cluster, including this node; members that other nodes have lost |
 //! | `crdt_sync_guests` | attached replicas outside the cluster, such as browsers |
@@ -112,8 +113,8 @@ pub use net::{
     DeletionMark, DocumentCounts, DrainReport, Feed, FeedEntry, FeedError, FeedPage, FeedPosition, Health,
     Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, NetConfig, Node,
     NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError, Presence, PresenceChange, PresenceError,
-    Readiness, Reason, ReloadError, Replicated, StartError, Subscription, Traffic, TryError, WaitError,
-    certs,
+    Readiness, Reason, ReclaimReport, ReloadError, Replicated, StartError, Subscription, Traffic, TryError,
+    WaitError, certs,
 };
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]

@@ -67,7 +67,8 @@ pub use status::inbound::InboundStatus;
 pub use status::notice::Notice;
 pub use status::readiness::{Readiness, Reason};
 pub use status::report::{
-    Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic,
+    Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, ReclaimReport,
+    Traffic,
 };
 pub use status::store_health::Health;
 pub use tasks::feed::{FeedError, FeedPosition};

@@ -40,7 +40,8 @@
 //! transfer some of theirs. [`Engine::leave`] hands over the remaining rights before an orderly stop. A node
 //! gets no rights if no connected peer has any. The next start of a node from its store has its rights again.
 //! If it never starts, [`Engine::retire`] moves them to another node. Two nodes exchange messages about
-//! rights only if both have [`Config::move_rights`] on.
+//! rights only if both have [`Config::move_rights`] on. In a [`Json`](crdt_core::Json) document, connected members also
+//! keep even shares of each stock.
 //!
 //! # Guarantees and limits
 //! - Nodes that have applied the same updates, and no parts of others, show the same state.
@@ -125,6 +126,8 @@ pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use machine::handover::Handover;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::{Machine, ParkedWriter};
 #[cfg(any(feature = "quic", feature = "sim"))]

@@ -3,12 +3,14 @@
 //! Rights move on demand. After each subtraction, the node checks its rights. If it lacked some, or now has
 //! less than a quarter of a fair share, it asks the linked peers that have most. A peer answers with an
 //! ordinary update that transfers some of its own rights. No mistake or race in this module can therefore
-//! spend a right twice. If no node subtracts, nothing moves. A refused subtraction is remembered until the
+//! spend a right twice. A refused subtraction is remembered until the
 //! node has enough rights. When a new peer connects, the node asks it for them.
 //!
 //! A request contains the number of rights that its sender wants to *have*. The answering node subtracts
 //! those that the sender already has, including those from its own earlier answers. If a request is repeated
 //! while an answer is on its way, nothing moves twice.
+//!
+//! The units of a stock in a JSON document also move without a request: see [`shares`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,6 +29,9 @@ const MAX_DRAWN: usize = 1024;
 
 /// A node is low on rights if it has less than a fair share divided by this.
 const LOW: u128 = 4;
+
+/// The shares of a stock are even until one lacks more than a share divided by this.
+const SLACK: u128 = 16;
 
 /// For this many pauses after a request, the missing rights of a counter count as being on their way.
 const LACKING_PAUSES: u32 = 16;
@@ -68,8 +73,11 @@ pub(super) struct Rights {
     /// The peer that was served last.
     served: Option<PeerId>,
     give_at: Duration,
-    /// Whether this node hands over all its rights, including those that still arrive.
-    pub(super) leaving: bool,
+    /// Set if this node hands over all its rights, including those that still arrive.
+    pub(super) leaving: Option<Leaving>,
+    /// Whether the shares of a stock wait for a look, and its earliest time.
+    pub(super) may_be_uneven: bool,
+    pub(super) share_at: Duration,
     /// Whether the document has changed since the last handover.
     pub(super) grown: bool,
     /// Set if the store lists the starts of this node.
@@ -87,7 +95,16 @@ pub(super) struct Rights {
     pub(super) stranded: StrandedRights,
 }
 
-/// The rights of this node's earlier starts that its store does not list.
+/// The peers to which a node hands over its rights.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Leaving {
+    /// The rights would end with this start.
+    ToAnybody,
+    /// Only to peers that take shares. Otherwise the next start has the rights.
+    ToTakers,
+}
+
+/// The rights of starts that no store lists.
 #[derive(Debug, Default)]
 pub(super) struct StrandedRights {
     /// Their sum over all counters at the last count, and the earliest time of the next count.
@@ -95,8 +112,17 @@ pub(super) struct StrandedRights {
     pub(super) count_at: Duration,
     /// Whether an operator has confirmed that these starts have ended.
     pub(super) is_reclaimed: bool,
-    /// The writer that moves the rights after the next agreement.
-    pub(super) transfer_id: Option<Replica>,
+    /// The writers that move the rights after the next agreement, by the name of the member that had them.
+    pub(super) transfer_ids: BTreeMap<String, Replica>,
+    /// The rights that they have moved since the last report.
+    pub(super) moved: u64,
+}
+
+impl StrandedRights {
+    /// Returns whether a takeover waits for an agreement.
+    pub(super) fn is_moving(&self) -> bool {
+        !self.transfer_ids.is_empty()
+    }
 }
 
 /// The rights of a retired member. `bridge` moves them, as in a [`InheritedRights`].
@@ -209,6 +235,19 @@ impl Looked {
 }
 
 impl Rights {
+    pub(super) fn is_leaving(&self) -> bool {
+        self.leaving.is_some()
+    }
+
+    /// Returns how many of its `held` rights this node keeps for a refused subtraction. It keeps none if too few have arrived.
+    pub(super) fn reserved(&self, place: &[u8], held: u128, now: Duration) -> u128 {
+        if self.drawn.get(place).is_some_and(|drawn| drawn.lacking > 0) {
+            return held;
+        }
+        let lack = self.lacking.get(place).filter(|lack| lack.needed <= held || lack.until > now);
+        lack.map_or(0, |lack| lack.needed)
+    }
+
     /// Notes that this node took rights at a counter, or lacked this many.
     pub(super) fn drew(&mut self, place: CounterPath, lacking: u64) {
         if lacking == 0 {
@@ -351,7 +390,8 @@ impl Rights {
         let ask = (!self.drawn.is_empty()).then_some(self.ask_at);
         let give = (!self.requests.is_empty()).then_some(self.give_at);
         let late = self.inherited.as_ref().filter(|_| self.grown).and_then(|inherited| inherited.late_due());
-        ask.into_iter().chain(give).chain(late).min()
+        let share = self.may_be_uneven.then_some(self.share_at);
+        ask.into_iter().chain(give).chain(late).chain(share).min()
     }
 }
 
@@ -397,7 +437,27 @@ pub(super) fn gift(mine: u128, theirs: u128, levels: Levels) -> u64 {
     clamped(needed.max(wished))
 }
 
-fn clamped(rights: u128) -> u64 {
+/// Returns how many units to give to each peer, so that all have even shares. This node has `mine`, and keeps at least
+/// `reserved`.
+///
+/// Units go only from above an even share to below it, so they never go back and forth. Each peer gets a part in proportion
+/// to its lack, because other nodes can give at the same time.
+pub(super) fn shares(mine: u128, reserved: u128, theirs: &[u128]) -> Vec<u128> {
+    let all = theirs.iter().fold(mine, |sum, held| sum.saturating_add(*held));
+    let even = all.div_ceil(theirs.len() as u128 + 1);
+    let is_uneven = theirs.iter().any(|held| *held < even - even / SLACK);
+    let mut spare = u128::from(if is_uneven { clamped(mine.saturating_sub(even.max(reserved))) } else { 0 });
+    let lacks = theirs.iter().map(|held| u128::from(clamped(even.saturating_sub(*held))));
+    let mut all_lacks: u128 = lacks.clone().sum();
+    let part = |lack: u128| {
+        let part = (spare * lack).div_ceil(all_lacks.max(1)).min(lack);
+        (spare, all_lacks) = (spare - part, all_lacks - lack);
+        part
+    };
+    lacks.map(part).collect()
+}
+
+pub(super) fn clamped(rights: u128) -> u64 {
     u64::try_from(rights).unwrap_or(u64::MAX)
 }
 
@@ -444,6 +504,39 @@ mod tests {
         assert_eq!(gift(100, 60, levels(60, 60)), 0, "it was given already");
         assert_eq!(gift(1, 0, levels(0, 1)), 0);
         assert_eq!(gift(u128::MAX, 0, levels(0, u64::MAX)), u64::MAX);
+    }
+
+    #[test]
+    fn units_above_an_even_share_go_to_the_peers_below_it() {
+        assert_eq!(shares(100, 0, &[0, 0]), [33, 33]);
+        assert_eq!(shares(5, 0, &[0, 0]), [2, 1]);
+        assert_eq!(shares(1, 0, &[0, 0]), [0, 0]);
+        assert_eq!(shares(50, 0, &[50, 0, 0]), [0, 13, 12], "the other peer gives the rest");
+        assert_eq!(shares(36, 0, &[32, 32]), [0, 0], "nearly even");
+        assert_eq!(shares(100, 80, &[0, 0]), [10, 10]);
+        assert_eq!(shares(u128::MAX, 0, &[0]), [u64::MAX.into()]);
+    }
+
+    #[test]
+    fn shares_settle_when_all_nodes_give_at_the_same_time() {
+        for number in 0..7u128.pow(4) {
+            let mut held =
+                [0, 1, 2, 3].map(|at| [0, 1, 2, 5, 17, 100, 999][(number / 7u128.pow(at) % 7) as usize]);
+            let (all, mut is_moved) = (held.iter().sum::<u128>(), true);
+            for _ in 0..4 {
+                let before = held;
+                for giver in 0..4 {
+                    let takers = [1, 2, 3].map(|step| (giver + step) % 4);
+                    for (taker, gift) in
+                        takers.into_iter().zip(shares(before[giver], 0, &takers.map(|at| before[at])))
+                    {
+                        (held[giver], held[taker]) = (held[giver] - gift, held[taker] + gift);
+                    }
+                }
+                is_moved = held != before;
+            }
+            assert!(!is_moved && held.iter().all(|units| units * 10 <= all * 3 + 10), "{held:?}");
+        }
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub struct Status {
     /// Rights of bounded counters that belong to earlier starts of this node, and that it has not taken over. The node
     /// counts them after each new link, and then every ten seconds or, in large documents, less often. See
     /// [`Node::reclaim_rights`](crate::Node::reclaim_rights).
+    ///
+    /// The first holder of a named document also counts those of former holders.
     pub stranded_rights: u64,
     /// Whether the node is frozen and applies nothing, see [`Engine::freeze`](super::Engine::freeze). Waits
     /// for tokens with deferred updates continue until it thaws.

@@ -160,6 +160,11 @@ impl Store for FaultyStore {
         Ok(Some(earlier))
     }
 
+    fn documents_with_starts(&mut self) -> Result<Vec<String>, StoreError> {
+        // A copy of this disk has no list.
+        Ok(self.documents()?.unwrap_or_default().into_keys().collect())
+    }
+
     fn forget_starts(&mut self, document: &str, ids: &[ReplicaId]) -> Result<(), StoreError> {
         let mut disk = self.disk();
         disk.starts.entry(document.to_owned()).or_default().retain(|id| !ids.contains(id));

@@ -219,6 +219,17 @@ pub trait Store: Send {
         Ok(None)
     }
 
+    /// Returns the names of the documents with a list of starts, also in a copy. A host finds resting stock by them.
+    ///
+    /// Default none: the host hands over, counts and reclaims the units of a stock only while its document is in memory.
+    ///
+    /// # Errors
+    ///
+    /// If the store cannot be read.
+    fn documents_with_starts(&mut self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Removes starts from the list. Their rights together are zero.
     ///
     /// # Errors

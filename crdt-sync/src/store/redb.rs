@@ -460,6 +460,10 @@ impl Store for RedbStore {
         Ok(Some(earlier))
     }
 
+    fn documents_with_starts(&mut self) -> Result<Vec<String>, StoreError> {
+        self.read(starts::documents)
+    }
+
     fn forget_starts(&mut self, document: &str, ids: &[ReplicaId]) -> Result<(), StoreError> {
         self.write(&Batch::default(), |write| starts::forget(write, document, ids))
     }

@@ -190,6 +190,23 @@ pub(super) fn earlier(read: &ReadTransaction, document: &str) -> Result<Vec<Repl
     Ok(earlier)
 }
 
+/// Returns the names of the documents with listed starts.
+pub(super) fn documents(read: &ReadTransaction) -> Result<Vec<String>, Error> {
+    let listed = match read.open_table(STARTS) {
+        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+        opened => opened?,
+    };
+    let mut names: Vec<String> = Vec::new();
+    for entry in listed.iter()? {
+        let (key, _) = entry?;
+        let (name, _) = key.value();
+        if names.last().is_none_or(|last| last != name) {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
+}
+
 /// The ids of new starts, by document.
 pub(super) type Unlisted = BTreeMap<String, Vec<ReplicaId>>;
 

@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crdt_core::{BoundedCounter, Crdt, OrSet, ReplicaId};
+use crdt_core::json::{Kind, Kinds};
+use crdt_core::{BoundedCounter, Crdt, Json, OrSet, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Config, Engine, Now, Stored};
 use crdt_sync::store::{
@@ -358,4 +359,32 @@ async fn a_host_gets_no_rights_before_its_store_lists_its_id() {
     }
     drop(blocked);
     until("it gets rights", || sell(&b)).await;
+}
+
+/// Returns how many of 12 new units a server can sell alone, after a peer has stored them and both have let them rest.
+async fn units_left_beside(peer: fn(HostBuilder) -> HostBuilder) -> (usize, usize) {
+    let ca = Ca::generate("shop").unwrap();
+    let a = builder(&ca, "a", &[]).keep_all().store(FaultyStore::default()).start().await.unwrap();
+    let b = peer(builder(&ca, "b", &[a.local_addr()])).start().await.unwrap();
+    let open = async |host: &Host| {
+        (host.open::<Json>("tea").await.unwrap(), host.open::<Shelf>("pens").await.unwrap())
+    };
+    let ((tea, pens), theirs) = (open(&a).await, open(&b).await);
+    let kinds = Kinds::default().with("", Kind::Stock).unwrap();
+    let token = tea.try_update(|tea| tea.with_kinds(&kinds).add(12)).unwrap().token;
+    tea.replicated(&token, 1, LIMIT).await.unwrap();
+    pens.replicated(&pens.update(|shelf| shelf.stock.add(12)).unwrap().token, 1, LIMIT).await.unwrap();
+    drop((tea, pens, theirs));
+    until("both rest", || a.resting() == 2).await;
+    a.cut(None);
+    let (tea, pens) = open(&a).await;
+    let sells_tea = |_: &u8| tea.try_update(|tea| tea.add(-1)).is_ok();
+    ((0..20).filter(sells_tea).count(), (0..20).filter(|_| sell(&pens)).count())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_json_stock_is_shared_and_only_with_an_equal_host_that_has_a_store() {
+    assert_eq!(units_left_beside(|host| host.keep_all().store(FaultyStore::default())).await, (6, 12));
+    assert_eq!(units_left_beside(|device| device.store(FaultyStore::default())).await, (12, 12));
+    assert_eq!(units_left_beside(HostBuilder::keep_all).await, (12, 12));
 }

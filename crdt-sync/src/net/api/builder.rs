@@ -29,7 +29,7 @@ use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
 use crate::net::tasks::presence;
-use crate::net::tasks::{accept, evict, handover, timers};
+use crate::net::tasks::{accept, evict, handover, stock, timers};
 use crate::net::tasks::{expiry, keepers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
@@ -304,6 +304,9 @@ impl Settings {
         hub.store.opened(has_store);
         tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
         spawn(&hub, evict::sweep(hub.clone()));
+        if has_store {
+            spawn(&hub, stock::review(hub.clone()));
+        }
         spawn(&hub, presence::refresh(hub.clone()));
         spawn(&hub, monitor::expire(hub.clone()));
         spawn(&hub, monitor::guard(hub.clone(), replacement));

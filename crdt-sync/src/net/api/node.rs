@@ -517,7 +517,8 @@ impl<T: Replicated> Node<T> {
     /// The rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next start from it
     /// has them again. A node without a store first gives them to a linked peer. Without a linked peer, they are
     /// lost: no node can use them any more. They are also lost if such a node crashes, or is dropped without a
-    /// shutdown.
+    /// shutdown. The stock of a [`Json`](crdt_core::Json) document always goes to a linked member, and the next start gets
+    /// its share again.
     ///
     /// From now on writes are refused, and reads continue. The store is closed, unless its disk hangs. The
     /// port becomes free when the last handle is gone and QUIC has stopped waiting for peers that do not

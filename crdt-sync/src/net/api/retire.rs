@@ -1,13 +1,16 @@
 //! Retirement of members, and of earlier starts.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::host::Host;
 use super::node::Node;
 use crate::net::document::reentrancy::Inside;
-use crate::net::error::NodeError;
+use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::status::report::ReclaimReport;
+use crate::net::tasks::stock;
 use crate::proto::{GoneForGood, Machine};
 
 impl<T: Replicated> Node<T> {
@@ -76,7 +79,7 @@ impl<T: Replicated> Node<T> {
     ///
     /// The rights move as soon as all other members have agreed. [`Status::blockers`](crate::Status::blockers) names members
     /// that are missing for this. The call covers all documents of the host, until it stops. In a named document, the
-    /// rights move while a program has it open.
+    /// rights move while a program has it open. [`Host::reclaim`] also loads resting documents, and waits for the result.
     ///
     /// [`GoneForGood`] confirms that no other process runs with this name, and that the lost store never starts again. A
     /// sale that reached no other node is lost with that store, so its units are sold again.
@@ -96,6 +99,22 @@ impl Host {
     /// As [`Node::reclaim_rights`].
     pub fn reclaim_rights(&self, _: GoneForGood) -> Result<(), NodeError> {
         reclaim_rights(self.hub())
+    }
+
+    /// Takes over all stranded units that this host reports as [`Reason::RightsStranded`](crate::Reason::RightsStranded),
+    /// and waits up to `limit` for the result. These are the units of its own lost or restored stores, and those of former
+    /// holders that have lost theirs. Call it on each host that reports some, when that host is ready.
+    ///
+    /// The units of a document move after all its keepers have agreed. A takeover that waits at the end of the limit
+    /// continues while the host runs. The call also covers resting documents, if the host knows their type: from
+    /// [`keep_all_as`](crate::HostBuilder::keep_all_as), or because the program has opened them since the start.
+    ///
+    /// [`GoneForGood`] confirms that the lost stores never start again. A sale that only such a store had is sold again.
+    ///
+    /// # Errors
+    /// If this host was shut down, or its store cannot be read.
+    pub async fn reclaim(&self, _: GoneForGood, limit: Duration) -> Result<ReclaimReport, OpenError> {
+        stock::reclaim(self.hub(), limit).await
     }
 
     /// Retires a member that has stopped for good: see [`Node::retire`].

@@ -8,6 +8,7 @@ use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile};
+use crate::net::link::connection::Link;
 use crate::proto::{Digest, Key, Machine, Terms, key_of};
 
 impl Hub {
@@ -29,6 +30,18 @@ impl Hub {
     pub(in crate::net) fn expired(&self) -> BTreeSet<Key> {
         let (now, known) = (self.now(), self.tombstones.lock());
         known.due(known.early(now)).map(|(_, key)| key).collect()
+    }
+
+    /// Returns whether both hosts keep all documents, or neither does. A server and a device do not share stock evenly.
+    pub(in crate::net) fn is_equal(&self, link: &Link) -> bool {
+        link.substreams.mux().peer_keeps_all() == Some(self.keeps_all)
+    }
+
+    /// Returns the names of the linked hosts that are [equal](Self::is_equal) to this one.
+    pub(in crate::net) fn equal_peers(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        self.each_link(|link| names.extend(self.is_equal(link).then(|| link.name.clone())));
+        names
     }
 
     /// Returns a loaded document.

@@ -164,9 +164,11 @@ pub enum Reason {
         documents: usize,
     },
     /// Earlier starts of this node have rights of a [`BoundedCounter`](crdt_core::BoundedCounter) that no node can use,
-    /// because the store was lost or restored. [`Node::reclaim_rights`](crate::Node::reclaim_rights) returns them.
+    /// because the store was lost or restored. The first holder of a document also reports those of former holders.
+    /// [`Host::reclaim`](crate::Host::reclaim) returns them.
     RightsStranded {
-        /// Their sum over all counters. A named document counts after the program has opened it.
+        /// Their sum over all counters. A named document counts after the program has opened it, or soon after the start if
+        /// the host keeps it as [`Json`](crdt_core::Json).
         rights: u64,
     },
     /// The program has [announced](crate::Host::announce_stop) its stop. The node still works. **Not ready.**
@@ -380,7 +382,8 @@ impl fmt::Display for Reason {
             ),
             Self::RightsStranded { rights } => write!(
                 f,
-                "earlier starts of this node hold rights that no node can use ({rights}); `reclaim_rights` returns them"
+                "{rights} units of stock cannot be sold, because their store was lost or restored; run \
+                 `crdt-host reclaim --gone-for-good` on this host, or call `reclaim` or `reclaim_rights` in Rust"
             ),
             Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
             Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),

@@ -70,6 +70,24 @@ pub struct DrainReport {
     pub only_here: usize,
     /// Those of them that are not in a lasting store either. Their data ends with the process.
     pub unsaved: usize,
+    /// JSON documents whose stock no other member has taken in time. A host without other members reports none.
+    pub stock_documents: usize,
+    /// The units in them, as far as the host has counted. Only the next start from this store can sell them.
+    pub stock_units: u64,
+}
+
+/// The result of [`Host::reclaim`](crate::Host::reclaim).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReclaimReport {
+    /// The units that can be sold again.
+    pub units: u64,
+    /// The documents that have them.
+    pub documents: usize,
+    /// The documents that may still have stranded units. The call has succeeded if there are none.
+    pub unfinished: usize,
+    /// The members that have not agreed in time, sorted.
+    pub silent: Vec<String>,
 }
 
 impl NodeStatus {

@@ -163,6 +163,12 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
     if hub.reclaims_rights.load(Ordering::SeqCst) {
         document.input(hub, Machine::reclaim_rights);
     }
+    if document.read(Machine::lists_starts) {
+        document.input(hub, Machine::count_stranded);
+    }
+    if hub.is_stopped() && document.read(Machine::may_have_stock) {
+        document.input(hub, Machine::leave_stock);
+    }
     hub.documents_changed.notify_one();
     Ok(document)
 }

@@ -72,6 +72,10 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
             document.compared(state);
         }
     });
+    if usage.evicts() && document.read(Machine::lists_starts) {
+        // The status keeps the last count while the document rests.
+        document.input(hub, Machine::count_stranded);
+    }
     let (key, is_draft) = (hub.key_of(name), document.is_draft.load(Ordering::Acquire));
     drop(document);
     if is_draft {

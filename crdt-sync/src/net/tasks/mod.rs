@@ -19,6 +19,7 @@
 //! - `admin`: the actions of operators
 //! - `evict`: ends idle substreams and evicts documents
 //! - `count_conflicts`: counts the conflicts of documents without a type
+//! - `stock`: visits the documents with stock, for their shares, their handover and stranded units
 //! - `shutdown`: the orderly stop
 //! - `collect_status`: builds the status
 //! - `readiness`: finds problems
@@ -47,6 +48,7 @@ pub(super) mod presence;
 mod purge;
 pub(super) mod readiness;
 pub(super) mod shutdown;
+pub(super) mod stock;
 pub(super) mod stream;
 pub(super) mod timers;
 pub(super) mod wait;

@@ -251,9 +251,13 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     let is_screened = AtomicBool::new(is_screened);
     let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
     let document = &substream.document;
+    let takes_share = hub.is_equal(link) && hub.placed.holds(&link.name, &document.name);
     // The engine knows the peer before the mux can pass on a frame of it, or end the substream.
     document.attach(hub, peer, substream.clone(), |engine, now| {
         policy::connect(engine, peer, &link.name, ours, now);
+        if !takes_share {
+            engine.withhold_share(peer);
+        }
     });
     let mut mux = link.substreams.mux();
     let is_current = hub.tombstones.hash(&hub.key_of(&document.name)) == expected && !document.is_unsettled();

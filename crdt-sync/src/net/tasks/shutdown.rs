@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::wait::within;
-use super::{keepers, persist};
+use super::{keepers, persist, stock};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
-use crate::net::env::Boxed;
+use crate::net::env::{self, Boxed};
 use crate::net::hub::Hub;
 use crate::net::status::report::DrainReport;
 use crate::proto::copied::{Drain, Standing, is_elsewhere, is_received, is_stored};
@@ -38,12 +38,16 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
             return report;
         }
         keepers::publish_members(hub);
+        let (begun, limit) = (env::instant(), hub.net.drain_timeout);
+        // A quarter of the time is reserved for the data.
+        let (stock_documents, stock_units) = stock::hand_over(hub, limit - limit / 4).await;
         let mut has_tombstones = false;
         // After an error, the end of the host tries it again, and the health of the store reports it.
         let write = async { has_tombstones = persist::deletions::write(hub).await.is_ok() };
         let flush = async { tokio::join!(write, flush_documents(hub, &mut drain)) };
-        let flushed = within(hub.net.drain_timeout, flush).await.is_some();
-        let report = report(hub, &mut drain, flushed, has_tombstones);
+        let flushed = within(limit.saturating_sub(begun.elapsed()), flush).await.is_some();
+        let report =
+            DrainReport { stock_documents, stock_units, ..report(hub, &mut drain, flushed, has_tombstones) };
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
@@ -113,6 +117,7 @@ fn report(hub: &Hub, drain: &mut Drain, flushed: bool, has_tombstones: bool) -> 
         is_complete: flushed && left.unsaved == 0,
         only_here: left.only_here,
         unsaved: left.unsaved,
+        ..DrainReport::default()
     }
 }
 

@@ -9,13 +9,11 @@
 use std::time::Duration;
 
 use crdt_core::ReplicaId;
-use crdt_core::view::Rights;
 
 use super::Machine;
 use super::rights::held;
 use crate::proto::membership::roster::clones::Clones;
 use crate::proto::peer_id::PeerId;
-use crate::proto::rights::CounterPath;
 use crate::proto::time::Now;
 
 /// The pause after a look at the rights, for each live entry. A look takes about a hundredth of this time.
@@ -27,6 +25,11 @@ impl Machine {
     /// Returns whether another start has continued from a copy of this node's store, and may still run.
     pub(super) fn is_cloned(&self) -> bool {
         self.has_clones() && !self.roster.clones.running.is_empty()
+    }
+
+    /// Returns whether another process may use the rights of this node.
+    pub(super) fn is_contested(&self) -> bool {
+        self.is_cloned() || self.rights.is_double || self.roster.is_disowned()
     }
 
     /// Returns whether another start has ever done so.
@@ -91,16 +94,6 @@ impl Machine {
             self.rights.is_double = false;
             self.rights.grown = true;
             self.rights.inherited.iter_mut().for_each(|inherited| inherited.expect_late(now.mono));
-        }
-    }
-
-    /// Calls `give` for each counter for which this start has rights.
-    fn give_each(&mut self, own: ReplicaId, now: Now, give: &mut dyn FnMut(&dyn Rights)) {
-        let (mut places, longest) = (self.state.doc().rights_of(own), self.longest_place());
-        places.retain(|place: &CounterPath| place.len() <= longest);
-        for fitting in self.in_updates(&places) {
-            let fitting = fitting.iter().map(|place| &place[..]).collect();
-            self.transfer(fitting, now, &mut |_, rights| give(rights));
         }
     }
 }

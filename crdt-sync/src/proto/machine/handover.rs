@@ -15,7 +15,7 @@ use crate::proto::token::Token;
 pub(crate) struct Handover {
     is_announced: bool,
     /// The questions to the holders after the announcement.
-    asked: BTreeMap<PeerId, u64>,
+    pub(super) asked: BTreeMap<PeerId, u64>,
     /// The updates that the holders must store. Later ones come from holders, so a busy document can leave too.
     token: Option<Token>,
 }
@@ -48,11 +48,17 @@ impl Machine {
                 return false;
             }
         }
+        let token = self.store_handover(handover, now);
+        ids.into_iter().all(|id| self.has_stored(id, token.updates()) == Some(true))
+    }
+
+    /// Asks all stores for the updates up to the last one of this start, and returns these.
+    pub(super) fn store_handover<'a>(&mut self, handover: &'a mut Handover, now: Now) -> &'a Token {
         handover.token.take_if(|token| self.has_written_since(token));
         let token = handover.token.get_or_insert_with(|| self.token());
         self.flush_store(token, now);
         self.ask_to_save(token, now);
-        ids.into_iter().all(|id| self.has_stored(id, token.updates()) == Some(true))
+        token
     }
 
     /// Returns whether nothing depends on this machine, after [`deliver_to`](Self::deliver_to) has succeeded.

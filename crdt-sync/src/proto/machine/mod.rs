@@ -19,6 +19,7 @@ mod query;
 mod rights;
 mod roster;
 mod stability;
+mod stock;
 mod stranded;
 mod timers;
 mod transfers;

@@ -144,7 +144,7 @@ impl Machine {
         } else if std::mem::take(&mut waiting.writer)
             && let Some(id) = self.state.replica()
         {
-            Frame::Writer { id, leaving: self.rights.leaving }
+            Frame::Writer { id, leaving: self.rights.is_leaving() }
         } else if !waiting.save.is_empty() {
             Frame::Save(std::mem::take(&mut waiting.save))
         } else if !waiting.wants.is_empty() {

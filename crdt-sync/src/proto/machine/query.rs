@@ -52,7 +52,7 @@ impl Machine {
         let is_busy = self.state.is_frozen()
             || self.state.is_saving()
             || !self.rights.retirements.is_empty()
-            || self.rights.stranded.transfer_id.is_some();
+            || self.rights.stranded.is_moving();
         let is_stored = self.disk.is_some() && self.is_stored() && self.roster.is_saved();
         !holds_rights && !is_busy && self.peers.is_empty() && is_stored
     }
@@ -109,6 +109,7 @@ impl Machine {
         let is_busy = self.state.is_frozen()
             || self.state.is_partial()
             || self.receiver.running().is_some()
+            || self.rights.may_be_uneven && !self.peers.is_empty()
             || self.stability.is_running();
         !is_busy && self.state.outgoing_transfers().is_empty() && self.peers.values().all(is_equal)
     }

@@ -15,7 +15,7 @@ use crate::proto::frame::{MOVES_RIGHTS, TAKES_GROUPS};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{
-    CounterPath, InheritedRights, LATE_PAUSE, Levels, MAX_WANTS, RetiredRights, Want, gift, plan,
+    CounterPath, InheritedRights, LATE_PAUSE, Leaving, Levels, MAX_WANTS, RetiredRights, Want, gift, plan,
     transfer_bytes,
 };
 use crate::proto::time::Now;
@@ -25,23 +25,29 @@ impl Machine {
         self.now = now.mono;
         // With a store, the next start takes over the rights.
         if self.moves_rights() && self.rights.inherited.is_none() {
-            self.rights.leaving = true;
-            self.announce();
-            self.hand_over_rights(now);
+            self.begin_to_leave(Leaving::ToAnybody, now);
         }
+    }
+
+    pub(super) fn begin_to_leave(&mut self, leaving: Leaving, now: Now) {
+        self.rights.leaving = Some(leaving);
+        self.announce();
+        self.hand_over_rights(now);
     }
 
     /// Takes back [`leave`](Self::leave). Rights that were handed over stay with their new holders.
     pub(crate) fn stay(&mut self, now: Now) {
         self.now = now.mono;
-        if std::mem::take(&mut self.rights.leaving) {
+        if self.rights.leaving.take().is_some() {
             self.announce();
         }
     }
 
     pub(crate) fn has_left(&self) -> bool {
         let unnamed = |peer: &Peer| peer.is_live() && peer.share.agreed && peer.share.writer.is_none();
-        !self.rights.leaving || !self.peers.values().any(unnamed) || !self.holds_rights()
+        self.rights.leaving != Some(Leaving::ToAnybody)
+            || !self.peers.values().any(unnamed)
+            || !self.holds_rights()
     }
 
     /// Gives all rights to a peer, because this host forgets the document. Returns `false` if no other host has it.
@@ -50,9 +56,7 @@ impl Machine {
         let is_shared = self.moves_rights() && self.roster.others().next().is_some();
         if is_shared {
             self.inherit_all(now);
-            self.rights.leaving = true;
-            self.announce();
-            self.hand_over_rights(now);
+            self.begin_to_leave(Leaving::ToAnybody, now);
         }
         is_shared
     }
@@ -67,8 +71,7 @@ impl Machine {
 
     /// Returns the feature flags for the hello.
     pub(super) fn features(&self) -> u64 {
-        let may_gain = CAN_BE_MEMBER && self.state.doc().gains_rights() && self.config.move_rights;
-        TAKES_GROUPS | if self.moves_rights() || may_gain { MOVES_RIGHTS } else { 0 }
+        TAKES_GROUPS | if self.moves_rights() || self.may_have_stock() { MOVES_RIGHTS } else { 0 }
     }
 
     /// Enables the exchange of rights if the peer's hello has the feature. A node needs a replica id to
@@ -103,6 +106,10 @@ impl Machine {
         let peer = self.peers.get_mut(&id).filter(|peer| peer.share.agreed);
         let peer = peer.ok_or(PeerError::Unexpected { frame: "writer" })?;
         (peer.share.writer, peer.share.leaving) = (Some(writer), leaving);
+        // A handover can take several attempts. The peer would hand back a share in each.
+        peer.share.is_withheld |= leaving;
+        self.rights.may_be_uneven |= self.may_have_stock();
+        self.rights.share_at = self.rights.share_at.min(self.now.saturating_add(self.config.rights_pause));
         self.rights.grown = true;
         if let Some(inherited) = &mut self.rights.inherited {
             inherited.expect_late(self.now);
@@ -168,13 +175,10 @@ impl Machine {
     }
 
     pub(super) fn inherit_all(&mut self, now: Now) {
-        let (doc, longest) = (self.state.doc(), self.longest_place());
         let Some(inherited) = &mut self.rights.inherited else { return };
         inherited.awaits_release = false;
-        let mut places: Vec<CounterPath> = inherited.of.iter().flat_map(|id| doc.rights_of(*id)).collect();
-        places.retain(|place| place.len() <= longest);
-        places.sort_unstable();
-        places.dedup();
+        let ids = inherited.of.clone();
+        let places = self.places_of(&ids);
         for fitting in self.in_updates(&places) {
             self.inherit_at(fitting.iter().map(|place| &place[..]).collect(), now);
         }
@@ -347,7 +351,7 @@ impl Machine {
             self.await_durable();
             drawn.retain(|(_, lacking)| *lacking != TRANSFER);
         }
-        if drawn.is_empty() || !self.moves_rights() || self.rights.leaving {
+        if drawn.is_empty() || !self.moves_rights() || self.rights.is_leaving() {
             return;
         }
         // The order of the scratches is random.
@@ -491,15 +495,45 @@ impl Machine {
     /// Hands over all rights to the peer with the oldest connection that is not leaving.
     fn hand_over_rights(&mut self, now: Now) {
         self.rights.grown = false;
-        let heir = self.holders().into_iter().min_by_key(|(_, peer)| *peer);
+        let may_take = |id: &PeerId| {
+            self.rights.leaving == Some(Leaving::ToAnybody)
+                || self.peers.get(id).is_some_and(|peer| self.takes_share(peer))
+        };
+        let heir = self.holders().into_iter().filter(|(_, id)| may_take(id)).min_by_key(|(_, peer)| *peer);
         let (Some((heir, _)), Some(own)) = (heir, self.state.replica()) else { return };
-        let (mut places, longest) = (self.state.doc().rights_of(own), self.longest_place());
-        places.retain(|place| place.len() <= longest);
+        self.give_each(own, now, &mut |rights| _ = rights.give(heir, u128::MAX));
+    }
+
+    /// Calls `give` for each counter for which this start has rights.
+    pub(super) fn give_each(&mut self, own: ReplicaId, now: Now, give: &mut dyn FnMut(&dyn Rights)) {
+        let places = self.places_of(&[own]);
         for fitting in self.in_updates(&places) {
             let fitting = fitting.iter().map(|place| &place[..]).collect();
-            self.transfer(fitting, now, &mut |_, rights| {
-                rights.give(heir, u128::MAX);
-            });
+            self.transfer(fitting, now, &mut |_, rights| give(rights));
+        }
+    }
+
+    /// Returns the counters for which one of these ids has rights that can move, sorted.
+    pub(super) fn places_of(&self, ids: &[ReplicaId]) -> Vec<CounterPath> {
+        let (doc, longest) = (self.state.doc(), self.longest_place());
+        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        places.retain(|place| place.len() <= longest);
+        places.sort_unstable();
+        places.dedup();
+        places
+    }
+
+    /// Returns the rights of these sorted ids together, over all counters.
+    pub(super) fn rights_together(&mut self, ids: &[ReplicaId], now: Now) -> u128 {
+        let (places, mut sum) = (self.places_of(ids), 0u128);
+        self.read_rights(&places, now, &mut |_, rights| sum = sum.saturating_add(rights.together(ids)));
+        sum
+    }
+
+    /// Reads the rights of these counters. A frozen node reads none.
+    pub(super) fn read_rights(&mut self, places: &[CounterPath], now: Now, each: EachRights<'_>) {
+        if !places.is_empty() {
+            let _ = self.edit_rights(places.iter().map(|place| &place[..]).collect(), now, each);
         }
     }
 
@@ -508,7 +542,7 @@ impl Machine {
         if !CAN_BE_MEMBER || !self.rights.grown {
             return;
         }
-        if self.rights.leaving {
+        if self.rights.is_leaving() {
             self.hand_over_rights(now);
             return;
         }
@@ -607,9 +641,10 @@ impl Machine {
         self.moves_rights() && !self.rights.lists_later
     }
 
-    /// Tells the peers an id for rights, when the document has got some.
+    /// Handles a change of a document that can get rights. Tells the peers an id for the first ones.
     pub(super) fn gain_rights(&mut self, now: Now) {
         let has_rights = self.state.doc().gains_rights() && self.takes_rights();
+        self.rights.may_be_uneven = has_rights;
         if !std::mem::replace(&mut self.rights.has_gained, has_rights) && has_rights {
             self.ready_writer(now);
             self.list_ids();

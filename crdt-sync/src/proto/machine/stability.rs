@@ -68,8 +68,7 @@ impl Machine {
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
                 // The rights of a retired member need two agreements. Stranded rights may have waited for the store.
-                let moves_rights =
-                    !self.roster.retirements().is_empty() || self.rights.stranded.transfer_id.is_some();
+                let moves_rights = !self.roster.retirements().is_empty() || self.rights.stranded.is_moving();
                 let has_more = moves_rights || self.requests_need_stability();
                 return if has_more { RETRY } else { self.stability_pause() };
             }
@@ -136,7 +135,7 @@ impl Machine {
 
     fn needs_stability(&self) -> bool {
         let is_heir = self.content == Content::Readable && !self.roster.retirements().is_empty();
-        let reclaims = self.rights.stranded.transfer_id.is_some();
+        let reclaims = self.rights.stranded.is_moving();
         is_heir
             || reclaims
             || self.requests_need_stability()

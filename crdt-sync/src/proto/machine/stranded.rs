@@ -1,8 +1,11 @@
-//! Rights of earlier starts that the store does not list, because it was lost or restored.
+//! Rights that no node can use, because the store that lists their start was lost or restored.
 //!
-//! The roster still has their ids under the name of this node. No program can know that such a start has ended, or that
-//! its last sales have reached a peer. So the rights return only after an operator has confirmed this. They then move
-//! like those of a retired member: after an agreement of all members, under an id that is on all rosters.
+//! The roster still has their ids under the name of a member. That member counts them. If it keeps the document no more, the
+//! keeper with the lowest name does.
+//!
+//! No program can know that such a start has ended, or that its last sales have reached a peer. So the rights return only
+//! after an operator has confirmed this. They then move like those of a retired member: after an agreement of all members,
+//! under an id that is on all rosters.
 
 use std::time::Duration;
 
@@ -10,14 +13,15 @@ use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
 use super::{Content, Machine};
-use crate::proto::rights::CounterPath;
+use crate::proto::rights::clamped;
+use crate::proto::status::Blocker;
 use crate::proto::time::Now;
 
 /// The pause after a count, for each live entry and each id. A count then takes a small share of the time.
 const PAUSE_EACH: Duration = Duration::from_micros(20);
 
 impl Machine {
-    /// Takes over stranded rights from now on.
+    /// Takes over the stranded rights of this node's earlier starts from now on.
     pub(crate) fn reclaim_rights(&mut self, now: Now) {
         self.now = now.mono;
         self.rights.stranded.is_reclaimed = true;
@@ -25,61 +29,93 @@ impl Machine {
         self.check_stability_soon(now);
     }
 
-    /// Counts the stranded rights, and prepares their takeover if an operator has asked for it.
-    pub(super) fn count_stranded(&mut self, now: Now) {
-        let ids = self.unlisted_ids();
-        if ids.is_empty() {
-            (self.rights.stranded.rights, self.rights.stranded.transfer_id) = (0, None);
+    /// Takes over all rights that are stranded now. Call it until it returns their number. The store has the takeover then.
+    pub(crate) fn reclaim_stock(&mut self, now: Now) -> Option<u64> {
+        self.now = now.mono;
+        if !self.rights.stranded.is_moving() {
+            self.count_now(true, now);
+            self.check_stability_soon(now);
+        }
+        let has_ended = !self.rights.stranded.is_moving()
+            && !self.state.is_partial()
+            && (self.rights.stranded.moved == 0 || self.is_stored());
+        has_ended.then(|| std::mem::take(&mut self.rights.stranded.moved))
+    }
+
+    /// Returns the members that a takeover waits for.
+    pub(crate) fn awaited(&self) -> Vec<String> {
+        if let Some(round) = &self.stability.round {
+            let open = self.roster.others().filter(|name| !round.agreed.contains(*name));
+            return open.map(str::to_owned).collect();
+        }
+        let absent = self.blockers().into_iter().filter_map(|blocker| match blocker {
+            Blocker::Away { name } | Blocker::OldVersion { name } => Some(name),
+            _ => None,
+        });
+        absent.chain(self.missing_keepers().into_iter().flatten()).collect()
+    }
+
+    /// Counts the stranded rights, unless the last count is recent.
+    pub(crate) fn count_stranded(&mut self, now: Now) {
+        if now.mono >= self.rights.stranded.count_at {
+            self.count_now(false, now);
+        }
+    }
+
+    /// Counts the stranded rights, and prepares their takeover if an operator has asked for it, now or before.
+    fn count_now(&mut self, is_asked: bool, now: Now) {
+        if self.state.is_frozen() || self.state.is_partial() {
             return;
         }
-        if now.mono < self.rights.stranded.count_at {
-            return;
+        let mut earlier = std::mem::take(&mut self.rights.stranded.transfer_ids);
+        let (mut sum, mut work) = (0u128, 0usize);
+        for (name, ids) in self.stranded_ids() {
+            let rights = self.rights_together(&ids, now);
+            sum = sum.saturating_add(rights);
+            work = work.saturating_add(self.state.doc().live_len().saturating_mul(ids.len()));
+            if rights == 0 {
+                continue;
+            }
+            let is_asked = is_asked || self.rights.stranded.is_reclaimed && name == self.roster.own();
+            let transfer_id =
+                earlier.remove(&name).or_else(|| is_asked.then(|| self.list_transfer_id(&name))?);
+            self.rights.stranded.transfer_ids.extend(transfer_id.map(|id| (name, id)));
         }
-        let doc = self.state.doc();
-        let work = u32::try_from(doc.live_len().saturating_mul(ids.len())).unwrap_or(u32::MAX);
-        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
-        places.sort_unstable();
-        places.dedup();
-        let mut sum = 0u128;
-        if !places.is_empty() {
-            // This edit only reads the rights.
-            let _ =
-                self.edit_rights(places.iter().map(|place| &place[..]).collect(), now, &mut |_, rights| {
-                    sum = sum.saturating_add(rights.together(&ids));
-                });
-        }
-        let stranded = &mut self.rights.stranded;
-        stranded.rights = u64::try_from(sum).unwrap_or(u64::MAX);
-        stranded.count_at = now.mono.saturating_add(PAUSE_EACH.saturating_mul(work));
-        if sum == 0 {
-            stranded.transfer_id = None;
-        } else if stranded.is_reclaimed && stranded.transfer_id.is_none() {
-            let mut id = [0; 16];
-            self.rng.fill_bytes(&mut id);
-            let id = ReplicaId::from_bytes(id);
-            stranded.transfer_id = self.roster.list_one(id, &self.config).then(|| Replica::new(id));
-        }
+        let pause = PAUSE_EACH.saturating_mul(u32::try_from(work).unwrap_or(u32::MAX));
+        (self.rights.stranded.rights, self.rights.stranded.count_at) =
+            (clamped(sum), now.mono.saturating_add(pause));
+    }
+
+    /// Adds a new id to those of a member, so that their sum is zero after the takeover. Returns `None` if there is no room.
+    fn list_transfer_id(&mut self, name: &str) -> Option<Replica> {
+        let mut id = [0; 16];
+        self.rng.fill_bytes(&mut id);
+        let id = ReplicaId::from_bytes(id);
+        self.roster.list_one(name, id, &self.config).then(|| Replica::new(id))
     }
 
     /// Moves the stranded rights to this start. Call it after an agreement: this node then has all their sales that any
     /// member has.
     pub(super) fn take_over_stranded(&mut self, now: Now) {
-        if self.disk.is_some() && !self.roster.is_saved() {
+        if !self.rights.stranded.is_moving() || self.disk.is_some() && !self.roster.is_saved() {
             return;
         }
-        let Some(mut transfer_id) = self.rights.stranded.transfer_id.take() else { return };
-        let ids = self.unlisted_ids();
-        if ids.contains(&transfer_id.id()) {
-            self.take_over_retired(&ids, &mut transfer_id, now);
+        let mut transfer_ids = std::mem::take(&mut self.rights.stranded.transfer_ids);
+        for (name, ids) in self.stranded_ids() {
+            let Some(transfer_id) = transfer_ids.get_mut(&name).filter(|id| ids.contains(&id.id())) else {
+                continue;
+            };
+            let rights = clamped(self.rights_together(&ids, now));
+            if self.take_over_retired(&ids, transfer_id, now).is_some() {
+                self.rights.stranded.moved = self.rights.stranded.moved.saturating_add(rights);
+            }
         }
-        self.rights.stranded.count_at = Duration::ZERO;
-        self.count_stranded(now);
+        self.count_now(false, now);
     }
 
-    /// Returns the ids of this node on the roster that no start takes over by itself, sorted.
-    fn unlisted_ids(&self) -> Vec<ReplicaId> {
-        let is_contested = self.is_cloned() || self.rights.is_double || self.roster.is_disowned();
-        if self.content != Content::Readable || !self.state.doc().has_rights() || is_contested {
+    /// Returns the ids that no start takes over by itself, sorted, for each member whose rights this node counts.
+    fn stranded_ids(&self) -> Vec<(String, Vec<ReplicaId>)> {
+        if self.content != Content::Readable || !self.state.doc().has_rights() || self.is_contested() {
             return Vec::new();
         }
         let listed = self.rights.inherited.as_ref().map_or(&[][..], |inherited| &inherited.of);
@@ -88,6 +124,13 @@ impl Machine {
                 || listed.binary_search(id).is_ok()
                 || self.roster.clones.ended.contains(id)
         };
-        self.roster.own_ids().filter(|id| !is_listed(id)).collect()
+        let own = self.roster.own();
+        let mut all = vec![(own.to_owned(), self.roster.own_ids().filter(|id| !is_listed(id)).collect())];
+        // Two keepers would take the same rights.
+        if self.roster.others().all(|name| name > own) {
+            let former = self.roster.excused.iter().filter(|name| !self.roster.is_retired(name));
+            all.extend(former.map(|name| (name.clone(), self.roster.ids_of(name).collect())));
+        }
+        all
     }
 }

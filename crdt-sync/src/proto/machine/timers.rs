@@ -84,6 +84,7 @@ impl Machine {
             self.hand_on_rights(now);
             self.ask_for_rights(now);
             self.give_rights(now);
+            self.share_stock(now);
             self.check_stability(now);
         }
         self.seek_transfer(now);

@@ -192,8 +192,17 @@ impl Survey {
     }
 
     fn is_excused(&self, other: &str, member: &Member, name: &str) -> bool {
-        !self.placement.holds(other, name)
-            && member.link.as_ref().map_or(!self.is_in_doubt, |link| self.is_clear(link))
+        !self.placement.holds(other, name) && self.has_only_own_lines(member)
+    }
+
+    fn has_only_own_lines(&self, member: &Member) -> bool {
+        member.link.as_ref().map_or(!self.is_in_doubt, |link| self.is_clear(link))
+    }
+
+    /// Returns the members that are keepers only of the names that a placement gives them.
+    pub(crate) fn cleared(&self) -> BTreeSet<String> {
+        let members = self.members.iter().take_while(|_| !self.placement.is_empty());
+        members.filter(|(_, member)| self.has_only_own_lines(member)).map(|(name, _)| name.clone()).collect()
     }
 }
 

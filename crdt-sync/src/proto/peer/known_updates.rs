@@ -67,6 +67,11 @@ impl Holdings {
         self.volatile = volatile;
     }
 
+    /// Returns whether the peer has no lasting store.
+    pub(in crate::proto) fn is_volatile(&self) -> bool {
+        self.volatile
+    }
+
     /// Adds updates that the peer has stored.
     pub(in crate::proto) fn stored(&mut self, updates: &CausalContext) {
         self.durable.union_with(updates);

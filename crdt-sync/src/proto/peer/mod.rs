@@ -203,6 +203,8 @@ pub(super) struct Share {
     pub(super) writer: Option<ReplicaId>,
     /// Whether the peer is about to stop. It then gets no rights, and has none to give.
     pub(super) leaving: bool,
+    /// Whether the peer gets units of a stock only on request.
+    pub(super) is_withheld: bool,
 }
 
 /// The state transfers between this node and the peer.

@@ -48,7 +48,7 @@ const HAS_GUESTS: u8 = 16;
 /// One member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Row {
-    /// Only the member itself raises its turn, when its ids change.
+    /// It rises when the ids change. While the member has the document, no other one changes them.
     version: u64,
     /// The replica ids under which the member has rights of bounded counters.
     ids: BTreeSet<ReplicaId>,
@@ -225,14 +225,15 @@ impl Roster {
         self.join(&own, new, None, config);
     }
 
-    /// Adds one id to those of this node. Returns `false` if there is no room.
-    pub(in crate::proto) fn list_one(&mut self, id: ReplicaId, config: &Config) -> bool {
-        let ids: Vec<ReplicaId> = self.own_ids().chain([id]).collect();
-        let has_room = ids.len() <= MAX_IDS;
-        if has_room {
-            self.list(&ids, config);
-        }
-        has_room
+    /// Adds one id to those of this node, or of a member without the document. Returns `false` if there is no room.
+    pub(in crate::proto) fn list_one(&mut self, name: &str, id: ReplicaId, config: &Config) -> bool {
+        let Some(mut row) = self.rows.get(name).filter(|row| row.ids.len() < MAX_IDS).cloned() else {
+            return false;
+        };
+        row.version += 1;
+        row.ids.insert(id);
+        self.join(name, row, None, config);
+        true
     }
 
     /// Moves the ids of this store's former names to this node.
@@ -250,7 +251,12 @@ impl Roster {
 
     /// Returns all replica ids that have had rights of this node.
     pub(in crate::proto) fn own_ids(&self) -> impl Iterator<Item = ReplicaId> {
-        self.rows.get(&self.own).into_iter().flat_map(|row| row.ids.iter().copied())
+        self.ids_of(&self.own)
+    }
+
+    /// Returns all replica ids that have had rights of a member, sorted.
+    pub(in crate::proto) fn ids_of(&self, name: &str) -> impl Iterator<Item = ReplicaId> {
+        self.rows.get(name).into_iter().flat_map(|row| row.ids.iter().copied())
     }
 
     /// Returns the retired members whose rights this node has to take over, with all their ids.

@@ -1,0 +1,130 @@
+//! The units of the stocks in a [`Json`](crdt_core::Json) document: even shares, and their handover at a stop.
+//!
+//! Each member keeps an even share of each stock, so the others can sell while one is away. Only a member with more than
+//! its share acts: it gives the rest to those with less. So even shares cause no traffic, and older versions take part.
+//!
+//! The rights of other types move only on demand, because programs can place them with transfers of their own.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crdt_core::ReplicaId;
+
+use super::Machine;
+use super::handover::Handover;
+use super::rights::held;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::peer::Peer;
+use crate::proto::peer_id::PeerId;
+use crate::proto::rights::{CounterPath, Leaving, clamped, shares};
+use crate::proto::time::Now;
+
+/// The pause after a look at the shares, for each live entry. A look then takes a small part of the time.
+const PAUSE_EACH: Duration = Duration::from_micros(20);
+
+impl Machine {
+    /// Returns whether the type of the document has stocks, and this node moves their units.
+    pub(crate) fn may_have_stock(&self) -> bool {
+        CAN_BE_MEMBER && self.state.doc().gains_rights() && self.config.move_rights
+    }
+
+    /// Gives a peer only the units that it asks for, because it may go away with them.
+    pub(crate) fn withhold_share(&mut self, id: PeerId) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.share.is_withheld = true;
+        }
+    }
+
+    /// Returns whether a peer gets units without a request. They never go from a store to a node without one.
+    pub(super) fn takes_share(&self, peer: &Peer) -> bool {
+        let is_as_safe = !peer.holdings.is_volatile() || self.durable().is_none();
+        peer.is_live() && peer.is_member() && peer.takes_updates && !peer.share.is_withheld && is_as_safe
+    }
+
+    /// Gives away the units above an even share, if the document or its peers have changed since the last look.
+    pub(super) fn share_stock(&mut self, now: Now) {
+        if !self.rights.may_be_uneven || now.mono < self.rights.share_at {
+            return;
+        }
+        let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
+        let pause = self.config.rights_pause.max(PAUSE_EACH.saturating_mul(entries));
+        self.rights.share_at = now.mono.saturating_add(pause);
+        let takers: Vec<&Peer> = self.peers.values().filter(|peer| self.takes_share(peer)).collect();
+        let ids: BTreeMap<ReplicaId, &Peer> =
+            takers.into_iter().filter_map(|peer| Some((peer.share.writer?, peer))).collect();
+        let has_no_vector = ids.values().any(|peer| peer.vector_follows);
+        // A missing update can be the takeover of a new start. Its arrival causes the next look.
+        let is_behind =
+            self.state.is_partial() || ids.values().any(|peer| peer.holdings.beyond(self.state.held()) > 0);
+        let ids: Vec<ReplicaId> = ids.into_keys().collect();
+        self.rights.may_be_uneven = has_no_vector;
+        if has_no_vector || is_behind || ids.is_empty() || self.rights.is_leaving() || self.is_contested() {
+            return;
+        }
+        let (places, gifts) = self.gifts(&ids, now);
+        let mut gifts = &gifts[..];
+        for fitting in self.in_updates(&places) {
+            self.transfer(fitting.iter().map(|place| &place[..]).collect(), now, &mut |at, rights| {
+                rights.give(gifts[at].0, gifts[at].1);
+            });
+            gifts = &gifts[fitting.len()..];
+        }
+    }
+
+    /// Returns the transfers that make the shares of these replicas even: the stock of each, its receiver and its amount.
+    fn gifts(&mut self, takers: &[ReplicaId], now: Now) -> (Vec<CounterPath>, Vec<(ReplicaId, u128)>) {
+        let Some(own) = self.state.replica() else { return Default::default() };
+        let (places, mut found) = (self.places_of(&[own]), Vec::new());
+        self.read_rights(&places, now, &mut |at, rights| {
+            let holders = rights.holders();
+            let theirs: Vec<u128> = takers.iter().map(|id| held(&holders, *id)).collect();
+            found.push((&places[at], held(&holders, own), theirs));
+        });
+        let gifts = found.into_iter().flat_map(|(place, mine, theirs)| {
+            let amounts = shares(mine, self.rights.reserved(place, mine, now.mono), &theirs);
+            let gifts = takers.iter().copied().zip(amounts).filter(|(_, amount)| *amount > 0);
+            gifts.map(|gift| (place.clone(), gift))
+        });
+        gifts.unzip()
+    }
+
+    /// Takes no more units, and gives all to a peer that stays, because the host stops. Its store may never start again.
+    pub(crate) fn leave_stock(&mut self, now: Now) {
+        self.now = now.mono;
+        if self.may_have_stock() && !self.rights.is_leaving() && !self.is_contested() {
+            self.inherit_all(now);
+            let has_next_start = self.rights.inherited.is_some();
+            self.begin_to_leave(if has_next_start { Leaving::ToTakers } else { Leaving::ToAnybody }, now);
+        }
+    }
+
+    /// Advances the handover at a stop. Returns whether it has ended: a peer has stored it, or none of the `linked` hosts
+    /// takes the units. The document needs substreams with these hosts.
+    pub(crate) fn hand_over_stock(&mut self, handover: &mut Handover, linked: &[String], now: Now) -> bool {
+        self.leave_stock(now);
+        if !self.may_have_stock() || !self.moves_rights() || !self.rights.is_leaving() {
+            return true;
+        }
+        if self.holds_rights() {
+            let has_answered = |name: &str| {
+                let is_known = |peer: &Peer| peer.share.writer.is_some() || !peer.share.agreed;
+                self.peers.values().any(|peer| peer.is_live() && peer.name == name && is_known(peer))
+            };
+            // Beside a taker, only the units of a keyed delivery are left. They follow after their release.
+            let takes = |peer: &Peer| self.takes_share(peer) && peer.share.writer.is_some();
+            return linked.iter().all(|name| has_answered(name)) && !self.peers.values().any(takes);
+        }
+        // A peer can have sent units before it got the announcement.
+        if !self.catch_up(None, &mut handover.asked) {
+            return false;
+        }
+        let token = self.store_handover(handover, now);
+        self.replicas_covering(token) > 0 || !self.peers.values().any(Peer::is_member)
+    }
+
+    /// Returns the units of all stocks that this start may sell.
+    pub(crate) fn own_units(&mut self, now: Now) -> u64 {
+        let own = self.state.replica().filter(|_| self.may_have_stock());
+        clamped(self.rights_together(own.as_slice(), now))
+    }
+}
