@@ -81,6 +81,19 @@ tests:
       - { alertname: CertificateEnds, eval_time: 90m }
   - interval: 1m
     input_series:
+      - series: crdt_sync_stranded_units{node="tokyo"}
+        values: 0x4 30x19 0x200
+    alert_rule_test:
+      - { alertname: StockStranded, eval_time: 4m }
+      - alertname: StockStranded
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { node: "tokyo" }
+            exp_annotations:
+              summary: The stock of a lost store cannot be sold. Run `crdt-host reclaim --gone-for-good` on tokyo.
+      - { alertname: StockStranded, eval_time: 90m }
+  - interval: 1m
+    input_series:
       - series: crdt_sync_members_missed{node="tokyo"}
         values: 0x4 1x19 0x200
     alert_rule_test:

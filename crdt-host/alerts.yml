@@ -41,6 +41,11 @@ groups:
         for: 2m
         annotations:
           summary: A peer lacks changes. Check its CPU, its disk and the network.
+      - alert: StockStranded
+        expr: crdt_sync_stranded_units > 0
+        for: 5m
+        annotations:
+          summary: The stock of a lost store cannot be sold. Run `crdt-host reclaim --gone-for-good` on {{ $labels.node }}.
       - alert: ReplicasDiverged
         expr: increase(crdt_sync_divergences_total[1h]) > 0
         annotations:

@@ -99,6 +99,11 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
                 "retire cannot be undone; add --gone-for-good if the host never starts again",
             ));
         }
+        Task::Admin { command, .. } if command == "reclaim" && !settings.is_gone_for_good => {
+            return Err(Failure::Usage(
+                "reclaim sells units again whose sale only the lost store had; add --gone-for-good if that store never starts again",
+            ));
+        }
         Task::Admin { command, argument } => remote::command(settings, &command, argument.as_deref()),
     };
     done.map_err(Failure::Task)

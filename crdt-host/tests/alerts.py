@@ -143,6 +143,15 @@ def paused_peer():
     yield ["RequestsSlow"], calm, tokyo.scrape()
 
 
+def lost_disk():
+    tokyo, oslo, _ = pair("--idle-timeout", "2", "--keep-alive", "0.5")
+    calm = oslo.scrape()
+    oslo.headers["crdt-kinds"] = '{"/tea": "stock"}'
+    oslo.ask("PUT", "/documents/b?copies=1", {"tea": 10})
+    oslo.kill()
+    yield ["StockStranded"], calm, Host("oslo", "--peer", tokyo.links).reaches("crdt_sync_stranded_units", 1)
+
+
 def second_process():
     tokyo, _, calm = pair()
     Host("oslo", "--peer", tokyo.links)
@@ -196,7 +205,7 @@ with tempfile.TemporaryDirectory() as FOLDER:
     subprocess.run([PROGRAM, "certs", "--dir", FOLDER, "tokyo", "oslo"], check=True, stdout=subprocess.DEVNULL)
     tests, fired = [], set()
     faults = (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock)
-    for case in (*faults, old_backup, limits, bad_keys):
+    for case in (*faults, old_backup, lost_disk, limits, bad_keys):
         with contextlib.ExitStack() as CLEANUP:
             for result in case():
                 tests.append(rule_test(*result))

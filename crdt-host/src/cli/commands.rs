@@ -84,6 +84,13 @@ pub(crate) const ALL: &[Command] = &[
     .options(&["gone-for-good"]),
     Command::new(
         Kind::Running,
+        &["reclaim"],
+        "--gone-for-good",
+        "make the stock of a lost store sellable again",
+    )
+    .options(&["gone-for-good"]),
+    Command::new(
+        Kind::Running,
         &["revoke", "reinstate"],
         "NAME",
         "make this host refuse a member, or accept it again",
@@ -208,14 +215,16 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
             Task::Restore { from: from.clone(), prefixes: prefixes.to_vec() }
         }
         ("retire" | "revoke" | "reinstate" | "add-peer" | "remove-peer" | "cut", [_])
-        | ("cut" | "heal", []) => Task::Admin { command: command.clone(), argument: rest.first().cloned() },
+        | ("cut" | "heal" | "reclaim", []) => {
+            Task::Admin { command: command.clone(), argument: rest.first().cloned() }
+        }
         ("certs" | "retire" | "revoke" | "reinstate" | "cut", _) => {
             return Err(format!("{command} needs the name of a host"));
         }
         ("add-peer" | "remove-peer", _) => return Err(format!("{command} needs one address")),
         ("token", _) => return Err("token needs a name and a right".to_owned()),
         ("backup" | "restore", _) => return Err(format!("{command} needs one file")),
-        ("doctor" | "check" | "status" | "compact" | "heal", [word, ..]) => {
+        ("doctor" | "check" | "status" | "compact" | "heal" | "reclaim", [word, ..]) => {
             return Err(format!("unexpected argument {word:?}"));
         }
         _ => return Err(format!("unexpected argument {command:?}")),

@@ -165,7 +165,7 @@ pub(crate) const COMMANDS: &[Opt] = options! {
     "force" "", is_forced = flag, "copy a host even if it may lack data";
     "as-new" "", is_new = flag, "take the documents without the identity and the age of the old store";
     "renew" "", renews = flag, "replace the certificates of these names";
-    "gone-for-good" "", is_gone_for_good = flag, "confirm that the host has stopped and never starts again";
+    "gone-for-good" "", is_gone_for_good = flag, "confirm that the retired host, or the lost store, never starts again";
 };
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Opt> {

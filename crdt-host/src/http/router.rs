@@ -28,6 +28,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/status", get(monitoring::status))
         .route("/metrics", get(monitoring::metrics))
         .route("/admin/retire/{name}", post(admin::retire))
+        .route("/admin/reclaim", post(admin::reclaim))
         .route("/admin/revoke/{name}", post(admin::revoke))
         .route("/admin/reinstate/{name}", post(admin::reinstate))
         .route("/admin/add-peer/{address}", post(admin::add_peer))

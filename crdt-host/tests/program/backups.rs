@@ -148,7 +148,7 @@ fn frequent_commits_outlive_a_kill_and_their_journal_ends_with_them() {
                 host.change("POST /documents/a", r#"[{"op": "add", "at": "/n", "amount": 1}]"#);
                 count += 1;
             }
-            journal.metadata().is_ok_and(|file| file.len() > 8)
+            fs::read(&journal).is_ok_and(|bytes| bytes.iter().skip(8).take(8).any(|byte| *byte != 0))
         });
         count
     };
@@ -163,4 +163,28 @@ fn frequent_commits_outlive_a_kill_and_their_journal_ends_with_them() {
     until("the end of the journal", || !journal.exists());
     drop(host);
     assert_eq!(Host::start(data.as_ref(), &[]).get("/documents/a?at=/n"), second);
+}
+
+#[test]
+fn a_journal_that_was_cut_short_is_reported_and_its_stock_is_not_sold_again() {
+    let dir = Dir::new();
+    let (data, journal) = (dir.join("data"), dir.0.join("data/documents.redb.journal"));
+    let start = || Host::start(data.as_ref(), &["--max-rate", "100000"]);
+    let stock = "crdt-kinds: {\"/tea\": \"stock\"}\r\n";
+    assert_eq!(start().ask_with("PUT /documents/a", stock, r#"{"tea": 1000000}"#).0, 200);
+    // The journal ends after a second with few commits.
+    until("a crash with a journal", || {
+        let host = start();
+        for _ in 0..40 {
+            host.change("POST /documents/a", r#"[{"op": "add", "at": "/tea", "amount": -1}]"#);
+        }
+        drop(host);
+        fs::read(&journal).is_ok_and(|bytes| bytes.iter().skip(8).take(8).any(|byte| *byte != 0))
+    });
+    fs::File::options().write(true).open(&journal).unwrap().set_len(20).unwrap();
+    expect(&["doctor", "--data", &data, "--http", "127.0.0.1:0"], 1, "cut short");
+    let host = start();
+    assert!(host.log().contains("journal cut short"), "{}", host.log());
+    let stranded = format!("{} units of stock cannot be sold", host.get("/documents/a?at=/tea"));
+    until("the report", || host.get("/status")["reasons"].to_string().contains(&stranded));
 }

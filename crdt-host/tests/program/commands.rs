@@ -34,6 +34,7 @@ fn a_wrong_argument_is_named() {
         ("token ann *=read", "--tokens"),
         ("backup", "one file"),
         ("retire oslo", "--gone-for-good"),
+        ("reclaim", "--gone-for-good"),
     ] {
         expect(&line.split(' ').collect::<Vec<_>>(), 2, named);
     }

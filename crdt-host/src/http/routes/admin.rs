@@ -3,19 +3,26 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
-use crdt_sync::{GoneForGood, Host};
+use crdt_sync::{GoneForGood, Host, ReclaimReport};
 use serde_json::json;
 use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use crate::file::replace;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
+
+/// The time in which a host must become ready for `reclaim`, and then the time for the agreements of all keepers.
+const RECLAIM: Duration = Duration::from_secs(20);
+/// The pause between two looks at the readiness.
+const READY_POLL: Duration = Duration::from_millis(100);
 
 /// Returns the names in [`Options::revoked_file`](crate::http::Options::revoked_file), one from each line. A missing file has
 /// none. Pass them to the builder of the host.
@@ -92,6 +99,42 @@ pub(crate) async fn retire(command: Command, Path(name): Path<String>) -> Result
     Ok(command.done(&format!(
         "{name} is retired; each other host refuses it after its next link to a host that knows this"
     )))
+}
+
+pub(crate) async fn reclaim(command: Command) -> Result<Response, Problem> {
+    let (host, name) = (command.host(), command.host().name());
+    let unavailable = |text: String| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
+    // A host cannot count the units of documents that it still lacks.
+    let ready = async {
+        while !host.readiness().is_ready() {
+            sleep(READY_POLL).await;
+        }
+    };
+    if timeout(RECLAIM, ready).await.is_err() {
+        let reasons: Vec<String> = host.readiness().reasons.iter().map(ToString::to_string).collect();
+        return Err(unavailable(format!("{name} is not ready: {}", reasons.join("; "))));
+    }
+    let report = host.reclaim(GoneForGood, RECLAIM).await;
+    let ReclaimReport { units, documents, unfinished, silent, .. } =
+        report.map_err(|error| unavailable(error.to_string()))?;
+    let counted = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let done = format!(
+        "{name} has reclaimed {} in {}",
+        counted(units, "unit"),
+        counted(documents as u64, "document")
+    );
+    let rest = format!("{done}, but has not finished {}", counted(unfinished as u64, "document"));
+    match (unfinished, &silent[..]) {
+        (0, _) if units == 0 => {
+            Ok(command.done(&format!("{name} has no stranded units; each host reclaims its own")))
+        }
+        (0, _) => Ok(command.done(&done)),
+        (_, []) => Err(unavailable(format!("{rest}; run the command again"))),
+        (_, silent) => Err(unavailable(format!(
+            "{rest}: {} did not agree in time; start or retire each missing host, and run the command again",
+            silent.join(", ")
+        ))),
+    }
 }
 
 pub(crate) async fn revoke(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {

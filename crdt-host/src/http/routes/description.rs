@@ -27,6 +27,7 @@ GET     /metrics                 metrics for Prometheus
 GET     /backup                  a copy of all documents, as a file
 GET     /openapi.json            all routes, parameters and headers, as OpenAPI
 POST    /admin/retire/NAME       make all hosts refuse a member that has stopped forever
+POST    /admin/reclaim           make the stock of a lost store sellable again
 POST    /admin/revoke/NAME       make this host refuse a member; /admin/reinstate/NAME ends that
 POST    /admin/add-peer/ADDRESS  dial a peer until the next start; /admin/remove-peer/ADDRESS ends that
 POST    /admin/cut               block all links for a drill, or one with /admin/cut/NAME; /admin/heal ends that

@@ -1,0 +1,182 @@
+//! Stock while hosts fail, stop, are replaced and move.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{Cluster, linked, names, reason};
+use crate::{Host, expect, until};
+
+const STOCK: &str = "crdt-kinds: {\"/tea\": \"stock\"}\r\n";
+const QUICK: &[&str] = &["--rest-after", "1", "--stop-notice", "0", "--stop-timeout", "60"];
+
+fn trio(cluster: &Cluster, rules: &str) -> [Host; 3] {
+    let lima = cluster.start("lima", rules, &[], QUICK);
+    let oslo = cluster.start("oslo", rules, &[&lima], QUICK);
+    let paris = cluster.start("paris", rules, &[&lima, &oslo], QUICK);
+    let hosts = [lima, oslo, paris];
+    hosts.iter().for_each(|host| linked(host, 2));
+    hosts
+}
+
+fn create(host: &Host, units: i64, copies: usize) {
+    let body = json!({ "tea": units }).to_string();
+    assert_eq!(host.ask_with(&format!("PUT /documents/eu/d?copies={copies}"), STOCK, &body).0, 200);
+}
+
+fn add(host: &Host, amount: i64) -> u16 {
+    host.ask("POST /documents/eu/d", &json!([{ "op": "add", "at": "/tea", "amount": amount }]).to_string()).0
+}
+
+fn metric(host: &Host, name: &str) -> Option<u64> {
+    let text = host.exchange("GET /metrics", "", "").1;
+    text.lines().find(|line| line.starts_with(&format!("{name}{{")))?.rsplit(' ').next()?.parse().ok()
+}
+
+/// Waits until the hosts have exchanged all documents, and have none in memory.
+fn rest(hosts: &[&Host]) {
+    let rests = |status: Value| status["documents_resting"] == status["documents"] && status["ready"] == true;
+    until("the rest", || hosts.iter().all(|host| rests(host.get("/status"))));
+}
+
+fn wipe(cluster: &Cluster, name: &str) {
+    fs::remove_dir_all(cluster.0.0.join(name)).unwrap();
+}
+
+fn reports(host: &Host, units: u64) {
+    let start = format!("{units} units of stock cannot be sold");
+    until("the warning", || reason(host, "rights_stranded").is_some_and(|text| text.starts_with(&start)));
+    until("the metric", || metric(host, "crdt_sync_stranded_units") == Some(units));
+}
+
+fn reclaim(host: &Host, code: i32, text: &str) {
+    expect(&["reclaim", "--gone-for-good", "--url", &host.url()], code, text);
+}
+
+/// Sells the whole stock on one host.
+fn sell_out(host: &Host, units: i64) {
+    assert_eq!([add(host, -units), add(host, -1)], [200, 409]);
+}
+
+#[test]
+fn two_of_three_hosts_sell_their_shares_of_a_new_stock_and_a_delivery() {
+    for down in 0..3 {
+        let cluster = Cluster::new();
+        let mut hosts = Vec::from(trio(&cluster, ""));
+        create(&hosts[0], 40, 2);
+        assert_eq!(add(&hosts[0], 60), 200);
+        rest(&[&hosts[0], &hosts[1], &hosts[2]]);
+        drop(hosts.remove(down));
+        assert_eq!([add(&hosts[0], -30), add(&hosts[1], -30)], [200; 2], "without host {down}");
+    }
+}
+
+#[test]
+fn a_stop_hands_over_resting_stock_and_the_next_start_gets_its_share() {
+    let cluster = Cluster::new();
+    let [lima, oslo, paris] = trio(&cluster, "");
+    create(&lima, 90, 2);
+    rest(&[&lima, &oslo, &paris]);
+    assert!(lima.stop() && paris.stop());
+    wipe(&cluster, "lima");
+    assert_eq!(add(&oslo, -90), 200);
+    assert_eq!(add(&oslo, 50), 200);
+
+    // The stores of both hosts are equal at the second start.
+    let paris = cluster.start("paris", "", &[&oslo], QUICK);
+    paris.wait_for("/documents/eu/d", &json!({ "tea": 50 }));
+    rest(&[&oslo, &paris]);
+    assert!(paris.stop());
+    rest(&[&oslo]);
+    let written = oslo.get("/status")["updates"].as_u64();
+    let paris = cluster.start("paris", "", &[&oslo], QUICK);
+    until("the share", || oslo.get("/status")["updates"].as_u64() > written);
+    rest(&[&oslo, &paris]);
+    drop(oslo);
+    assert_eq!(add(&paris, -25), 200);
+}
+
+#[test]
+fn a_stop_without_a_peer_names_the_units_that_stay() {
+    let cluster = Cluster::new();
+    let mut lima = cluster.start("lima", "", &[], QUICK);
+    let oslo = cluster.start("oslo", "", &[&lima], QUICK);
+    linked(&lima, 1);
+    create(&lima, 90, 1);
+    rest(&[&lima, &oslo]);
+    assert!(oslo.stop());
+    until("the end of the link", || lima.get("/status")["connections"]["open"] == 0);
+    rest(&[&lima]);
+    lima.signal("-TERM");
+    assert!(lima.process.wait().unwrap().success());
+    let log = lima.log();
+    assert!(log.contains("stock not handed over") && log.contains("documents=1 units=90"), "{log}");
+    sell_out(&cluster.start("lima", "", &[], QUICK), 90);
+}
+
+#[test]
+fn the_units_of_a_lost_disk_stay_reported_until_all_keepers_have_agreed() {
+    let cluster = Cluster::new();
+    let [lima, oslo, paris] = trio(&cluster, "");
+    create(&lima, 30, 2);
+    rest(&[&lima, &oslo, &paris]);
+    drop(lima);
+    wipe(&cluster, "lima");
+    let lima = cluster.start("lima", "", &[&oslo, &paris], QUICK);
+    reports(&lima, 10);
+    rest(&[&lima, &oslo, &paris]);
+    assert!(paris.stop() && lima.stop());
+
+    let lima = cluster.start("lima", "", &[&oslo], QUICK);
+    reports(&lima, 10);
+    rest(&[&lima, &oslo]);
+    reclaim(&oslo, 0, "oslo has no stranded units");
+    reclaim(&lima, 1, "paris did not agree");
+    reports(&lima, 10);
+    let paris = cluster.start("paris", "", &[&oslo, &lima], QUICK);
+    reclaim(&lima, 0, "lima has");
+    assert_eq!(reason(&lima, "rights_stranded"), None);
+    sell_out(&paris, 30);
+}
+
+#[test]
+fn the_first_holder_reclaims_the_units_of_a_former_one_once() {
+    const RULES: [&str; 2] = ["eu/ = lima oslo", "eu/ = oslo paris"];
+    let cluster = Cluster::new();
+    let [lima, oslo, paris] = trio(&cluster, RULES[0]);
+    create(&lima, 90, 1);
+    rest(&[&lima, &oslo]);
+    drop(lima);
+    wipe(&cluster, "lima");
+    let lima = cluster.start("lima", RULES[0], &[&oslo, &paris], QUICK);
+    reports(&lima, 45);
+    let hosts = [("lima", &lima), ("oslo", &oslo), ("paris", &paris)];
+    hosts.iter().for_each(|(name, host)| cluster.reload(name, host, RULES[1]));
+    until("the move", || names(&lima, "eu/").is_empty());
+    reports(&oslo, 45);
+    rest(&[&lima, &oslo, &paris]);
+    reclaim(&paris, 0, "paris has no stranded units");
+    reclaim(&oslo, 0, "oslo has reclaimed 45 units in 1 document");
+
+    hosts.iter().for_each(|(name, host)| cluster.reload(name, host, RULES[0]));
+    until("the move back", || names(&paris, "eu/").is_empty());
+    rest(&[&lima, &oslo, &paris]);
+    reclaim(&lima, 0, "lima has no stranded units");
+    sell_out(&lima, 90);
+}
+
+#[test]
+fn a_copy_of_a_store_reports_its_units_and_reclaims_them() {
+    let cluster = Cluster::new();
+    let lima = cluster.start("lima", "", &[], QUICK);
+    create(&lima, 90, 0);
+    assert!(lima.stop());
+    let [file, copy] = ["documents.redb", "copy"].map(|name| cluster.0.0.join("lima").join(name));
+    fs::copy(&file, &copy).unwrap();
+    fs::rename(copy, file).unwrap();
+    let lima = cluster.start("lima", "", &[], QUICK);
+    reports(&lima, 90);
+    reclaim(&lima, 0, "lima has reclaimed 90 units in 1 document");
+    drop(lima);
+    sell_out(&cluster.start("lima", "", &[], QUICK), 90);
+}
