@@ -36,7 +36,9 @@ impl Machine {
             self.count_now(true, now);
             self.check_stability_soon(now);
         }
+        // Held units can be stranded after their release.
         let has_ended = !self.rights.stranded.is_moving()
+            && !self.state.doc().json().is_some_and(|json| json.has_held_units())
             && !self.state.is_partial()
             && (self.rights.stranded.moved == 0 || self.is_stored());
         has_ended.then(|| std::mem::take(&mut self.rights.stranded.moved))
