@@ -135,7 +135,7 @@ pub(crate) use membership::dial_plan::{Calls, Plan, spare_link_ends};
 pub use membership::list::{Member, MemberState};
 #[cfg(feature = "quic")]
 pub(crate) use membership::roster::lags::StoredLag;
-#[cfg(all(feature = "quic", feature = "redb"))]
+#[cfg(any(all(feature = "quic", feature = "redb"), feature = "sim"))]
 pub(crate) use membership::roster::stored::disown_roster;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::backlog::TotalLag;

@@ -1,9 +1,24 @@
 //! Hosts with many documents in virtual time.
+//!
+//! This file has the network and the time. The hosts only perform: each decision is one of `proto` (I17).
+//!
+//! - `disk`: the disk of a host, and its commits
+//! - `host`: the documents of one host, and its tombstones
+//! - `link`: one link of a host
+//! - `site`: a whole host, as `proto` sees it
+//! - `duties`: its reviews, questions, expiry, purge and handover
+//! - `visits`: its work on all documents, for stock and for a stop
+//! - `cluster`: the calls for whole hosts
 
+mod cluster;
+mod disk;
+mod duties;
 mod host;
 mod link;
+mod site;
+mod visits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
@@ -12,11 +27,12 @@ use crdt_core::codec::Wire;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use self::host::Host;
-use self::link::LinkPort;
+pub use self::cluster::{HostEvent, HostsConfig};
+pub use self::disk::{HostDisk, NameRecord};
+use self::host::{Host, Settings};
+use self::link::Stream;
 use super::error::SimError;
-use crate::proto::residence::SWEEP;
-use crate::proto::{Config, Now, Written};
+use crate::proto::Written;
 
 /// The time of a frame from one host to another, at least and at most.
 const LATENCY: (u64, u64) = (5, 50);
@@ -24,7 +40,7 @@ const LATENCY: (u64, u64) = (5, 50);
 /// Simulates hosts that each have some of many documents, all of one type.
 ///
 /// The links deliver frames in order, and can be cut. Unused documents leave memory, and hosts can crash. The
-/// same seed gives the same run.
+/// same seed gives the same run. [`cluster`](Self::cluster) simulates whole hosts, with members, deadlines and a placement.
 ///
 /// ```
 /// use crdt_core::OrSet;
@@ -52,9 +68,11 @@ pub struct Hosts<T: Wire> {
     last_link: u64,
     /// Frames on their way, by the time of their arrival.
     flying: BTreeMap<(Duration, u64), Flying>,
-    /// The last arrival in each direction.
-    arrivals: BTreeMap<(usize, usize), Duration>,
-    next_sweep: Duration,
+    /// The last arrival in each direction, on each of the two streams.
+    arrivals: BTreeMap<(usize, usize, bool), Duration>,
+    events: VecDeque<HostEvent<T>>,
+    /// The number of the last wait for the keepers.
+    last_wait: u64,
     frames: u64,
     bytes: u64,
 }
@@ -63,6 +81,7 @@ struct Flying {
     from: usize,
     to: usize,
     link: u64,
+    stream: Stream,
     frame: Vec<u8>,
 }
 
@@ -79,19 +98,22 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// Never with the default configuration of the engine.
     pub fn new(count: usize, keep_all: &[usize], seed: u64) -> Result<Self, SimError> {
+        Self::of((0..count).map(|at| Settings::plain(at, keep_all.contains(&at))), seed)
+    }
+
+    fn of(settings: impl Iterator<Item = Settings>, seed: u64) -> Result<Self, SimError> {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
-        let config = Config::new("simulated");
-        config.validate()?;
-        let host = |at| Host::new(at, keep_all.contains(&at), config.clone(), rng.random());
+        let start = |settings| Host::start(settings, HostDisk::empty(), Duration::ZERO, rng.random());
         Ok(Self {
             now: Duration::ZERO,
-            hosts: (0..count).map(host).collect(),
+            hosts: settings.map(start).collect::<Result<_, _>>()?,
             rng,
             links: BTreeMap::new(),
             last_link: 0,
             flying: BTreeMap::new(),
             arrivals: BTreeMap::new(),
-            next_sweep: SWEEP,
+            events: VecDeque::new(),
+            last_wait: 0,
             frames: 0,
             bytes: 0,
         })
@@ -99,22 +121,20 @@ impl<T: Wire> Hosts<T> {
 
     /// Links two hosts. The first one dials.
     pub fn link(&mut self, a: usize, b: usize) {
-        if a == b || self.is_linked(a, b) || !self.hosts[a].is_up || !self.hosts[b].is_up {
+        if a == b || self.is_linked(a, b) || !self.hosts[a].takes_links() || !self.hosts[b].takes_links() {
             return;
         }
         self.last_link += 1;
         self.links.insert((a.min(b), a.max(b)), self.last_link);
-        self.hosts[a].linked(b, true);
-        self.hosts[b].linked(a, false);
-        self.send_all();
+        self.act(a, |host| host.linked(b, true));
+        self.act(b, |host| host.linked(a, false));
     }
 
     /// Cuts a link. Frames on their way are lost.
     pub fn cut(&mut self, a: usize, b: usize) {
         if self.links.remove(&(a.min(b), a.max(b))).is_some() {
-            let now = self.time();
-            self.hosts[a].unlinked(b, now);
-            self.hosts[b].unlinked(a, now);
+            self.act(a, |host| host.unlinked(b));
+            self.act(b, |host| host.unlinked(a));
         }
     }
 
@@ -129,36 +149,33 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// If the host cannot start from its disk.
     pub fn restart(&mut self, host: usize) -> Result<(), SimError> {
-        (0..self.hosts.len()).for_each(|other| self.cut(host, other));
-        let seed = self.rng.random();
-        self.hosts[host].restart(seed);
+        self.crash(host);
+        let Host { settings, disk, .. } = &self.hosts[host];
+        self.hosts[host] = Host::start(settings.clone(), disk.shared(), self.now, self.rng.random())?;
         Ok(())
     }
 
     /// Retires a host for good. It has no links from now on, and its rights of bounded counters move to the others.
     pub fn retire(&mut self, host: usize) {
         (0..self.hosts.len()).for_each(|other| self.cut(host, other));
-        self.hosts[host].is_up = false;
-        self.hosts.iter_mut().for_each(|other| other.retired.push(format!("host-{host}")));
+        for at in 0..self.hosts.len() {
+            self.act(at, |other| other.retire(host));
+        }
     }
 
     /// Lets a host decline the documents of its peers while it has more than this many in memory.
     pub fn limit_memory(&mut self, host: usize, documents: usize) {
-        self.hosts[host].memory = documents;
+        self.hosts[host].settings.memory = documents;
     }
 
     /// Lets a peer read the documents of a host, but not write them. Call it before the two are linked.
     pub fn admit_reader(&mut self, host: usize, peer: usize) {
-        self.hosts[host].readers.push(peer);
+        self.hosts[host].settings.readers.push(peer);
     }
 
     /// Ends the exchange of a document with a peer, as after a broken rule. Returns whether there was an exchange.
     pub fn refuse(&mut self, host: usize, peer: usize, name: &str) -> bool {
-        let now = self.time();
-        let was_open = self.is_linked(host, peer)
-            && LinkPort { host: &mut self.hosts[host], to: peer, now }.refuse(name);
-        self.send_all();
-        was_open
+        self.is_linked(host, peer) && self.act(host, |host| host.port(peer).refuse(name))
     }
 
     /// Returns how many documents a host still lacks of those that a peer had when they were linked, and how many the peer
@@ -174,10 +191,7 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// If the document cannot be read from the disk.
     pub fn open(&mut self, host: usize, name: &str) -> Result<(), SimError> {
-        let now = self.time();
-        self.hosts[host].open(name, now)?;
-        self.send_all();
-        Ok(())
+        self.act(host, |host| host.open(name))
     }
 
     /// Drops the handle of a document. It leaves memory when all is said.
@@ -195,10 +209,7 @@ impl<T: Wire> Hosts<T> {
         name: &str,
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, SimError> {
-        let now = self.time();
-        let written = self.hosts[host].write(name, now, edit)?;
-        self.send_all();
-        Ok(written)
+        self.act(host, |host| Ok(host.write(name, |machine, now| machine.update(now, None, edit))??))
     }
 
     /// Deletes a document on all hosts, as `Host::delete` does. Returns whether this host had it.
@@ -206,10 +217,7 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// If the document cannot be read from the disk.
     pub fn delete(&mut self, host: usize, name: &str) -> Result<bool, SimError> {
-        let now = self.time();
-        let was_held = self.hosts[host].delete(name, now)?;
-        self.send_all();
-        Ok(was_held)
+        self.act(host, |host| host.delete(name))
     }
 
     /// Returns a document that is in memory.
@@ -227,7 +235,7 @@ impl<T: Wire> Hosts<T> {
     /// Returns how many documents of a host are in memory.
     #[must_use]
     pub fn awake(&self, host: usize) -> usize {
-        self.hosts[host].awake()
+        self.hosts[host].loaded.len()
     }
 
     /// Returns the number of frames and bytes that all hosts have sent.
@@ -242,57 +250,64 @@ impl<T: Wire> Hosts<T> {
     /// If a host refuses a frame of another one.
     pub fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
-        loop {
-            let arrival = self.flying.first_key_value().map(|((at, _), _)| *at);
-            let timer = self.hosts.iter().filter_map(Host::due).min();
-            let next = [arrival, timer].into_iter().flatten().chain([self.next_sweep]).min().unwrap_or(end);
-            if next > end {
-                break;
-            }
-            self.now = self.now.max(next);
-            if arrival == Some(next) {
-                self.deliver();
-            }
-            let (now, sweeps) = (self.time(), self.next_sweep <= self.now);
-            for host in &mut self.hosts {
-                host.timeout(now);
-                if sweeps {
-                    host.sweep(now);
-                }
-            }
-            if sweeps {
-                self.next_sweep = self.now + SWEEP;
-            }
-            self.send_all();
-        }
-        self.now = end;
+        while self.step(end) {}
     }
 
-    fn time(&self) -> Now {
-        Now { mono: self.now, wall_ms: 1_700_000_000_000 + self.now.as_millis() as u64 }
+    /// Delivers the next frame or runs the next timer. Returns `false` if this time comes first, which has then passed.
+    fn step(&mut self, end: Duration) -> bool {
+        let arrival = self.flying.first_key_value().map(|((at, _), _)| (*at, None));
+        let timers = self.hosts.iter().enumerate().filter_map(|(at, host)| Some((host.due?, Some(at))));
+        let next = timers.chain(arrival).min().filter(|(at, _)| *at <= end);
+        self.now = self.now.max(next.map_or(end, |(at, _)| at));
+        match next {
+            None => return false,
+            Some((_, Some(host))) => self.act(host, Host::timeout),
+            Some((_, None)) => self.deliver(),
+        }
+        true
     }
 
     fn deliver(&mut self) {
-        let Some((_, Flying { from, to, link, frame })) = self.flying.pop_first() else { return };
+        let Some((_, Flying { from, to, link, stream, frame })) = self.flying.pop_first() else { return };
         if self.links.get(&(from.min(to), from.max(to))) == Some(&link) {
-            let now = self.time();
-            LinkPort { host: &mut self.hosts[to], to: from, now }.handle(&frame);
+            self.act(to, |host| host.port(from).handle(stream, &frame));
         }
     }
 
-    /// Sends all waiting frames.
-    fn send_all(&mut self) {
-        let (now, links) = (self.time(), self.links.clone());
-        for ((a, b), link) in links {
-            for (from, to) in [(a, b), (b, a)] {
-                for frame in self.hosts[from].frames(to, now) {
-                    (self.frames, self.bytes) = (self.frames + 1, self.bytes + frame.len() as u64);
-                    let latency = Duration::from_millis(self.rng.random_range(LATENCY.0..=LATENCY.1));
-                    let last = self.arrivals.entry((from, to)).or_default();
-                    *last = (self.now + latency).max(*last);
-                    self.flying.insert((*last, self.frames), Flying { from, to, link, frame });
-                }
+    /// Passes an input to a host, sends its frames, and ends the links that it has closed.
+    fn act<R>(&mut self, at: usize, input: impl FnOnce(&mut Host<T>) -> R) -> R {
+        self.hosts[at].set_time(self.now);
+        let result = input(&mut self.hosts[at]);
+        for to in 0..self.hosts.len() {
+            while let Some((stream, frame)) = self.hosts[at].next_frame(to) {
+                self.send((at, to), stream, frame);
             }
         }
+        let host = &mut self.hosts[at];
+        host.set_timer();
+        self.events.extend(host.events.drain(..));
+        let (outdated, closed) = (host.outdated.take(), std::mem::take(&mut host.closed));
+        if let Some(host) = outdated {
+            // Both sides learn the reason for the end of a link.
+            self.events.push_back(HostEvent::Refused { host });
+            self.hosts[host].certainty.refuse();
+            closed.iter().chain([&at]).for_each(|side| self.hosts[*side].duties.is_rejected = true);
+        }
+        for peer in closed {
+            self.cut(at, peer);
+        }
+        if std::mem::take(&mut self.hosts[at].visits.has_ended) {
+            self.crash(at);
+        }
+        result
+    }
+
+    fn send(&mut self, (from, to): (usize, usize), stream: Stream, frame: Vec<u8>) {
+        let Some(&link) = self.links.get(&(from.min(to), from.max(to))) else { return };
+        (self.frames, self.bytes) = (self.frames + 1, self.bytes + frame.len() as u64);
+        let latency = Duration::from_millis(self.rng.random_range(LATENCY.0..=LATENCY.1));
+        let last = self.arrivals.entry((from, to, stream == Stream::Documents)).or_default();
+        *last = (self.now + latency).max(*last);
+        self.flying.insert((*last, self.frames), Flying { from, to, link, stream, frame });
     }
 }

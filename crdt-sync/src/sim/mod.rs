@@ -79,7 +79,7 @@ pub use self::cluster::{Cluster, Step};
 pub use self::config::SimConfig;
 pub use self::error::{Failure, NotConverged, SimError};
 pub use self::explore::{explore, play};
-pub use self::hosts::Hosts;
+pub use self::hosts::{HostDisk, HostEvent, Hosts, HostsConfig, NameRecord};
 pub use self::links::Links;
 pub use self::network::Traffic;
 pub use self::plan::{Act, Plan};

@@ -9,6 +9,7 @@ mod history;
 mod month;
 mod oracle;
 mod own;
+mod promises;
 mod retire;
 mod spread;
 

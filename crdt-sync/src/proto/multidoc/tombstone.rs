@@ -119,6 +119,11 @@ impl Tombstone {
         self.deletions.last_key_value().map_or(0, |(stamp, _)| *stamp)
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) fn stamps(&self) -> impl Iterator<Item = u64> {
+        self.deletions.keys().copied()
+    }
+
     /// Compares this record with one whose latest stamp is `known`. It is greater if the document of that one is deleted.
     pub(crate) fn compare(&self, known: u64) -> Ordering {
         if self.is_beyond(known) {

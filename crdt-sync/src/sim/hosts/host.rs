@@ -1,4 +1,4 @@
-//! One simulated host: its documents in memory, those at rest, its disk and its substreams.
+//! One simulated host: its documents in memory, those at rest, its tombstones and its timers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,44 +8,87 @@ use crdt_core::codec::Wire;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
+use super::cluster::{HostEvent, HostsConfig};
+use super::disk::{CLUSTER, FAULTLESS, HostDisk};
+use super::duties::Duties;
 use super::link::{Link, LinkPort};
-use crate::proto::residence::{Reach, Usage, named_config};
+use super::visits::Visits;
+use crate::proto::certainty::Certainty;
+use crate::proto::residence::{Reach, SWEEP, Usage, named_config};
 use crate::proto::tombstone::Tombstone;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{
-    Config, Event, Key, Machine, Next, Now, ParkedWriter, PeerId, RecoverError, Typed, UpdateError, Written,
-    deletion, in_frame, key_of, policy,
+    Backlog, Config, Event, Key, Machine, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError, deletion,
+    key_of, policy,
 };
-use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, inherit};
+use crate::sim::error::SimError;
+use crate::store::{DeletionBatch, DocumentInfo, NamedBatch, Store, inherit};
 
-/// The size of a frame if the engine can choose it.
-const FRAME: usize = 1_200;
-/// How long a document that a program uses may be silent before its substreams end.
-const QUIET: Duration = Duration::from_secs(5);
+/// The true time at the beginning.
+pub(super) const EPOCH_MS: u64 = 1_700_000_000_000;
+/// The interval of the sweeps of a whole host. Its commits have their own timer.
+const TICK: Duration = Duration::from_secs(1);
+/// The longest time until a commit in milliseconds: if a caller waits for it, and otherwise.
+const COMMIT: (u64, u64) = (30, 250);
 
-pub(super) struct Host<T: Wire> {
-    name: String,
+/// Everything that outlives a start, except the disk.
+#[derive(Clone)]
+pub(super) struct Settings {
+    pub(super) at: usize,
     pub(super) keeps_all: bool,
-    pub(super) is_up: bool,
-    pub(super) config: Config,
-    rng: ChaCha12Rng,
-    pub(super) loaded: BTreeMap<String, Loaded<T>>,
-    pub(super) evicted: BTreeMap<String, Evicted>,
-    disk: FaultyStore,
-    pub(super) tombstones: Tombstones,
+    /// The number of hosts in the cluster of a whole host. Any other one only exchanges documents.
+    pub(super) cluster: Option<usize>,
+    pub(super) placement: Placement,
+    pub(super) keep_tombstones: Duration,
+    rest_after: Duration,
+    pub(super) ahead_ms: i64,
+    /// Whether the host has got another disk, and so knows that it has a cluster.
+    pub(super) is_replaced: bool,
     /// The names of retired hosts.
-    pub(super) retired: Vec<String>,
-    /// The substreams with each linked host.
-    pub(super) links: BTreeMap<usize, Link>,
-    /// The names of all documents.
-    pub(super) keys: BTreeMap<Key, String>,
+    retired: Vec<String>,
     /// The number of documents that fit into memory.
     pub(super) memory: usize,
     /// The hosts that may only read.
     pub(super) readers: Vec<usize>,
+}
+
+pub(super) struct Host<T: Wire> {
+    pub(super) settings: Settings,
+    pub(super) name: String,
+    pub(super) config: Config,
+    pub(super) is_up: bool,
+    rng: ChaCha12Rng,
+    /// The time of the simulation at the start, and the time of this host now.
+    started: Duration,
+    pub(super) now: Now,
+    /// The engine without a document, which keeps the roster.
+    pub(super) root: Box<Machine>,
+    pub(super) loaded: BTreeMap<String, Loaded<T>>,
+    pub(super) evicted: BTreeMap<String, Evicted>,
+    /// The names of all documents.
+    pub(super) keys: BTreeMap<Key, String>,
+    pub(super) tombstones: Tombstones,
+    pub(super) certainty: Certainty,
+    pub(super) disk: HostDisk<T>,
+    /// The tombstones and removals that wait for the next commit.
+    pub(super) unsaved: DeletionBatch,
+    pub(super) links: BTreeMap<usize, Link>,
+    /// The backlogs of former peers.
+    pub(super) absent: BTreeMap<usize, Backlog>,
     /// The link and the document of each engine's peer.
     pub(super) substreams: BTreeMap<PeerId, (usize, String)>,
     pub(super) next_peer: u64,
+    pub(super) duties: Duties,
+    pub(super) visits: Visits,
+    /// The next timer, in the time of the simulation.
+    pub(super) due: Option<Duration>,
+    pub(super) root_due: Option<Duration>,
+    sweep_at: Duration,
+    commit_at: Option<Duration>,
+    /// The outputs that are not frames: events, the links to close, and the host whose store is the reason.
+    pub(super) events: Vec<HostEvent<T>>,
+    pub(super) closed: Vec<usize>,
+    pub(super) outdated: Option<usize>,
 }
 
 pub(super) struct Loaded<T: Wire> {
@@ -54,11 +97,13 @@ pub(super) struct Loaded<T: Wire> {
     /// Whether the next change opens substreams.
     pub(super) is_quiet: bool,
     /// The next timer of the engine.
-    due: Option<Duration>,
+    pub(super) due: Option<Duration>,
+    /// The number of times that a program has opened it.
+    pub(super) visits: u64,
     /// The number of updates that the backlogs include.
     tracked: u64,
-    /// The number of updates and peers, and since when they are the same.
-    active: ((u64, usize), Duration),
+    /// The number of updates, peers and visits, and since when they are the same.
+    active: ((u64, usize, u64), Duration),
 }
 
 pub(super) struct Evicted {
@@ -66,67 +111,223 @@ pub(super) struct Evicted {
     parked: Option<ParkedWriter>,
 }
 
-impl<T: Wire> Host<T> {
-    pub(super) fn new(at: usize, keeps_all: bool, config: Config, seed: u64) -> Self {
+pub(super) fn name_of_host(at: usize) -> String {
+    format!("host-{at}")
+}
+
+impl Settings {
+    pub(super) fn plain(at: usize, keeps_all: bool) -> Self {
         Self {
-            name: format!("host-{at}"),
             keeps_all,
-            is_up: true,
-            config,
-            rng: ChaCha12Rng::seed_from_u64(seed),
-            loaded: BTreeMap::new(),
-            evicted: BTreeMap::new(),
-            disk: FaultyStore::default(),
-            tombstones: Tombstones::recover(Vec::new(), Duration::MAX).expect("there are no rows"),
+            cluster: None,
+            keep_tombstones: Duration::MAX,
+            ..Self::whole(at, &HostsConfig::new(0))
+        }
+    }
+
+    pub(super) fn whole(at: usize, config: &HostsConfig) -> Self {
+        Self {
+            at,
+            keeps_all: true,
+            cluster: Some(config.hosts),
+            placement: config.placement.clone(),
+            keep_tombstones: config.keep_tombstones,
+            rest_after: config.rest_after,
+            ahead_ms: 0,
+            is_replaced: false,
             retired: Vec::new(),
-            links: BTreeMap::new(),
-            keys: BTreeMap::new(),
             memory: usize::MAX,
             readers: Vec::new(),
+        }
+    }
+}
+
+/// The life of a host.
+impl<T: Wire> Host<T> {
+    /// Starts with the content of a disk, at this time of the simulation.
+    pub(super) fn start(
+        settings: Settings,
+        disk: HostDisk<T>,
+        time: Duration,
+        seed: u64,
+    ) -> Result<Self, SimError> {
+        let (name, mut rng) = (name_of_host(settings.at), ChaCha12Rng::seed_from_u64(seed));
+        let config = Config { name: name.clone(), ..Config::new(CLUSTER) };
+        let mut root: Box<Machine> =
+            Box::new(Machine::without_document(config.clone(), rng.random(), Now::default())?);
+        root.recall_roster(&disk.store.clone().members().expect(FAULTLESS))?;
+        let mut host = Self {
+            name,
+            config,
+            is_up: true,
+            started: time,
+            now: Now::default(),
+            root,
+            loaded: BTreeMap::new(),
+            evicted: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            tombstones: Tombstones::default(),
+            certainty: Certainty::default(),
+            disk,
+            unsaved: DeletionBatch::default(),
+            links: BTreeMap::new(),
+            absent: BTreeMap::new(),
             substreams: BTreeMap::new(),
             next_peer: 0,
+            duties: Duties::default(),
+            visits: Visits::default(),
+            due: None,
+            root_due: None,
+            sweep_at: if settings.cluster.is_some() { TICK.mul_f32(rng.random()) } else { SWEEP },
+            commit_at: None,
+            events: Vec::new(),
+            closed: Vec::new(),
+            outdated: None,
+            settings,
+            rng,
+        };
+        host.set_time(time);
+        host.read_disk();
+        host.set_timer();
+        Ok(host)
+    }
+
+    /// Replaces everything in memory by the content of the disk.
+    fn read_disk(&mut self) {
+        (self.loaded, self.substreams, self.unsaved, self.links) = Default::default();
+        // A state hash that is not known must differ from those of all peers.
+        let mut evicted =
+            |state| Evicted { state: if state == 0 { self.rng.random() } else { state }, parked: None };
+        self.evicted =
+            self.disk.documents().into_iter().map(|(name, info)| (name, evicted(info.state))).collect();
+        self.keys = self.evicted.keys().map(|name| (key_of(CLUSTER, name), name.clone())).collect();
+        self.recover();
+    }
+
+    /// Ends the host. Readers then see the content of its disk.
+    pub(super) fn crash(&mut self) {
+        self.read_disk();
+        (self.is_up, self.due) = (false, None);
+    }
+
+    pub(super) fn retire(&mut self, other: usize) {
+        let name = name_of_host(other);
+        // The roster lacks the name if the two hosts have never met.
+        let _ = self.input_root(|root, now| root.retire(&name, now));
+        self.settings.retired.push(name);
+    }
+
+    pub(super) fn takes_links(&self) -> bool {
+        self.is_up && !self.settings.retired.contains(&self.name) && !self.is_stopping()
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.settings.cluster.is_some()
+    }
+
+    pub(super) fn set_time(&mut self, time: Duration) {
+        let wall_ms = (EPOCH_MS + time.as_millis() as u64).saturating_add_signed(self.settings.ahead_ms);
+        self.now = Now { mono: time - self.started, wall_ms };
+    }
+
+    pub(super) fn set_timer(&mut self) {
+        let engines = self.loaded.values().filter_map(|loaded| loaded.due);
+        let others = [self.root_due, self.commit_at, self.duties.due, Some(self.sweep_at)];
+        self.due = engines
+            .chain(others.into_iter().flatten())
+            .min()
+            .filter(|_| self.is_up)
+            .map(|due| self.started + due);
+    }
+
+    pub(super) fn timeout(&mut self) {
+        let now = self.now;
+        let is_due = |due: Option<Duration>| due.is_some_and(|due| due <= now.mono);
+        if is_due(self.root_due) {
+            self.input_root(Machine::handle_timeout);
+        }
+        let due = self.loaded.iter().filter(|(_, loaded)| is_due(loaded.due));
+        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.input(&name, Machine::handle_timeout);
+        }
+        let sweeps = self.sweep_at <= now.mono;
+        if is_due(self.commit_at) || sweeps && !self.is_whole() {
+            self.commit();
+        }
+        if sweeps {
+            self.sweep_at = now.mono + if self.is_whole() { TICK } else { SWEEP };
+            self.sweep();
+        }
+        if is_due(self.duties.due) {
+            self.poll();
         }
     }
 
-    /// Starts again with the content of the disk.
-    pub(super) fn restart(&mut self, seed: u64) {
-        let mut disk = std::mem::take(&mut self.disk);
-        let mut fresh = Self::new(0, self.keeps_all, self.config.clone(), seed);
-        fresh.name.clone_from(&self.name);
-        fresh.retired.clone_from(&self.retired);
-        fresh.is_up = self.is_up;
-        // The state hashes are not known, so they differ from those of all peers.
-        let names = disk.documents().ok().flatten().unwrap_or_default().into_keys();
-        fresh.evicted =
-            names.map(|name| (name, Evicted { state: fresh.rng.random(), parked: None })).collect();
-        fresh.keys =
-            fresh.evicted.keys().map(|name| (key_of(&self.config.cluster, name), name.clone())).collect();
-        let rows = disk.tombstones().ok().flatten().unwrap_or_default();
-        fresh.tombstones = Tombstones::recover(rows, Duration::MAX).expect("a disk without faults");
-        (fresh.disk, fresh.memory, fresh.readers) = (disk, self.memory, self.readers.clone());
-        *self = fresh;
+    /// Ends silent substreams, and moves unused documents out of memory.
+    fn sweep(&mut self) {
+        if self.is_whole() {
+            self.tick();
+        }
+        for name in self.loaded.keys().cloned().collect::<Vec<_>>() {
+            self.track(&name);
+            self.evict_if_idle(&name);
+        }
+        self.each_link(|port| port.tick());
+    }
+}
+
+/// The links.
+impl<T: Wire> Host<T> {
+    pub(super) fn port(&mut self, to: usize) -> LinkPort<'_, T> {
+        LinkPort { host: self, to }
     }
 
-    pub(super) fn linked(&mut self, to: usize, dialled: bool) {
-        self.links.insert(to, Link::new(dialled, self.keeps_all, self.config.max_frame));
-    }
-
-    pub(super) fn unlinked(&mut self, to: usize, now: Now) {
-        let Some(mut link) = self.links.remove(&to) else { return };
-        link.mux.unlinked().into_iter().for_each(|peer| self.disconnect(peer, now));
-    }
-
-    pub(super) fn disconnect(&mut self, peer: PeerId, now: Now) {
-        if let Some((_, name)) = self.substreams.remove(&peer) {
-            self.input(&name, |machine| machine.disconnected(peer, now), now);
+    pub(super) fn each_link(&mut self, mut each: impl FnMut(&mut LinkPort<'_, T>)) {
+        let mut from = 0;
+        while let Some((&to, _)) = self.links.range(from..).next() {
+            each(&mut self.port(to));
+            from = to + 1;
         }
     }
 
-    pub(super) fn open(&mut self, name: &str, now: Now) -> Result<(), RecoverError> {
-        self.load(name, now)?;
+    /// Opens substreams for a document with all peers that may see it.
+    pub(super) fn offer(&mut self, name: &str) {
+        self.each_link(|port| policy::open(port, name));
+    }
+
+    /// Passes an input to the engine of the roster.
+    pub(super) fn input_root<R>(&mut self, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        let result = input(&mut self.root, self.now);
+        if !self.is_whole() {
+            return result;
+        }
+        while self.root.poll_event().is_some() {}
+        let refused = self.root.poll_refused();
+        assert!(refused.is_none(), "{} refuses {refused:?}", self.name);
+        let ready = self.root.ready(self.now);
+        self.links.values_mut().for_each(|link| link.is_root_ready |= ready.contains(&link.peer));
+        self.root_due = self.root.poll_timeout();
+        if !self.root.is_roster_stored() {
+            self.commit_soon(true);
+        }
+        result
+    }
+}
+
+/// The documents.
+impl<T: Wire> Host<T> {
+    pub(super) fn open(&mut self, name: &str) -> Result<(), SimError> {
+        if !self.is_up {
+            return Err(SimError::Down { node: self.settings.at });
+        }
+        self.load(name)?;
+        let is_whole = self.is_whole();
         let Some(loaded) = self.loaded.get_mut(name) else { return Ok(()) };
         if !std::mem::replace(&mut loaded.is_open, true) {
-            self.each_link(now, |port| policy::open(port, name));
+            loaded.visits += u64::from(is_whole);
+            if loaded.visits <= 1 {
+                self.offer(name);
+            }
         }
         Ok(())
     }
@@ -140,243 +341,252 @@ impl<T: Wire> Host<T> {
     pub(super) fn write<R>(
         &mut self,
         name: &str,
-        now: Now,
-        edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Result<Written<R>, super::SimError> {
-        self.open(name, now)?;
-        let loaded = self.loaded.get_mut(name).ok_or(UpdateError::Frozen)?;
-        let written = loaded.machine.update(now, None, edit)?;
-        self.input(name, |_| {}, now);
+        write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
+    ) -> Result<R, SimError> {
+        self.open(name)?;
+        let written = write(&mut self.loaded.get_mut(name).ok_or(UpdateError::Frozen)?.machine, self.now);
+        self.input(name, |_, _| {});
         Ok(written)
-    }
-
-    /// Deletes a document. Returns whether this host had it.
-    pub(super) fn delete(&mut self, name: &str, now: Now) -> Result<bool, RecoverError> {
-        let key = key_of(&self.config.cluster, name);
-        if !self.keys.contains_key(&key) {
-            return Ok(false);
-        }
-        self.load(name, now)?;
-        self.close(name);
-        let copy = self.loaded[name].machine.any().lineage();
-        self.edit_tombstone(key, Some(name), now, |record| record.delete(&copy, now.wall_ms));
-        Ok(true)
-    }
-
-    /// Changes a tombstone, drops the copy that it buries, and tells the peers.
-    pub(super) fn edit_tombstone(
-        &mut self,
-        key: Key,
-        name: Option<&str>,
-        now: Now,
-        edit: impl FnOnce(&mut Tombstone),
-    ) {
-        let Some(change) = self.tombstones.update(key, edit) else { return };
-        let mut batch = DeletionBatch::default();
-        batch.tombstones.insert(key, self.tombstones.row(&key));
-        if let Some(name) = name {
-            self.each_link(now, |port| deletion::interrupt(port, name));
-        }
-        if let Some(name) = name.filter(|_| self.keys.contains_key(&key)) {
-            self.load(name, now).expect("a disk without faults");
-            let loaded = &self.loaded[name];
-            if change.buries(&loaded.machine.any().lineage(), loaded.is_open) {
-                self.loaded.remove(name);
-                self.keys.remove(&key);
-                batch.documents.insert(name.to_owned());
-            }
-        }
-        self.disk.commit_deletions(&batch).expect("a disk without faults");
-        self.each_link(now, |port| deletion::spread(port, key, name, change.has_deletion));
     }
 
     pub(super) fn doc(&self, name: &str) -> Option<&Doc<T>> {
         self.loaded.get(name).map(|loaded| loaded.machine.doc())
     }
 
+    pub(super) fn engine(&self, name: &str) -> Option<&Machine> {
+        self.loaded.get(name).map(|loaded| loaded.machine.any())
+    }
+
+    pub(super) fn is_open(&self, name: &str) -> bool {
+        self.loaded.get(name).is_some_and(|loaded| loaded.is_open)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.loaded.contains_key(name) || self.evicted.contains_key(name)
+    }
+
     pub(super) fn names(&self) -> Vec<&str> {
-        let mut names: Vec<&str> =
-            self.loaded.keys().chain(self.evicted.keys()).map(String::as_str).collect();
+        let mut names: Vec<&str> = self.keys.values().map(String::as_str).collect();
         names.sort_unstable();
         names
     }
 
-    pub(super) fn awake(&self) -> usize {
-        self.loaded.len()
+    pub(super) fn is_full(&self) -> bool {
+        self.loaded.len() > self.settings.memory
     }
 
     /// Moves a document into memory. It is empty if the disk does not have it.
-    pub(super) fn load(&mut self, name: &str, now: Now) -> Result<(), RecoverError> {
+    pub(super) fn load(&mut self, name: &str) -> Result<(), SimError> {
         if self.loaded.contains_key(name) {
             return Ok(());
         }
+        if self.unsaved.documents.contains(name) {
+            self.commit_deletions();
+        }
+        let (now, store) = (self.now, &mut self.disk.store);
         let mut machine =
             Machine::<Typed<T>>::named(named_config(&self.config), self.rng.random(), now, false)?;
         let engine = machine.any_mut();
-        let (stored, members) = (self.disk.load_document(name), self.disk.document_members(name));
-        engine.recover_from(now, stored.unwrap_or_default())?;
-        engine.keep_roster(&self.name, &members.unwrap_or_default(), false, now)?;
+        engine.recover_from(now, store.load_document(name).expect(FAULTLESS))?;
+        engine.keep_roster(&self.name, &store.document_members(name).expect(FAULTLESS), false, now)?;
         let parked = self.evicted.remove(name).and_then(|evicted| evicted.parked);
         if !parked.is_some_and(|parked| engine.resume(parked)) {
-            inherit(engine, &mut self.disk, (name, true), now).expect("a disk without faults");
+            inherit(engine, store, (name, true), now).expect(FAULTLESS);
         }
-        self.keys.insert(key_of(&self.config.cluster, name), name.to_owned());
-        let (tracked, active) = (engine.vector().len(), ((0, 0), now.mono));
-        let loaded = Loaded { machine, is_open: false, is_quiet: true, due: None, tracked, active };
+        self.keys.insert(key_of(CLUSTER, name), name.to_owned());
+        let (tracked, active) = (engine.vector().len(), ((0, 0, 0), now.mono));
+        let loaded =
+            Loaded { machine, is_open: false, is_quiet: true, due: None, visits: 0, tracked, active };
         self.loaded.insert(name.to_owned(), loaded);
+        self.prepare(name);
         Ok(())
     }
 
     /// Passes an input to an engine, and performs the actions that it requests.
-    pub(super) fn input<R>(
-        &mut self,
-        name: &str,
-        input: impl FnOnce(&mut Machine) -> R,
-        now: Now,
-    ) -> Option<R> {
-        let loaded = self.loaded.get_mut(name)?;
+    pub(super) fn input<R>(&mut self, name: &str, input: impl FnOnce(&mut Machine, Now) -> R) -> Option<R> {
+        let (loaded, now) = (self.loaded.get_mut(name)?, self.now);
         let machine = loaded.machine.any_mut();
-        let result = input(machine);
+        let result = input(machine, now);
         let mut is_changed = false;
         while let Some(event) = machine.poll_event() {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
         }
-        let lacks_peers = machine.take_lack_of_peers();
-        let missing = machine.take_missing();
-        loaded.due = machine.poll_timeout();
-        let refused: Vec<_> = std::iter::from_fn(|| machine.poll_refused()).collect();
-        assert!(refused.is_empty(), "{} refuses {refused:?}", self.name);
+        let (lacks_peers, missing) = (machine.take_lack_of_peers(), machine.take_missing());
+        let (refused, store) = (machine.poll_refused(), machine.wants_store());
+        assert!(refused.is_none(), "{} refuses {refused:?}", self.name);
         for peer in machine.ready(now) {
             let Some((to, name)) = self.substreams.get(&peer) else { continue };
             self.links.get_mut(to).into_iter().for_each(|link| link.mux.wake(name));
         }
-        let is_linked = |missing: &String| self.links.keys().any(|to| format!("host-{to}") == *missing);
+        loaded.due = machine.poll_timeout();
+        let is_linked = |missing: &String| self.links.values().any(|link| link.name == *missing);
         let seeks_members = !missing.is_empty() && missing.iter().all(is_linked);
         match Reach::of(is_changed && std::mem::take(&mut loaded.is_quiet), seeks_members, lacks_peers) {
             Reach::Nobody => {}
-            Reach::Holders => self.each_link(now, |port| policy::changed(port, name)),
-            Reach::Everybody => self.each_link(now, |port| policy::open(port, name)),
+            Reach::Holders => self.each_link(|port| policy::changed(port, name)),
+            Reach::Everybody => self.offer(name),
         }
+        store.into_iter().for_each(|is_urgent| self.commit_soon(is_urgent));
         Some(result)
     }
 
-    /// Returns the frames that this host sends to another one now.
-    pub(super) fn frames(&mut self, to: usize, now: Now) -> Vec<Vec<u8>> {
-        let mut frames = Vec::new();
-        while let Some(next) = self.links.get_mut(&to).and_then(|link| link.mux.next()) {
-            match next {
-                Next::Frame(frame) => frames.push(frame),
-                Next::Tombstone(key) => {
-                    frames.push(deletion::report(&LinkPort { host: self, to, now }, key, None).into_frame());
-                }
-                Next::Engine(number, peer) => {
-                    let Some((_, name)) = self.substreams.get(&peer) else { continue };
-                    let Some(loaded) = self.loaded.get_mut(name) else { continue };
-                    let machine = loaded.machine.any_mut();
-                    while let Some(frame) = machine.poll_transmit(peer, FRAME, now) {
-                        frames.push(in_frame(number, &frame, false));
-                    }
-                    let datagram = machine.poll_datagram(peer, now);
-                    loaded.due = machine.poll_timeout();
-                    frames.extend(datagram.map(|datagram| in_frame(number, &datagram, true)));
-                }
+    /// Adds the new updates of a loaded document to the backlogs.
+    pub(super) fn track(&mut self, name: &str) {
+        let Some(loaded) = self.loaded.get_mut(name) else { return };
+        let updates = loaded.machine.any().vector().len();
+        let news = updates - std::mem::replace(&mut loaded.tracked, updates);
+        self.each_link(|port| port.track(name, news));
+        for (peer, backlog) in self.absent.iter_mut().filter(|_| news > 0) {
+            if self.settings.placement.holds(&name_of_host(*peer), name) {
+                backlog.changed(key_of(CLUSTER, name), news, self.now.mono);
             }
         }
-        frames
     }
 
-    /// Returns the next time at which an engine needs a call.
-    pub(super) fn due(&self) -> Option<Duration> {
-        self.loaded.values().filter_map(|loaded| loaded.due).min()
-    }
-
-    pub(super) fn timeout(&mut self, now: Now) {
-        let is_due = |loaded: &Loaded<T>| loaded.due.is_some_and(|due| due <= now.mono);
-        let due: Vec<String> =
-            self.loaded.iter().filter(|(_, loaded)| is_due(loaded)).map(|(name, _)| name.clone()).collect();
-        for name in due {
-            self.input(&name, |machine| machine.handle_timeout(now), now);
+    fn evict_if_idle(&mut self, name: &str) {
+        if self.engine(name).is_some_and(|engine| engine.lacks_retired(&self.settings.retired)) {
+            let retired = self.settings.retired.clone();
+            self.input(name, |machine, now| machine.retire_all(&retired, now));
         }
-    }
-
-    /// Writes all documents to the disk, ends silent substreams, and moves unused documents out of memory.
-    pub(super) fn sweep(&mut self, now: Now) {
-        let names: Vec<String> = self.loaded.keys().cloned().collect();
-        for name in names {
-            self.save(&name, now);
-            self.track(&name, now);
-            self.evict_if_idle(&name, now);
+        if !self.is_whole() && self.engine(name).is_some_and(Machine::needs_keepers) {
+            // Such a host knows only the members that have exchanged the document.
+            self.input(name, |machine, now| machine.set_keepers(Vec::new(), now));
         }
-        self.each_link(now, |port| port.tick());
-    }
-
-    fn save(&mut self, name: &str, now: Now) {
-        while let Some(Some(mut batch)) = self.input(name, Machine::poll_persist, now) {
-            self.input(name, |machine| while machine.extend_persist(&mut batch) {}, now);
-            let batch = NamedBatch::new(name, DocumentInfo::new(0, true), batch);
-            self.disk.commit_documents(&[batch]).expect("a disk without faults");
-            self.input(name, |machine| machine.persisted(now), now);
-        }
-    }
-
-    fn evict_if_idle(&mut self, name: &str, now: Now) {
-        let retired = self.retired.clone();
-        if self.loaded.get(name).is_some_and(|loaded| loaded.machine.any().lacks_retired(&retired)) {
-            self.input(name, |machine| machine.retire_all(&retired, now), now);
-        }
-        if self.loaded.get(name).is_some_and(|loaded| loaded.machine.any().needs_keepers()) {
-            self.input(name, |machine| machine.set_keepers(Vec::new(), now), now);
-        }
+        let (is_full, is_used) = (self.is_full(), self.uses(name));
         let Some(loaded) = self.loaded.get_mut(name) else { return };
-        let peers = self.substreams.values().filter(|(_, of)| of == name).count();
-        let activity = (loaded.machine.any().vector().len(), peers);
+        let (engine, peers) =
+            (loaded.machine.any(), self.substreams.values().filter(|(_, of)| of == name).count());
+        let activity = (engine.vector().len(), peers, loaded.visits);
         if loaded.active.0 != activity {
-            loaded.active = (activity, now.mono);
+            loaded.active = (activity, self.now.mono);
         }
-        let idle = now.mono - loaded.active.1;
-        let state = loaded.machine.any().state_hash();
-        let is_stored = loaded.machine.any().is_stored_everywhere();
-        let is_settled = peers > 0 && loaded.machine.any().is_settled();
-        let (is_held, is_full) = (loaded.is_open || peers > 0, self.is_full());
         let usage = Usage {
-            idle,
-            rest_after: QUIET,
-            was_visited: false,
-            is_held,
-            is_settled,
-            is_stored,
+            idle: self.now.mono - loaded.active.1,
+            rest_after: self.settings.rest_after,
+            was_visited: loaded.visits > 0,
+            is_held: loaded.is_open || peers > 0 || is_used,
+            is_settled: peers > 0 && engine.is_settled(),
+            is_stored: engine.is_stored_everywhere(),
             is_only_copy: false,
             is_full,
         };
-        self.each_link(now, |port| {
-            if usage.closes(port.link().mux.is_used(name)) {
+        self.each_link(|port| {
+            if usage.closes(port.link().mux.is_used(name))
+                && let Some(state) = port.host.engine(name).map(Machine::state_hash)
+            {
                 policy::close_idle(port, name, state);
             }
         });
-        let Some(loaded) = self.loaded.get_mut(name) else { return };
-        if usage.evicts() && loaded.machine.any().can_evict() {
-            let parked = loaded.machine.any_mut().park_writer();
-            self.evicted.insert(name.to_owned(), Evicted { state, parked });
+        let Some(engine) = self.loaded.get_mut(name).map(|loaded| loaded.machine.any_mut()) else { return };
+        if usage.evicts() && engine.can_evict() {
+            self.evicted.insert(
+                name.to_owned(),
+                Evicted { state: engine.state_hash(), parked: engine.park_writer() },
+            );
             self.loaded.remove(name);
         }
     }
 
-    /// Adds the new updates of a loaded document to the backlogs.
-    pub(super) fn track(&mut self, name: &str, now: Now) {
-        let Some(loaded) = self.loaded.get_mut(name) else { return };
-        let updates = loaded.machine.any().vector().len();
-        let news = updates - std::mem::replace(&mut loaded.tracked, updates);
-        self.each_link(now, |port| port.track(name, news));
+    /// Removes a loaded document from memory.
+    pub(super) fn remove(&mut self, name: &str) {
+        let key = key_of(CLUSTER, name);
+        self.keys.remove(&key);
+        self.absent.values_mut().for_each(|backlog| backlog.forget(&key, self.now.mono));
+        self.loaded.remove(name);
+    }
+}
+
+/// The tombstones.
+impl<T: Wire> Host<T> {
+    /// Deletes a document. Returns whether this host had it.
+    pub(super) fn delete(&mut self, name: &str) -> Result<bool, SimError> {
+        if !self.has(name) || !self.is_up {
+            return Ok(false);
+        }
+        self.load(name)?;
+        self.close(name);
+        let (copy, stamp) = (self.loaded[name].machine.any().lineage(), self.tombstones.stamp(self.now));
+        self.edit_tombstone(key_of(CLUSTER, name), Some(name), |record| record.delete(&copy, stamp));
+        Ok(true)
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.loaded.len() > self.memory
+    /// Changes a tombstone, drops the copy that it buries, and tells the disk and the peers.
+    pub(super) fn edit_tombstone(&mut self, key: Key, name: Option<&str>, edit: impl FnOnce(&mut Tombstone)) {
+        let Some(change) = self.tombstones.update(key, edit) else { return };
+        if let Some(name) = name.filter(|_| change.has_deletion) {
+            self.each_link(|port| deletion::interrupt(port, name));
+            if self.has(name) {
+                self.load(name).expect(FAULTLESS);
+                let loaded = &self.loaded[name];
+                if change.buries(&loaded.machine.any().lineage_with_peers(), loaded.is_open) {
+                    self.remove(name);
+                    self.unsaved.documents.insert(name.to_owned());
+                }
+            }
+        }
+        self.publish(key, name, change.has_deletion);
     }
 
-    fn each_link(&mut self, now: Now, mut each: impl FnMut(&mut LinkPort<'_, T>)) {
-        let links: Vec<usize> = self.links.keys().copied().collect();
-        for to in links {
-            each(&mut LinkPort { host: self, to, now });
+    pub(super) fn publish(&mut self, key: Key, name: Option<&str>, has_deletion: bool) {
+        self.save(key);
+        self.each_link(|port| {
+            // A former holder can still have a copy. It gets the tombstone without the name.
+            let name = name.filter(|name| port.peer_holds(name));
+            deletion::spread(port, key, name, has_deletion);
+        });
+        self.absent.values_mut().for_each(|backlog| backlog.tombstone_changed(key, None, self.now.mono));
+    }
+}
+
+/// The commits.
+impl<T: Wire> Host<T> {
+    /// Passes a row of the tombstones to the disk.
+    pub(super) fn save(&mut self, key: Key) {
+        self.unsaved.tombstones.insert(key, self.tombstones.row(&key));
+        if self.is_whole() { self.commit_soon(false) } else { self.commit_deletions() }
+    }
+
+    pub(super) fn commit_soon(&mut self, is_urgent: bool) {
+        let most = if is_urgent { COMMIT.0 } else { COMMIT.1 };
+        let latest = self.now.mono + Duration::from_millis(most);
+        if self.is_whole() && self.commit_at.is_none_or(|at| at > latest) {
+            self.commit_at = Some(self.now.mono + Duration::from_millis(self.rng.random_range(1..=most)));
+        }
+    }
+
+    pub(super) fn commit(&mut self) {
+        self.commit_deletions();
+        if let Some(batch) = self.root.poll_roster().filter(|_| self.is_whole()) {
+            self.disk.store.commit(&batch).expect(FAULTLESS);
+            self.input_root(Machine::persisted);
+        }
+        for name in self.loaded.keys().cloned().collect::<Vec<_>>() {
+            self.commit_document(&name);
+        }
+        self.commit_at = None;
+        self.committed();
+    }
+
+    pub(super) fn commit_deletions(&mut self) {
+        let batch = std::mem::take(&mut self.unsaved);
+        if !batch.tombstones.is_empty() {
+            self.disk.store.commit_deletions(&batch).expect(FAULTLESS);
+        }
+        self.answer_syncs();
+    }
+
+    fn commit_document(&mut self, name: &str) {
+        let mut store = self.disk.store.clone();
+        if self.engine(name).is_some_and(Machine::needs_listing) {
+            self.input(name, |engine, now| inherit(engine, &mut store, (name, true), now).expect(FAULTLESS));
+        }
+        while let Some(engine) = self.loaded.get_mut(name).map(|loaded| loaded.machine.any_mut())
+            && let Some(mut batch) = engine.poll_persist()
+        {
+            while engine.extend_persist(&mut batch) {}
+            let info = DocumentInfo::new(engine.hash_in_flight().unwrap_or(0), true);
+            store.commit_documents(&[NamedBatch::new(name, info, batch)]).expect(FAULTLESS);
+            self.input(name, Machine::persisted);
         }
     }
 }

@@ -1,19 +1,45 @@
 //! One link of a simulated host. All decisions are those of the [`policy`].
 
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crdt_core::codec::Wire;
 
-use super::host::Host;
+use super::disk::{CLUSTER, FAULTLESS};
+use super::host::{Host, name_of_host};
 use crate::proto::policy::{self, Action, Port, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::residence::{Room, admit};
+use crate::proto::review;
+use crate::proto::site::Site;
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Now, PeerId, Report, Terms, deletion, key_of};
+use crate::proto::{
+    Backlog, CloseReason, Digest, Key, Mux, Next, PeerError, PeerId, Report, Terms, deletion, in_frame,
+    key_of,
+};
+
+/// The size of a frame if the engine can choose it.
+const FRAME: usize = 1_200;
+
+/// The ways of a frame on a link. The roster and the named documents can overtake each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stream {
+    Roster,
+    Datagram,
+    Documents,
+}
 
 pub(super) struct Link {
+    /// The name of the peer, and its id in the engine of the roster.
+    pub(super) name: String,
+    pub(super) peer: PeerId,
+    pub(super) is_root_ready: bool,
     pub(super) mux: Mux<PeerId>,
     pub(super) backlog: Backlog,
+    /// The frames that an engine has given.
+    outbox: VecDeque<(Stream, Vec<u8>)>,
+    /// A *sync* that waits for the next commit.
+    pub(super) sync: Option<u64>,
     /// Whether the peer has said that this host may only read.
     is_read_only: bool,
     resume_at: Option<Duration>,
@@ -24,13 +50,89 @@ pub(super) struct Link {
 pub(super) struct LinkPort<'a, T: Wire> {
     pub(super) host: &'a mut Host<T>,
     pub(super) to: usize,
-    pub(super) now: Now,
 }
 
-impl Link {
-    pub(super) fn new(dialled: bool, keeps_all: bool, max_frame: usize) -> Self {
-        let mux = Mux::new(dialled, keeps_all, max_frame);
-        Self { mux, backlog: Backlog::default(), is_read_only: false, resume_at: None, retries: Vec::new() }
+impl<T: Wire> Host<T> {
+    pub(super) fn linked(&mut self, to: usize, dialled: bool) {
+        let (name, peer) = (name_of_host(to), self.new_peer());
+        let mut backlog = self.absent.remove(&to).unwrap_or_default();
+        backlog.restart();
+        let link = Link {
+            name: name.clone(),
+            peer,
+            is_root_ready: false,
+            mux: Mux::new(dialled, self.settings.keeps_all, self.config.max_frame),
+            backlog,
+            outbox: VecDeque::new(),
+            sync: None,
+            is_read_only: false,
+            resume_at: None,
+            retries: Vec::new(),
+        };
+        self.links.insert(to, link);
+        if self.is_whole() {
+            self.input_root(|root, now| root.connected(peer, &name, now));
+            self.review();
+        }
+    }
+
+    pub(super) fn unlinked(&mut self, to: usize) {
+        let Some(mut link) = self.links.remove(&to) else { return };
+        link.mux.unlinked().into_iter().for_each(|peer| self.disconnect(peer));
+        if self.is_whole() {
+            self.input_root(|root, now| root.disconnected(link.peer, now));
+            self.absent.insert(to, link.backlog);
+            self.duties.has_news = true;
+            self.poll_soon();
+        }
+    }
+
+    /// Returns the next frame for another host.
+    pub(super) fn next_frame(&mut self, to: usize) -> Option<(Stream, Vec<u8>)> {
+        let now = self.now;
+        loop {
+            let link = self.links.get_mut(&to)?;
+            if let Some(frame) = link.outbox.pop_front() {
+                return Some(frame);
+            }
+            if std::mem::take(&mut link.is_root_ready) {
+                let frames = std::iter::from_fn(|| self.root.poll_transmit(link.peer, FRAME, now));
+                link.outbox.extend(frames.map(|frame| (Stream::Roster, frame)));
+                link.outbox
+                    .extend(self.root.poll_datagram(link.peer, now).map(|frame| (Stream::Datagram, frame)));
+                self.root_due = self.root.poll_timeout();
+                continue;
+            }
+            let frame = match link.mux.next()? {
+                Next::Frame(frame) => frame,
+                Next::Tombstone(key) => deletion::report(&self.port(to), key, None).into_frame(),
+                Next::Engine(number, peer) => {
+                    let Some((_, name)) = self.substreams.get(&peer) else { continue };
+                    let Some(loaded) = self.loaded.get_mut(name) else { continue };
+                    let machine = loaded.machine.any_mut();
+                    while let Some(frame) = machine.poll_transmit(peer, FRAME, now) {
+                        link.outbox.push_back((Stream::Documents, in_frame(number, &frame, false)));
+                    }
+                    let datagram = machine.poll_datagram(peer, now);
+                    link.outbox
+                        .extend(datagram.map(|bytes| (Stream::Documents, in_frame(number, &bytes, true))));
+                    loaded.due = machine.poll_timeout();
+                    continue;
+                }
+            };
+            return Some((Stream::Documents, frame));
+        }
+    }
+
+    fn disconnect(&mut self, peer: PeerId) {
+        if let Some((_, name)) = self.substreams.remove(&peer) {
+            self.input(&name, |machine, now| machine.disconnected(peer, now));
+        }
+    }
+
+    fn new_peer(&mut self) -> PeerId {
+        self.next_peer += 1;
+        PeerId(self.next_peer)
     }
 }
 
@@ -39,39 +141,65 @@ impl<T: Wire> LinkPort<'_, T> {
         self.host.links.get_mut(&self.to).expect("a port exists only for a link")
     }
 
+    /// Returns whether the peer holds a name, by the placement of this host.
+    pub(super) fn peer_holds(&self, name: &str) -> bool {
+        self.host.settings.placement.holds(&self.host.links[&self.to].name, name)
+    }
+
     /// Processes a frame of the peer.
-    pub(super) fn handle(&mut self, frame: &[u8]) {
-        let now = self.now;
-        match policy::handle(self, frame).expect("hosts keep the rules of a link") {
+    pub(super) fn handle(&mut self, stream: Stream, frame: &[u8]) {
+        let peer = self.link().peer;
+        let taken = match stream {
+            Stream::Roster => self.host.input_root(|root, now| root.handle_frame(peer, frame, now)),
+            Stream::Datagram => self.host.input_root(|root, now| root.handle_datagram(peer, frame, now)),
+            Stream::Documents => policy::handle(self, frame).and_then(|action| self.perform(action)),
+        };
+        if let Err(PeerError::OutdatedStore { is_ours }) = taken {
+            self.host.outdated = Some(if is_ours { self.host.settings.at } else { self.to });
+            return self.host.closed.push(self.to);
+        }
+        assert!(taken.is_ok(), "{} refuses a frame of host {}: {taken:?}", self.host.name, self.to);
+        self.host.duties.has_news |= stream != Stream::Datagram;
+        self.host.poll_soon();
+    }
+
+    fn perform(&mut self, action: Action<'_, PeerId>) -> Result<(), PeerError> {
+        let now = self.host.now.mono;
+        match action {
             Action::Nothing => {}
             Action::Attach(name, theirs) => self.attach(&name, theirs),
             Action::Deliver(peer, payload) => {
-                let Some((_, name)) = self.host.substreams.get(&peer).cloned() else { return };
-                let taken = self.host.input(&name, |machine| payload.deliver(machine, peer, now), now);
+                let Some((_, name)) = self.host.substreams.get(&peer).cloned() else { return Ok(()) };
+                let taken = self.host.input(&name, |machine, now| payload.deliver(machine, peer, now));
                 assert!(matches!(taken, None | Some(Ok(()))), "a frame about {name} is refused: {taken:?}");
             }
-            Action::Resume => _ = self.link().resume_at.get_or_insert(now.mono + RESUME_AFTER),
-            Action::Retry(name, _) => self.link().retries.push((now.mono + RETRY_AFTER, name.to_string())),
-            // All simulated hosts keep tombstones, and store them at once.
-            Action::Sync(number) => self.link().mux.answer_sync(number),
-            Action::Deletes(_) | Action::Members(_) | Action::Noted(_) => {}
+            Action::Resume => _ = self.link().resume_at.get_or_insert(now + RESUME_AFTER),
+            Action::Retry(name, _) => self.link().retries.push((now + RETRY_AFTER, name.to_string())),
             Action::Merge(theirs) => self.merge(&theirs),
+            Action::Sync(number) => self.host.sync(self.to, number),
+            _ if !self.host.is_whole() => {}
+            Action::Deletes(theirs) => {
+                let peer = self.link().name.clone();
+                review::note_horizon(self.host, &peer, theirs)?;
+            }
+            Action::Members(entries) => self.host.tombstones.add_members(entries),
+            Action::Noted(times) => Site::tombstones(self.host, |known| known.adopt(times)),
         }
+        Ok(())
     }
 
     fn merge(&mut self, theirs: &Report) {
-        let may_write = !self.host.readers.contains(&self.to);
+        let may_write = !self.host.settings.readers.contains(&self.to);
         if may_write {
             let name = theirs.name.clone().or_else(|| self.name_of(&theirs.key));
-            self.host
-                .edit_tombstone(theirs.key, name.as_deref(), self.now, |ours| ours.absorb(&theirs.record));
+            self.host.edit_tombstone(theirs.key, name.as_deref(), |ours| ours.absorb(&theirs.record));
         }
         deletion::received(self, theirs, may_write);
     }
 
     /// Runs the timers of the link.
     pub(super) fn tick(&mut self) {
-        let now = self.now.mono;
+        let now = self.host.now.mono;
         let link = self.link();
         if link.resume_at.take_if(|at| *at <= now).is_some() {
             link.mux.resume();
@@ -85,44 +213,77 @@ impl<T: Wire> LinkPort<'_, T> {
 
     pub(super) fn track(&mut self, name: &str, news: u64) {
         let peer = self.link().mux.engine(name).copied();
-        let connected = peer.zip(self.host.loaded.get(name));
-        let measured =
-            connected.and_then(|(peer, loaded)| loaded.machine.any().standing(peer, self.now.mono));
+        let measured = peer.and_then(|peer| self.host.engine(name)?.standing(peer, self.host.now.mono));
+        peer.into_iter().for_each(|peer| self.track_store(name, peer));
         policy::track(self, name, news, measured);
     }
 
+    /// Notes whether the disk of the peer has a document.
+    fn track_store(&mut self, name: &str, peer: PeerId) {
+        if let Some(is_stored) =
+            self.host.engine(name).and_then(|engine| engine.has_stored(peer, engine.vector()))
+        {
+            let key = self.key_of(name);
+            self.link().backlog.stored(key, is_stored);
+        }
+    }
+
     fn attach(&mut self, name: &str, theirs: Terms) {
+        let (host, key) = (&*self.host, self.key_of(name));
+        let link = &host.links[&self.to];
+        if !host.certainty.exchanges(&link.name, &link.mux.notes, name, host.has(name)) {
+            let now = host.now.mono;
+            self.link().backlog.forget(&key, now);
+            self.link().mux.close(name, CloseReason::Absent);
+            return;
+        }
         if !deletion::agrees(self, name, theirs) {
             return deletion::decline(self, name);
         }
-        let (host, now) = (&mut *self.host, self.now);
+        let host = &mut *self.host;
         if !host.loaded.contains_key(name) {
-            let room =
-                Room { keeps_all: host.keeps_all, documents: host.keys.len(), is_full: host.is_full() };
+            let keeps_all = host.settings.keeps_all && host.certainty.holds(name);
+            let room = Room { keeps_all, documents: host.keys.len(), is_full: host.is_full() };
             if let Err(reason) = admit(host.evicted.contains_key(name), room) {
                 self.link().mux.close(name, reason);
                 return;
             }
-            host.load(name, now).expect("a disk without faults");
+            host.load(name).expect(FAULTLESS);
         }
-        let peer = PeerId(host.next_peer);
-        host.next_peer += 1;
-        let Some(terms) = self.terms(name) else { return };
+        let peer = host.new_peer();
+        let Some(terms) = self.own_terms(name) else { return };
         self.link().is_read_only = theirs.is_read_only;
         if self.link().mux.begin(name, terms, peer) {
             self.host.substreams.insert(peer, (self.to, name.to_owned()));
-            let other = format!("host-{}", self.to);
-            self.host.input(name, |machine| policy::connect(machine, peer, &other, terms, now), now);
+            deletion::begun(self, name);
+            let other = self.link().name.clone();
+            let is_equal = self.link().mux.peer_keeps_all() == Some(self.host.settings.keeps_all);
+            let takes_share = is_equal && self.peer_holds(name);
+            self.host.input(name, |machine, now| {
+                policy::connect(machine, peer, &other, terms, now);
+                if !takes_share {
+                    machine.withhold_share(peer);
+                }
+            });
         }
+    }
+
+    /// Returns the terms of a substream, whether or not the peer holds the name.
+    fn own_terms(&self, name: &str) -> Option<Terms> {
+        let is_used = self.host.is_open(name);
+        let deletions = self.host.tombstones.record(&self.key_of(name)).deletions_hash();
+        let is_read_only = self.host.settings.readers.contains(&self.to);
+        self.host.has(name).then_some(Terms { is_used, is_struct: true, is_read_only, deletions })
     }
 
     /// Ends the substream of a document, as after a frame that the engine refuses.
     pub(super) fn refuse(&mut self, name: &str) -> bool {
-        let Some(peer) = self.link().mux.release(name, CloseReason::Fault("a simulated fault")) else {
-            return false;
-        };
-        self.host.disconnect(peer, self.now);
-        true
+        self.release(name, CloseReason::Fault("a simulated fault"))
+    }
+
+    /// Ends the substream of a document, and ignores further data in it. Returns whether it had an engine.
+    pub(super) fn release(&mut self, name: &str, reason: CloseReason<'_>) -> bool {
+        self.link().mux.release(name, reason).map(|peer| self.host.disconnect(peer)).is_some()
     }
 }
 
@@ -141,20 +302,20 @@ impl<T: Wire> Port for LinkPort<'_, T> {
         read(&self.host.tombstones)
     }
 
-    fn may_see(&self, _: &str) -> bool {
-        true
+    fn may_see(&self, name: &str) -> bool {
+        self.peer_holds(name)
     }
 
     fn now(&self) -> Duration {
-        self.now.mono
+        self.host.now.mono
     }
 
     fn wall_ms(&self) -> u64 {
-        self.now.wall_ms
+        self.host.now.wall_ms
     }
 
     fn key_of(&self, name: &str) -> Key {
-        key_of(&self.host.config.cluster, name)
+        key_of(CLUSTER, name)
     }
 
     fn name_of(&self, key: &Key) -> Option<String> {
@@ -162,21 +323,21 @@ impl<T: Wire> Port for LinkPort<'_, T> {
     }
 
     fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest> {
-        self.host.keys.range(keys).filter_map(|(key, name)| Some((*key, self.state_of(name)?))).collect()
+        // A peer takes an equal hash for a stored copy.
+        let hash = |name: &str| match self.host.engine(name) {
+            Some(engine) if !engine.is_stored() => Some(!engine.state_hash()),
+            _ => self.state_of(name),
+        };
+        let visible = self.host.keys.range(keys).filter(|(_, name)| self.may_see(name));
+        visible.filter_map(|(key, name)| Some((*key, hash(name)?))).collect()
     }
 
     fn terms(&self, name: &str) -> Option<Terms> {
-        let loaded = self.host.loaded.get(name);
-        let is_used = loaded.is_some_and(|loaded| loaded.is_open);
-        let deletions = self.host.tombstones.record(&self.key_of(name)).deletions_hash();
-        let terms =
-            Terms { is_used, is_struct: true, is_read_only: self.host.readers.contains(&self.to), deletions };
-        (loaded.is_some() || self.host.evicted.contains_key(name)).then_some(terms)
+        self.own_terms(name).filter(|_| self.may_see(name))
     }
 
     fn state_of(&self, name: &str) -> Option<u64> {
-        let loaded = self.host.loaded.get(name).map(|loaded| loaded.machine.any().state_hash());
-        loaded.or_else(|| self.host.evicted.get(name).map(|evicted| evicted.state))
+        self.host.state_of(name)
     }
 
     fn loaded(&self) -> Vec<String> {
@@ -190,13 +351,18 @@ impl<T: Wire> Port for LinkPort<'_, T> {
     }
 
     fn detach(&mut self, peer: PeerId) -> bool {
-        self.host.disconnect(peer, self.now);
-        self.host.readers.contains(&self.to) || self.link().is_read_only
+        if let Some((_, name)) = self.host.substreams.get(&peer).cloned() {
+            self.track_store(&name, peer);
+        }
+        self.host.disconnect(peer);
+        self.host.settings.readers.contains(&self.to) || self.link().is_read_only
     }
 
-    fn confirm(&mut self, name: &str, _: u64) {
-        self.host.track(name, self.now);
-        let (key, now) = (self.key_of(name), self.now.mono);
-        self.link().backlog.equal(&key, now);
+    fn confirm(&mut self, name: &str, state: u64) {
+        self.host.track(name);
+        if self.host.engine(name).is_none_or(|engine| engine.state_hash() == state) {
+            let (key, now) = (self.key_of(name), self.host.now.mono);
+            self.link().backlog.equal(&key, now);
+        }
     }
 }

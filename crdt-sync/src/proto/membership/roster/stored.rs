@@ -16,7 +16,7 @@ const VERSION: u8 = 2;
 
 /// Returns a stored roster without its owner, for the store of a new host. It keeps only the lines that say whose rights a
 /// replica id has. Otherwise nobody could take them over.
-#[cfg(all(feature = "quic", feature = "redb"))]
+#[cfg(any(all(feature = "quic", feature = "redb"), feature = "sim"))]
 pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
     let config = Config { max_members: usize::MAX, ..Config::new("") };
     let mut old = Roster::default();

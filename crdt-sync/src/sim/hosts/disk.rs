@@ -1,0 +1,110 @@
+//! The disk of a simulated host.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+use crdt_core::Doc;
+use crdt_core::codec::Wire;
+
+use crate::proto::residence::named_config;
+use crate::proto::tombstone::{NEVER, Tombstone};
+use crate::proto::{Batch, Config, Key, Machine, Now, Typed, disown_roster, key_of};
+use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, TombstoneRow};
+
+pub(super) const CLUSTER: &str = "simulated";
+pub(super) const FAULTLESS: &str = "a disk without faults";
+
+/// The disk of one of the [`Hosts`](super::Hosts), or a backup. A clone is a backup: it takes over no rights.
+pub struct HostDisk<T> {
+    pub(super) store: FaultyStore,
+    /// Whether a host has recorded that this disk, and not only its original, has lost no data.
+    pub(super) is_confirmed: bool,
+    value: PhantomData<fn() -> T>,
+}
+
+/// The deletions and the deadline of a name. Times are milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NameRecord {
+    /// The times of the deletions whose tombstone remains, in order.
+    pub deletions: Vec<u64>,
+    /// The deadline, if one was set. It is `u64::MAX` for a document that was set to never expire.
+    pub deadline_ms: Option<u64>,
+}
+
+impl NameRecord {
+    pub(super) fn of(record: &Tombstone) -> Self {
+        let deadline_ms =
+            record.has_expiry().then(|| record.deadline().filter(|at| *at < NEVER).unwrap_or(u64::MAX));
+        Self { deletions: record.stamps().collect(), deadline_ms }
+    }
+}
+
+impl<T> Clone for HostDisk<T> {
+    fn clone(&self) -> Self {
+        Self { store: self.store.as_of(0), is_confirmed: false, value: PhantomData }
+    }
+}
+
+impl<T> fmt::Debug for HostDisk<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostDisk").field("commits", &self.store.commits()).finish_non_exhaustive()
+    }
+}
+
+impl<T: Wire> HostDisk<T> {
+    pub(super) fn empty() -> Self {
+        Self { store: FaultyStore::default(), is_confirmed: false, value: PhantomData }
+    }
+
+    /// Returns this disk itself, for the next start.
+    pub(super) fn shared(&self) -> Self {
+        Self { store: self.store.clone(), ..*self }
+    }
+
+    pub(super) fn documents(&self) -> BTreeMap<String, DocumentInfo> {
+        self.store.clone().documents().expect(FAULTLESS).unwrap_or_default()
+    }
+
+    pub(super) fn rows(&self) -> Vec<TombstoneRow> {
+        self.store.clone().tombstones().expect(FAULTLESS).unwrap_or_default()
+    }
+
+    /// Reads a stored document. Returns `None` if the disk has none of this name, or an unreadable one.
+    pub fn read<R>(&self, name: &str, read: impl FnOnce(&Doc<T>) -> R) -> Option<R> {
+        self.documents().get(name)?;
+        let (config, now) = (named_config(&Config::new(CLUSTER)), Now::default());
+        let mut machine = Machine::<Typed<T>>::named(config, [0; 32], now, false).ok()?;
+        machine.any_mut().recover_from(now, self.store.clone().load_document(name).ok()?).ok()?;
+        Some(read(machine.doc()))
+    }
+
+    /// Returns the stored deletions and the deadline of a name.
+    #[must_use]
+    pub fn record(&self, name: &str) -> NameRecord {
+        let key = key_of(CLUSTER, name);
+        let row = self.rows().into_iter().find(|(other, _)| *other == key);
+        NameRecord::of(&row.and_then(|(_, bytes)| Tombstone::decode(&bytes).ok()).unwrap_or_default())
+    }
+
+    /// Returns the documents without the identity and the age of their host, as `crdt-host restore --as-new` does.
+    #[must_use]
+    pub fn as_new(&self) -> Self {
+        let (mut copy, documents) = (self.clone(), self.documents());
+        let is_of_document = |key: &Key| documents.keys().any(|name| key_of(CLUSTER, name) == *key);
+        let mut rows = DeletionBatch::default();
+        rows.tombstones.extend(
+            self.rows().into_iter().map(|(key, _)| (key, None)).filter(|(key, _)| !is_of_document(key)),
+        );
+        copy.store.commit_deletions(&rows).expect(FAULTLESS);
+        let only = |members| Batch { members: Some(members), ..Batch::default() };
+        copy.store.commit(&only(Vec::new())).expect(FAULTLESS);
+        for (name, info) in documents {
+            let members =
+                disown_roster(&copy.store.document_members(&name).expect(FAULTLESS)).unwrap_or_default();
+            copy.store.commit_documents(&[NamedBatch::new(name, info, only(members))]).expect(FAULTLESS);
+        }
+        copy
+    }
+}

@@ -1,0 +1,117 @@
+//! A whole host, as the decisions in `proto` about all its links see it.
+
+use std::time::Duration;
+
+use crdt_core::codec::Wire;
+
+use super::disk::{CLUSTER, FAULTLESS};
+use super::host::{Host, name_of_host};
+use crate::proto::certainty::{Certainty, HISTORY, Start};
+use crate::proto::site::{Dialling, LinkParts, Site};
+use crate::proto::tombstones::{HEAD, Tombstones};
+use crate::proto::{Key, Machine, Now, PeerId, key_of};
+
+/// A host waits this long after its start for the first link to each configured peer.
+pub(super) const HANDSHAKE: Duration = Duration::from_secs(5);
+
+impl<T: Wire> Host<T> {
+    /// Reads the tombstones, and finds out how far the host can rely on its disk.
+    pub(super) fn recover(&mut self) {
+        let mut rows = self.disk.rows();
+        let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);
+        self.duties.history = history.unwrap_or_default();
+        self.tombstones = Tombstones::recover(rows, self.settings.keep_tombstones).expect(FAULTLESS);
+        let is_confirmed = self.disk.is_confirmed && !self.keys.is_empty();
+        if is_confirmed {
+            self.tombstones.note_sure();
+        }
+        self.certainty = Certainty::new(Start {
+            name: &self.name,
+            keeps_all: self.settings.keeps_all,
+            must_join: self.settings.is_replaced,
+            placement: self.settings.placement.clone(),
+            history: Some(&self.duties.history),
+            is_empty: self.keys.is_empty(),
+            is_confirmed,
+            was_sure: self.tombstones.was_sure(),
+            ..Start::default()
+        });
+        self.root.set_sure(is_confirmed);
+        self.duties.is_confirmed = is_confirmed;
+    }
+}
+
+impl<T: Wire> Site for Host<T> {
+    type Peer = PeerId;
+
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn certainty<R>(&mut self, change: impl FnOnce(&mut Certainty) -> R) -> R {
+        change(&mut self.certainty)
+    }
+
+    fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
+        let result = change(&mut self.tombstones);
+        if self.tombstones.take_head_change(self.settings.keeps_all) {
+            self.save(HEAD);
+        }
+        result
+    }
+
+    fn root<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+        read(&self.root)
+    }
+
+    fn root_input(&mut self, input: impl FnOnce(&mut Machine, Now)) {
+        self.input_root(input);
+    }
+
+    fn input<R>(&mut self, name: &str, input: impl FnOnce(&mut Machine, Now) -> R) -> Option<R> {
+        Host::input(self, name, input)
+    }
+
+    fn each_link(&mut self, mut each: impl FnMut(LinkParts<'_, PeerId>)) {
+        for link in self.links.values_mut() {
+            let (mux, backlog) = (&mut link.mux, &mut link.backlog);
+            each(LinkParts { id: link.peer.0, name: &link.name, may_be_host: true, mux, backlog });
+        }
+    }
+
+    fn offer(&mut self, name: &str) {
+        Host::offer(self, name);
+    }
+
+    fn dialling(&self) -> Dialling {
+        let hosts = self.settings.cluster.unwrap_or(0);
+        let is_unreached = |at: &usize| {
+            *at != self.settings.at && !self.links.contains_key(at) && !self.absent.contains_key(at)
+        };
+        Dialling {
+            unreached: (0..hosts).filter(is_unreached).map(name_of_host).collect(),
+            awaits_peers: self.now.mono < HANDSHAKE && self.links.len() + 1 < hosts,
+            is_rejected: self.duties.is_rejected,
+        }
+    }
+
+    fn may_write(&self, member: &str, _: &str) -> bool {
+        self.settings.readers.iter().all(|reader| name_of_host(*reader) != member)
+    }
+
+    fn key_of(&self, name: &str) -> Key {
+        key_of(CLUSTER, name)
+    }
+
+    fn name_of(&self, key: &Key) -> Option<String> {
+        self.keys.get(key).cloned()
+    }
+
+    fn state_of(&self, name: &str) -> Option<u64> {
+        self.engine(name).map(Machine::state_hash).or_else(|| Some(self.evicted.get(name)?.state))
+    }
+
+    fn document_count(&self) -> usize {
+        self.keys.len()
+    }
+}

@@ -1,0 +1,120 @@
+//! Whole hosts of JSON documents under all faults at once. One oracle checks the five promises of the manual.
+//!
+//! - `plan`: the steps of a history, and their choice by a seed
+//! - `oracle`: the record of all requests, and the checks
+//! - `world`: the clients and the operator, which perform the steps
+//! - `judge`: the checks after all faults have ended
+//! - `written`: histories for races that few seeds meet
+//!
+//! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` their seeds.
+
+mod judge;
+mod oracle;
+mod plan;
+mod world;
+mod written;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use self::oracle::{Broken, Verdict};
+use self::plan::Plan;
+use self::world::World;
+
+/// Each of these must happen in 200 histories, so that no check is idle.
+const EXERCISED: [&str; 23] = [
+    "crashes",
+    "deletions",
+    "empty disks",
+    "expiries",
+    "handovers",
+    "keyed first writes",
+    "keyed writes to a reused name",
+    "keys with two bodies",
+    "purges",
+    "refused stores",
+    "repeats that their host recognised",
+    "requests to a host that is not sure",
+    "restores",
+    "restores as new",
+    "sales",
+    "sales before their stock",
+    "sales of shares beside an absent holder",
+    "second runs",
+    "shortened deadlines",
+    "stops with all data elsewhere",
+    "stops with data only here",
+    "waits with success",
+    "writes to an expired name",
+];
+
+fn play(plan: &Plan) -> (World, Verdict) {
+    let mut world = World::new(plan);
+    let steps = AssertUnwindSafe(|| {
+        // The hosts meet first, as those of a new cluster do.
+        world.judge()?;
+        world.story.clear();
+        plan.steps.iter().try_for_each(|step| world.perform(*step))?;
+        world.finish()
+    });
+    let verdict = catch_unwind(steps).unwrap_or_else(|_| Err(Broken("a host panics", String::new())));
+    (world, verdict)
+}
+
+/// Removes steps as long as the same promise breaks. The last one stays, because it ends the faults.
+fn shrink(mut plan: Plan, promise: &str) -> Plan {
+    let mut piece = plan.steps.len() / 2;
+    while piece > 0 {
+        let (before, mut at) = (plan.steps.len(), 0);
+        while at + piece < plan.steps.len() {
+            let mut shorter = plan.clone();
+            shorter.steps.drain(at..at + piece);
+            if play(&shorter).1.is_err_and(|broken| broken.0 == promise) {
+                plan = shorter;
+            } else {
+                at += piece;
+            }
+        }
+        if piece > 1 || plan.steps.len() == before {
+            piece /= 2;
+        }
+    }
+    plan
+}
+
+/// Returns the story of a history that breaks a promise.
+fn report(plan: &Plan) -> Option<String> {
+    let (world, verdict) = play(plan);
+    let Broken(promise, details) = verdict.err()?;
+    Some(format!("{plan:?}\n{}\nbroken: {promise}: {details}", world.story.join("\n")))
+}
+
+fn seeds() -> Range<u64> {
+    let text = std::env::var("PROMISE_SEEDS").unwrap_or_else(|_| "200".to_owned());
+    let (first, end) = text.split_once("..").unwrap_or(("0", &text));
+    let number = |text: &str| text.parse().expect("PROMISE_SEEDS is a number or a range");
+    number(first)..number(end)
+}
+
+#[test]
+fn random_histories_keep_all_promises() {
+    let (mut tally, mut broken) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, Vec<u64>>::new());
+    for seed in seeds() {
+        let (world, verdict) = play(&Plan::random(seed));
+        world.oracle.tally.into_iter().for_each(|(what, count)| *tally.entry(what).or_default() += count);
+        if let Err(Broken(promise, _)) = verdict {
+            broken.entry(promise).or_default().push(seed);
+        }
+    }
+    println!("{tally:#?}");
+    for (promise, seeds) in &broken {
+        println!("\n{promise}, with {} seeds: {seeds:?}", seeds.len());
+        println!("{}", report(&shrink(Plan::random(seeds[0]), promise)).unwrap_or_default());
+    }
+    assert!(broken.is_empty(), "broken: {:?}", broken.keys());
+    if seeds().count() >= 200 {
+        let idle: Vec<_> = EXERCISED.into_iter().filter(|what| tally.get(what) < Some(&3)).collect();
+        assert!(idle.is_empty(), "the histories have too few of {idle:?}");
+    }
+}

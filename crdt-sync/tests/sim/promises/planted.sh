@@ -1,0 +1,132 @@
+#!/usr/bin/env bash
+# Switches off each rule behind the five promises, one at a time. The simulation of whole hosts must notice each.
+#
+#   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]
+#
+# The switches are in a copy of the sources, which is built once. Later runs reuse it from target/planted-rules.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../../.."
+
+readonly PLACE="${CARGO_TARGET_DIR:-target}/planted-rules" SEEDS=2000 STEP=50
+readonly CORE=crdt-core/src/json MACHINE=crdt-sync/src/proto/machine HOSTS=crdt-sync/src/proto/multidoc
+copy="$(mktemp -d)"
+trap 'rm -rf "$copy"' EXIT
+rules=()
+
+mkdir -p "$copy/check/sim" "$PLACE/sources"
+cp -R Cargo.lock crdt-core crdt-sync "$copy"
+cp -R crdt-sync/tests/sim/promises "$copy/check/sim"
+echo 'mod sim { mod promises; }' >"$copy/check/main.rs"
+sed -e '/^members = \[$/,/^\]$/d' -e '/^\[profile\./,$d' Cargo.toml |
+    awk '{ print } $0 == "[workspace]" { print "members = [\"check\"]" }' >"$copy/Cargo.toml"
+printf '[profile.dev]\nopt-level = 1\ndebug = false\nlto = "off"\n' >>"$copy/Cargo.toml"
+cat >"$copy/check/Cargo.toml" <<'END'
+[package]
+name = "check"
+edition.workspace = true
+
+[[test]]
+name = "check"
+path = "main.rs"
+
+[dependencies]
+crdt-core.workspace = true
+crdt-sync = { workspace = true, features = ["sim"] }
+END
+cat >>"$copy/crdt-core/src/lib.rs" <<'END'
+
+/// Returns whether a rule is switched off.
+pub fn is_off(rule: &str) -> bool {
+    static OFF: std::sync::OnceLock<std::string::String> = std::sync::OnceLock::new();
+    OFF.get_or_init(|| std::env::var("RULE_OFF").unwrap_or_default()) == rule
+}
+END
+
+# switch RULE FILE OLD NEW: replaces OLD by NEW, in which OFF tells whether the rule is switched off.
+switch() {
+    local rule="$1" file="$2" old="$3" new="$4" text owner=crdt_core
+    text="$(<"$copy/$file")"
+    if [[ "$text" != *"$old"* || "${text#*"$old"}" == *"$old"* ]]; then
+        echo "error: $file does not have \"$old\" exactly once; adapt this script" >&2
+        exit 1
+    fi
+    [[ "$file" != crdt-core/* ]] || owner=crate
+    new="${new//OFF/"$owner::is_off(\"$rule\")"}"
+    printf '%s\n' "${text%%"$old"*}$new${text#*"$old"}" >"$copy/$file"
+    [[ " ${rules[*]} " == *" $rule "* ]] || rules+=("$rule")
+}
+
+# holds RULE FILE CONDITION: without the rule, the condition always holds. With `fails`, it never does.
+holds() { switch "$1" "$2" "$3" "(OFF || $3)"; }
+fails() { switch "$1" "$2" "$3" "(!OFF && $3)"; }
+
+# The keepers
+switch keepers-agree $MACHINE/stability.rs 'Keepers::Named(names) => {' 'Keepers::Named(_) if OFF => Some(Vec::new()), Keepers::Named(names) => {'
+holds own-doubt $HOSTS/keepers.rs '!self.is_in_doubt'
+fails doubt-of-peers $HOSTS/keepers.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
+holds former-holders $HOSTS/keepers.rs 'link.progress == Progress::Clear'
+switch sure $HOSTS/review.rs 'let is_first = ' 'let is_first = OFF || '
+switch stored-roster $HOSTS/certainty.rs 'is_new && !start.was_sure' 'is_new && (OFF || !start.was_sure)'
+# P1
+switch parsed-request $CORE/idempotency.rs 'let hashes = if ' 'let hashes = if !OFF && '
+switch two-bodies $CORE/conflicts.rs 'in self.reused_keys()' 'in self.reused_keys().filter(|_| !OFF)'
+holds repair-of-repeats $CORE/idempotency.rs 'dead.runs() >= most'
+switch held-units $CORE/idempotency.rs 'holds_units: are_all_upgraded' 'holds_units: !OFF && are_all_upgraded'
+# P2
+fails mark-of-stock $CORE/node/register.rs 'id >> 32 == MARK'
+holds shares $MACHINE/stock.rs '!self.rights.may_be_uneven'
+switch reclaim $MACHINE/stranded.rs 'self.count_now(true, now)' 'self.count_now(!OFF, now)'
+fails reclaim-held-units $MACHINE/stranded.rs 'json.has_held_units()'
+fails move-held-units $MACHINE/handover.rs 'json.has_held_units()'
+# P3
+switch write-asks $HOSTS/upkeep.rs 'answers.check_deadline(site, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(site, name, Some(&exchanged))?; }'
+holds expiry-asks $HOSTS/upkeep.rs 'answers.check_deadline(site, &name, None).is_ok()'
+holds clocks $HOSTS/clocks.rs 'ahead.unsigned_abs() < TOLERANCE_MS'
+fails agreed-time $HOSTS/tombstones.rs 'self.is_due(&key, self.times.agreed_ms)'
+switch agreed-time $HOSTS/tombstones.rs 'self.clocks.early(now).max(self.times.agreed_ms)' 'self.clocks.early(now).max(if OFF { 0 } else { self.times.agreed_ms })'
+switch filing-of-deadlines $HOSTS/tombstone.rs 'let filed = if ' 'let filed = if OFF { now_ms } else if '
+# P4
+switch probe $HOSTS/question.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
+switch running-exchanges $HOSTS/question.rs '|_| self.is_about_all' '|_| !OFF && self.is_about_all'
+fails ready-when-sure $HOSTS/join.rs 'self.has_cluster && sight.is_unsure'
+fails next-document $HOSTS/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
+switch tombstones-at-stop $HOSTS/copied.rs 'if has_other_members' 'if !OFF && has_other_members'
+holds complete-backup $HOSTS/review.rs '!self.is_refused && self.unsure.is_empty()'
+# P5
+fails age-of-store $HOSTS/tombstones.rs 'one.covered_ms < other.purged'
+fails inherited-age $HOSTS/tombstones.rs 'self.inherits && theirs.covered_ms > 0'
+switch second-check $HOSTS/tombstones.rs 'Ok(has_aged.then(' 'Ok((!OFF && has_aged).then('
+switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)' 'if !OFF { known.cover_backup(now) }'
+holds purge-asks $HOSTS/upkeep.rs 'answers.check_members().is_ok()'
+holds purge-asks $HOSTS/upkeep.rs 'best.check_members().is_ok()'
+
+# Unchanged files keep their times, so that cargo reuses its work.
+(cd "$copy" && find . -type f) | while read -r file; do
+    cmp -s "$copy/$file" "$PLACE/sources/$file" || { mkdir -p "$PLACE/sources/${file%/*}" && cp "$copy/$file" "$PLACE/sources/$file"; }
+done
+program="$(RUSTFLAGS='--cap-lints allow' cargo test --no-run --manifest-path "$PLACE/sources/Cargo.toml" --target-dir "$PLACE" \
+    --config 'profile.dev.package.crdt-core.opt-level=1' --config 'profile.dev.package.crdt-sync.opt-level=1' \
+    --message-format json-render-diagnostics --package check | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
+
+# finds RULE LABEL TEST SEEDS: prints the first broken promise, if there is one.
+finds() {
+    local output
+    output="$(RULE_OFF="$1" PROMISE_SEEDS="$4" "$program" "$3" 2>&1)" && return 1
+    printf '%-22s %-18s %s\n' "$1" "$2" "$(grep -m 1 '^broken: ' <<<"$output" | cut -d : -f 2,3)"
+}
+
+if finds 'all rules' '' promises 200; then
+    echo 'error: a promise breaks although all rules are on' >&2
+    exit 1
+fi
+(($# == 0)) || rules=("$@")
+status=0
+for rule in "${rules[@]}"; do
+    finds "$rule" 'written history' written 0 && continue
+    for ((first = 0; first < SEEDS; first += STEP)); do
+        finds "$rule" "seeds $first..$((first + STEP))" random "$first..$((first + STEP))" && continue 2
+    done
+    echo "error: nothing breaks without the rule $rule" >&2
+    status=1
+done
+exit $status

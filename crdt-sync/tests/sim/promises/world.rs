@@ -1,0 +1,500 @@
+//! The clients and the operator of the simulated hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crdt_core::json::{self, Error, Kind, Kinds, Value};
+use crdt_core::{Json, JsonEditor};
+use crdt_sync::proto::Placement;
+use crdt_sync::sim::{HostDisk, HostEvent, Hosts, HostsConfig};
+
+use super::oracle::{
+    Broken, Oracle, Run, Runs, Share, Verdict, has_stock, read, require, runs_at, runs_in, runs_on,
+};
+use super::plan::{Body, DELIVERY, Holders, KEEP, NEVER, Name, Plan, Request, Step};
+
+/// The pause between two attempts to dial.
+const REDIAL: u64 = 2_000;
+/// Hosts with a link of this age have heard each other's clocks.
+const GREETING: u64 = 400;
+
+pub(super) struct World {
+    pub(super) hosts: Hosts<Json>,
+    pub(super) oracle: Oracle,
+    pub(super) all: usize,
+    pub(super) names: BTreeSet<Name>,
+    pub(super) placement: Placement,
+    /// The placement that each host has read.
+    placed: Vec<Placement>,
+    cuts: BTreeSet<(usize, usize)>,
+    backups: Vec<Vec<HostDisk<Json>>>,
+    /// The host whose clock is behind, and the hosts that have had no link since their start.
+    behind: Option<usize>,
+    alone: BTreeSet<usize>,
+    /// The hosts whose store a peer has refused.
+    pub(super) refused: BTreeSet<usize>,
+    /// By their number: the waits for the keepers, with the runs that must arrive and those that must go.
+    pub(super) waits: BTreeMap<u64, Vec<(Name, Runs, Runs)>>,
+    /// The data of each stopping host, and the hosts whose stop has found all of it elsewhere.
+    stopping: BTreeMap<usize, Vec<Share>>,
+    pub(super) drained: BTreeSet<usize>,
+    /// For a host with another disk, the runs that all other holders had. It needs them to be ready.
+    owed: BTreeMap<usize, Vec<(Name, Runs)>>,
+    /// For a host with a backup, the runs in it.
+    restored: BTreeMap<usize, Runs>,
+    pub(super) story: Vec<String>,
+}
+
+fn placement(holders: Holders) -> Placement {
+    let names =
+        |bits: u8| (0..8).filter(move |host| bits >> host & 1 == 1).map(|host| format!(" host-{host}"));
+    let lines = holders
+        .map(|[p, q]| format!("p/ ={}\nq/ ={}", String::from_iter(names(p)), String::from_iter(names(q))));
+    lines.unwrap_or_default().parse().expect("each line has a holder")
+}
+
+pub(super) fn stock_kinds() -> Kinds {
+    Kinds::default().with("/seats", Kind::Stock).expect("it is a pointer")
+}
+
+fn edit(json: JsonEditor<'_>, Request { key, body, .. }: Request) -> Result<(), Error> {
+    match body {
+        Body::Pay(sum) => json.entry("paid")?.add(sum).and_then(|()| json.entry("items")?.push()?.set(key)),
+        Body::State => json.set_at("/state", key),
+        Body::Deliver => json.with_kinds(&stock_kinds()).entry("seats")?.add(DELIVERY),
+        Body::Sell => json.with_kinds(&stock_kinds()).entry("seats")?.add(-1),
+        Body::Subtract => json.entry("seats")?.add(-1),
+    }
+}
+
+impl World {
+    pub(super) fn new(plan: &Plan) -> Self {
+        let placement = placement(plan.holders);
+        let mut config = HostsConfig::new(plan.hosts);
+        config.placement = placement.clone();
+        config.keep_tombstones = Duration::from_millis(KEEP);
+        config.rest_after = Duration::from_secs([2, 2, 12][plan.seed as usize % 3]);
+        let named = |step: &Step| match *step {
+            Step::Send(_, Request { name, .. }) | Step::Write(_, name, _) | Step::Shorten(_, name, _) => {
+                Some(name)
+            }
+            _ => None,
+        };
+        Self {
+            hosts: Hosts::cluster(&config, plan.seed).expect("the default configuration"),
+            oracle: Oracle::default(),
+            all: plan.hosts,
+            names: plan.steps.iter().filter_map(named).collect(),
+            placed: vec![placement.clone(); plan.hosts],
+            placement,
+            cuts: BTreeSet::new(),
+            backups: vec![Vec::new(); plan.hosts],
+            behind: None,
+            alone: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            waits: BTreeMap::new(),
+            stopping: BTreeMap::new(),
+            drained: BTreeSet::new(),
+            owed: BTreeMap::new(),
+            restored: BTreeMap::new(),
+            story: Vec::new(),
+        }
+    }
+
+    pub(super) fn tell(&mut self, what: impl Into<String>) {
+        self.story.push(format!("{:>9.3} s  {}", self.hosts.elapsed().as_secs_f64(), what.into()));
+    }
+
+    pub(super) fn perform(&mut self, step: Step) -> Verdict {
+        if !matches!(step, Step::Wait(_)) {
+            self.tell(format!("{step:?}"));
+        }
+        match step {
+            Step::Wait(time) => self.wait(time)?,
+            Step::Send(host, request) => self.send(host, request)?,
+            Step::Write(host, name, lifetime) => self.write(host, name, lifetime, false)?,
+            Step::Shorten(host, name, lifetime) => self.write(host, name, Some(lifetime), true)?,
+            Step::Delete(host, name) => self.delete(host, name)?,
+            Step::CatchUp(host, name) => self.catch_up(host, name),
+            Step::Cut(a, b) => self.cut(a, b),
+            Step::Isolate(host) => (0..self.all).for_each(|other| self.cut(host, other)),
+            Step::Heal => self.cuts.clear(),
+            Step::Crash(host) => self.crash(host),
+            Step::Stop(host) => self.stop(host),
+            Step::Start(host) => self.start(host),
+            Step::Wipe(host) => self.replace(host, None),
+            Step::BackUp(host) => self.back_up(host)?,
+            Step::Restore(host, age) => self.restore(host, age, false),
+            Step::RestoreAsNew(host) => self.restore(host, 0, true),
+            Step::Clock(host, error) => {
+                self.behind = (error < 0).then_some(host);
+                self.hosts.set_clock(host, error);
+            }
+            Step::Move(holders) => self.placement = placement(holders),
+            Step::Place(host) => self.place(host),
+            Step::Reclaim(host) => self.hosts.reclaim(host),
+            Step::Judge => self.judge()?,
+        }
+        self.check_readiness()
+    }
+
+    /// Lets time pass, in which the hosts dial each other.
+    pub(super) fn wait(&mut self, mut time: u64) -> Verdict {
+        while time > 0 {
+            let pairs: Vec<_> = (0..self.all).flat_map(|b| (0..b).map(move |a| (a, b))).collect();
+            pairs.iter().filter(|pair| !self.cuts.contains(pair)).for_each(|(a, b)| self.hosts.link(*a, *b));
+            let (part, start) = (time.min(REDIAL), self.hosts.elapsed());
+            while let Some(event) = self.hosts.next_event(start + Duration::from_millis(part)) {
+                self.handle(event)?;
+            }
+            if part >= GREETING {
+                self.alone.retain(|host| !(0..self.all).any(|other| self.hosts.is_linked(*host, other)));
+            }
+            time -= part;
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, event: HostEvent<Json>) -> Verdict {
+        let named = |name: &str| *self.names.get(name).expect("only these names are written");
+        match event {
+            HostEvent::Expired { host, name, doc, stamp } => {
+                let (name, runs) = (named(&name), runs_in(&doc));
+                self.tell(format!("  host {host} removes the runs {runs:?} of the expired {name}"));
+                return self.oracle.deleted(name, runs, stamp, Some(self.hosts.wall_ms()));
+            }
+            HostEvent::HandedOver { host, name } => {
+                self.tell(format!("  host {host} has handed over {name}"));
+                self.oracle.count("handovers");
+            }
+            HostEvent::Purged { host } => {
+                self.tell(format!("  host {host} purges a tombstone"));
+                self.oracle.count("purges");
+                self.oracle.look_at_disks(&self.hosts, self.all, None);
+            }
+            HostEvent::Refused { host } => {
+                if self.refused.insert(host) {
+                    self.tell(format!("  the store of host {host} is refused"));
+                    self.oracle.count("refused stores");
+                }
+                require!(
+                    self.oracle.replaced.contains(&host),
+                    "P5: an intact store is refused",
+                    "host {host}"
+                );
+            }
+            HostEvent::CaughtUp { host, number } => return self.caught_up(host, number),
+            HostEvent::Stopped { host, only_here } => return self.stopped(host, only_here),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn holds(&self, host: usize, name: Name) -> bool {
+        self.placed[host].holds(&format!("host-{host}"), name)
+    }
+
+    fn serves(&self, host: usize, name: Name) -> bool {
+        self.hosts.is_up(host) && !self.stopping.contains_key(&host) && self.holds(host, name)
+    }
+}
+
+/// The clients.
+impl World {
+    /// Returns whether a host takes a write now. Keys and deadlines need one that has lost no data.
+    fn admits(&mut self, host: usize, name: Name, must_be_sure: bool) -> Result<bool, Broken> {
+        if !self.serves(host, name) {
+            return Ok(false);
+        }
+        if must_be_sure && !self.hosts.is_sure(host, name) {
+            self.oracle.count("requests to a host that is not sure");
+            return Ok(false);
+        }
+        if self.hosts.is_expired(host, name) {
+            self.oracle.count("writes to an expired name");
+            self.hosts.reap(host, name);
+            self.wait(500)?;
+        }
+        Ok(self.serves(host, name) && !self.hosts.is_expired(host, name))
+    }
+
+    /// Makes one write with the field of its run, if `change` returns `true`.
+    fn run(
+        &mut self,
+        host: usize,
+        (name, request): (Name, Option<Request>),
+        change: impl FnOnce(JsonEditor<'_>) -> Result<bool, Error>,
+    ) -> Result<Result<bool, Error>, Broken> {
+        let before = read(&self.hosts, host, name, |json| (runs_in(json), has_stock(json)));
+        let ((basis, had_stock), number) = (before.unwrap_or_default(), self.oracle.next_run());
+        let mark = |json: JsonEditor<'_>| json.entry(&number.to_string())?.set(true).map(|()| true);
+        let written = self.hosts.try_write(host, name, |json| Ok(change(json)? && mark(json)?));
+        let result = written.expect("a small update");
+        self.hosts.close(host, name);
+        if result == Ok(true) {
+            self.tell(format!("  is run {number}, after {basis:?}"));
+            let knew = self.hosts.record(host, name).deletions.into_iter().collect();
+            let is_stray = !had_stock && request.is_some_and(|request| request.body == Body::Subtract);
+            self.oracle.ran(host, Run { name, request, basis, knew, is_stray })?;
+        }
+        Ok(result)
+    }
+
+    fn send(&mut self, host: usize, request: Request) -> Verdict {
+        let Request { name, key, body, spaces } = request;
+        let text = format!("{body:?}{}", " ".repeat(spaces));
+        // A host waits for the rights that it lacks.
+        for _ in 0..3 {
+            if !self.admits(host, name, true)? {
+                break;
+            }
+            let keyed = json::Request::new(&key.to_be_bytes(), &Value::from(text.trim()))
+                .or_bytes(text.as_bytes(), self.hosts.all_keep_promises(host));
+            match self
+                .run(host, (name, Some(request)), |json| json.run_once(&keyed, || edit(json, request)))?
+            {
+                Err(Error::Rights { .. }) => {
+                    self.wait(200)?;
+                    continue;
+                }
+                Ok(true) if body == Body::Sell => self.oracle.count("sales"),
+                Ok(false) => self.oracle.count("repeats that their host recognised"),
+                _ => {}
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, host: usize, name: Name, lifetime: Option<u64>, may_shorten: bool) -> Verdict {
+        if !self.admits(host, name, lifetime.is_some())? {
+            return Ok(());
+        }
+        self.run(host, (name, None), |_| Ok(true))?.expect("the root is an object");
+        let deadline = |hosts: &Hosts<Json>| hosts.record(host, name).deadline_ms.unwrap_or(0);
+        let (before, now) = (deadline(&self.hosts), self.hosts.wall_ms());
+        let Some(lifetime) = lifetime.filter(|time| may_shorten || now.saturating_add(*time) >= before)
+        else {
+            return Ok(());
+        };
+        if !self.hosts.expire(host, name, (lifetime != NEVER).then(|| Duration::from_millis(lifetime))) {
+            return Ok(());
+        }
+        let (stored, is_blind) =
+            (deadline(&self.hosts), self.behind == Some(host) && self.alone.contains(&host));
+        self.tell(format!("  its deadline is in {} ms", i128::from(stored) - i128::from(now)));
+        self.oracle.confirmed(now.saturating_add(lifetime), (before, stored), is_blind)
+    }
+
+    fn delete(&mut self, host: usize, name: Name) -> Verdict {
+        let runs = runs_at(&self.hosts, host, name);
+        if !self.serves(host, name) || !self.hosts.delete(host, name).expect("a disk without faults") {
+            return Ok(());
+        }
+        self.tell(format!("  deletes the runs {runs:?}"));
+        let stamp = self.hosts.record(host, name).deletions.last().copied().unwrap_or(0);
+        self.oracle.deleted(name, runs, stamp, None)
+    }
+
+    pub(super) fn catch_up(&mut self, host: usize, name: Option<Name>) {
+        let is_asked = |known: &&Name| name.is_none_or(|name| name == **known) && self.serves(host, known);
+        let names: Vec<Name> = self.names.iter().filter(is_asked).copied().collect();
+        if names.is_empty() {
+            return;
+        }
+        self.oracle.look_at_disks(&self.hosts, self.all, None);
+        let expected = names.into_iter().map(|name| {
+            let mut runs = Runs::new();
+            for other in 0..self.all {
+                // Nobody can know that a host without the name has restored lost writes of it.
+                let unknown = self
+                    .restored
+                    .get(&other)
+                    .filter(|_| !self.placed[host].holds(&format!("host-{other}"), name));
+                runs.extend(&runs_at(&self.hosts, other, name) - unknown.unwrap_or(&Runs::new()));
+            }
+            let is_keeper = |other: &usize| self.placed[host].holds(&format!("host-{other}"), name);
+            (name, runs, self.oracle.buried(name, |witnesses| witnesses.iter().any(is_keeper)))
+        });
+        let expected = expected.collect();
+        self.waits.insert(self.hosts.catch_up(host, name), expected);
+        self.oracle.count("waits for the keepers");
+    }
+
+    fn caught_up(&mut self, host: usize, number: u64) -> Verdict {
+        self.tell(format!("  host {host} has heard the keepers"));
+        self.oracle.count("waits with success");
+        for (name, wanted, deleted) in self.waits.remove(&number).unwrap_or_default() {
+            // A host that has lost the name meanwhile sends the client to a holder.
+            if !self.holds(host, name) {
+                continue;
+            }
+            let runs = runs_at(&self.hosts, host, name);
+            let missing = &self.oracle.lasting(&wanted) - &runs;
+            require!(
+                missing.is_empty(),
+                "P4: a wait for the keepers misses a write",
+                "the runs {missing:?} of {name}"
+            );
+            let back = &(&deleted & &self.oracle.buried(name, |witnesses| !witnesses.is_empty())) & &runs;
+            require!(
+                back.is_empty(),
+                "P4: a wait for the keepers misses a deletion",
+                "the runs {back:?} of {name}"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// The operator, and the faults.
+impl World {
+    fn cut(&mut self, a: usize, b: usize) {
+        self.cuts.insert((a.min(b), a.max(b)));
+        self.hosts.cut(a, b);
+    }
+
+    fn shares(&self, host: usize) -> Vec<Share> {
+        self.names.iter().map(|name| Share::of(&self.hosts, host, name)).collect()
+    }
+
+    fn crash(&mut self, host: usize) {
+        if self.hosts.is_up(host) {
+            let shares = self.shares(host);
+            self.hosts.crash(host);
+            self.stopping.remove(&host);
+            self.oracle.count("crashes");
+            self.oracle.failed(&self.hosts, self.all, shares);
+        }
+    }
+
+    fn start(&mut self, host: usize) {
+        if !self.hosts.is_up(host) {
+            self.place(host);
+            self.alone.insert(host);
+            self.hosts.restart(host).expect("a disk without faults");
+        }
+    }
+
+    fn stop(&mut self, host: usize) {
+        if self.hosts.is_up(host) && !self.stopping.contains_key(&host) {
+            self.stopping.insert(host, self.shares(host));
+            self.hosts.stop(host);
+        }
+    }
+
+    fn stopped(&mut self, host: usize, only_here: usize) -> Verdict {
+        self.tell(format!("  host {host} has stopped, with {only_here} only here"));
+        self.oracle.count(if only_here == 0 {
+            "stops with all data elsewhere"
+        } else {
+            "stops with data only here"
+        });
+        let shares = self.stopping.remove(&host).unwrap_or_default();
+        if only_here > 0 {
+            return Ok(());
+        }
+        self.drained.insert(host);
+        // A host cannot know that a peer has lost its disk since it confirmed the data. A new one may know no peer.
+        if !self.oracle.replaced.is_empty() {
+            return Ok(());
+        }
+        let disks: Vec<_> =
+            (0..self.all).filter(|other| *other != host).map(|other| self.hosts.disk(other)).collect();
+        shares.iter().try_for_each(|share| self.oracle.check_copied(&disks, share, self.hosts.wall_ms()))
+    }
+
+    fn back_up(&mut self, host: usize) -> Verdict {
+        let Some(backup) = self.hosts.back_up(host) else { return Ok(()) };
+        for (name, runs) in self.owed.get(&host).into_iter().flatten() {
+            let missing = &self.oracle.lasting(runs) - &runs_on(&backup, name);
+            require!(
+                missing.is_empty(),
+                "P4: a backup lacks the data of its host",
+                "the runs {missing:?} of {name}"
+            );
+        }
+        self.backups[host].push(backup);
+        Ok(())
+    }
+
+    fn restore(&mut self, host: usize, age: usize, as_new: bool) {
+        let Some(backup) = self.backups[host].iter().rev().nth(age).or(self.backups[host].first()).cloned()
+        else {
+            return;
+        };
+        let runs: Runs = self.names.iter().flat_map(|name| runs_on(&backup, name)).collect();
+        self.tell(format!("  the backup has the runs {runs:?}"));
+        if as_new {
+            self.oracle.accept(runs.clone());
+        }
+        self.oracle.count(if as_new { "restores as new" } else { "restores" });
+        self.replace(host, Some(if as_new { backup.as_new() } else { backup }));
+        self.restored.insert(host, runs);
+    }
+
+    pub(super) fn replace(&mut self, host: usize, backup: Option<HostDisk<Json>>) {
+        self.crash(host);
+        self.oracle.look_at_disks(&self.hosts, self.all, None);
+        let shares = self.shares(host);
+        match backup {
+            Some(backup) => self.hosts.restore(host, &backup),
+            None => {
+                self.oracle.count("empty disks");
+                self.hosts.wipe(host);
+            }
+        }
+        self.oracle.failed(&self.hosts, self.all, shares);
+        self.oracle.look_at_disks(&self.hosts, self.all, Some(host));
+        self.refused.remove(&host);
+        self.start(host);
+        if self.placed.iter().all(|placed| *placed == self.placement) {
+            let common = |name: Name| {
+                let others = (0..self.all).filter(|other| *other != host && self.holds(*other, name));
+                others
+                    .map(|other| runs_on(self.hosts.disk(other), name))
+                    .reduce(|a, b| &a & &b)
+                    .unwrap_or_default()
+            };
+            let held = self.names.iter().filter(|name| self.holds(host, name));
+            self.owed.insert(host, held.map(|name| (*name, common(name))).collect());
+        }
+    }
+
+    fn place(&mut self, host: usize) {
+        if self.placed[host] != self.placement {
+            self.placed[host] = self.placement.clone();
+            self.hosts.place(host, self.placement.clone());
+            self.owed.clear();
+        }
+    }
+
+    pub(super) fn check_readiness(&mut self) -> Verdict {
+        let ready: Vec<_> = self.owed.extract_if(.., |host, _| self.hosts.is_ready(*host)).collect();
+        for (host, owed) in ready {
+            for (name, runs) in owed {
+                let missing = &self.oracle.lasting(&runs) - &runs_at(&self.hosts, host, name);
+                require!(
+                    missing.is_empty(),
+                    "P4: a host is ready without its data",
+                    "host {host} lacks {missing:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. A refused store makes way for an empty one.
+    pub(super) fn mend(&mut self) {
+        (self.cuts, self.behind) = Default::default();
+        for host in 0..self.all {
+            self.hosts.set_clock(host, 0);
+            self.start(host);
+            self.place(host);
+            if self.refused.contains(&host) {
+                self.tell(format!("  host {host} gets an empty disk"));
+                self.replace(host, None);
+            }
+        }
+    }
+}

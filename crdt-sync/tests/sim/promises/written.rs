@@ -1,0 +1,126 @@
+//! Histories for races that few seeds meet. Each runs with several seeds, which choose the delays of frames and commits.
+
+use super::plan::Step::{self, *};
+use super::plan::{ACCOUNTS, Body, Holders, KEEP, NEVER, Name, Plan, Request, SESSIONS, STOCKS};
+use super::report;
+
+const ACCOUNT: Name = ACCOUNTS[0];
+const SESSION: Name = SESSIONS[0];
+const PAYMENT: Request = Request { name: ACCOUNT, key: 1, body: Body::Pay(100), spaces: 0 };
+const DELIVERY: Request = Request { name: STOCKS[0], key: 1, body: Body::Deliver, spaces: 0 };
+/// The hosts have purged a tombstone after this time.
+const PURGED: Step = Wait(3 * KEEP);
+
+fn check(hosts: usize, holders: Holders, steps: &[Step]) {
+    for seed in 0..6 {
+        let broken = report(&Plan { seed, hosts, holders, steps: [steps, &[Judge]].concat() });
+        assert!(broken.is_none(), "{}", broken.unwrap_or_default());
+    }
+}
+
+#[test]
+fn a_first_payment_counts_once_across_a_partition() {
+    check(3, None, &[Isolate(2), Send(0, PAYMENT), Wait(11_000), Send(2, Request { spaces: 1, ..PAYMENT })]);
+}
+
+#[test]
+fn a_host_that_has_missed_two_moves_asks_the_holder_in_between() {
+    let (first, second) = (Some([0b0011; 2]), Some([0b0101; 2]));
+    let there =
+        [Crash(1), Move(second), Place(0), Place(2), Place(3), Wait(4_000), Isolate(2), Send(2, PAYMENT)];
+    let back = [
+        Wait(500),
+        Move(first),
+        Place(0),
+        Place(3),
+        Start(1),
+        Wait(2_000),
+        CatchUp(1, Some(ACCOUNT)),
+        Wait(2_000),
+    ];
+    check(4, first, &[&there[..], &back].concat());
+}
+
+#[test]
+fn a_sliding_deadline_does_not_replace_a_longer_one_that_its_host_has_missed() {
+    let write = |host, lifetime| Write(host, SESSION, Some(lifetime));
+    let apart = [
+        Isolate(1),
+        write(0, NEVER),
+        Wait(100),
+        write(1, 5_000),
+        Wait(100),
+        write(1, 5_000),
+        Heal,
+        Wait(9_000),
+    ];
+    check(3, None, &[&[write(0, 5_000), Wait(1_000)], &apart[..]].concat());
+}
+
+#[test]
+fn a_host_that_has_agreed_to_an_expiry_extends_nothing_after_a_restart_with_a_wrong_clock() {
+    for time in (3_000..4_400).step_by(70) {
+        let restart =
+            [Isolate(1), Crash(1), Clock(1, -200_000), Start(1), Write(1, SESSION, Some(NEVER)), Judge];
+        let steps = [&[Write(0, SESSION, Some(3_000)), Wait(time)], &restart[..]].concat();
+        let broken = report(&Plan { seed: 0, hosts: 3, holders: None, steps });
+        assert!(broken.is_none(), "{}", broken.unwrap_or_default());
+    }
+}
+
+#[test]
+fn an_empty_host_makes_no_backup() {
+    check(3, None, &[Send(0, PAYMENT), Wait(1_000), Isolate(1), Wipe(1), BackUp(1)]);
+}
+
+#[test]
+fn a_wait_for_all_documents_includes_a_write_that_is_on_its_way() {
+    check(3, None, &[Send(1, PAYMENT), CatchUp(0, None)]);
+}
+
+#[test]
+fn a_backup_from_before_the_first_link_has_an_age() {
+    let backup = [Send(2, PAYMENT), BackUp(2), Delete(2, ACCOUNT), PURGED, Restore(2, 0), Wait(3_000)];
+    check(3, Some([0b101; 2]), &backup);
+}
+
+#[test]
+fn empty_hosts_do_not_carry_an_old_backup_to_the_others() {
+    let backup = [Send(2, PAYMENT), Wait(1_000), BackUp(2), Wait(1_000), Delete(2, ACCOUNT), PURGED];
+    check(3, None, &[&backup[..], &[Restore(2, 0), Wipe(1), Wait(3_000)]].concat());
+    // The old backup reaches a chain of two empty hosts, whose other end is linked already.
+    let chain =
+        [Isolate(2), Cut(0, 1), Cut(3, 2), Restore(2, 0), Wipe(1), Wipe(3), Cut(0, 3), Wait(1_000), Heal];
+    check(4, None, &[&backup[..], &chain, &[Cut(0, 1), Cut(0, 2), Cut(2, 3), Wait(3_000)]].concat());
+}
+
+#[test]
+fn an_empty_host_waits_for_the_next_document_of_a_deleted_name() {
+    let again = [Delete(0, ACCOUNT), Wait(1_000), Send(0, PAYMENT), Wait(1_000), Wipe(0)];
+    let looks = [Wait(100); 12];
+    check(3, None, &[&[Send(0, PAYMENT)], &again[..], &looks].concat());
+}
+
+#[test]
+fn a_stop_after_a_move_does_not_count_the_hosts_that_have_gained_the_name() {
+    check(
+        3,
+        Some([0b001; 2]),
+        &[Send(0, PAYMENT), Wait(2_000), Isolate(0), Move(None), Place(0), Stop(0), Wait(5_000)],
+    );
+}
+
+#[test]
+fn a_host_that_restarts_without_documents_knows_the_version_of_its_members() {
+    check(3, None, &[Isolate(2), Crash(2), Start(2), Send(0, DELIVERY), Wait(5_500), Send(2, DELIVERY)]);
+}
+
+#[test]
+fn held_units_leave_a_former_holder() {
+    check(3, None, &[Send(2, DELIVERY), Wait(265), Crash(2), Move(Some([0b011; 2])), Judge]);
+}
+
+#[test]
+fn reclaim_waits_for_the_release_of_held_units() {
+    check(3, None, &[Send(0, DELIVERY), Wait(221), Wipe(0)]);
+}
