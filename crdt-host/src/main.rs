@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use cli::args::{self, Invocation};
 use cli::commands::Task;
 use cli::settings::Settings;
-use cli::{backup, certs, doctor, log, print, remote, run, status};
+use cli::{backup, certs, doctor, help, log, print, remote, run, status};
 use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
@@ -19,7 +19,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let Invocation { task, settings, warnings } = match args::parse(std::env::args_os().skip(1)) {
         Ok(invocation) => invocation,
-        Err(error) => return fail(&format!("{error}; see crdt-host --help"), 2),
+        Err(error) => return misuse(&error),
     };
     let has_log = matches!(task, Task::Serve | Task::Mirror);
     let is_mirror = matches!(task, Task::Mirror);
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     }
     match perform(task, &settings) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Usage(error)) => fail(&format!("{error}; see crdt-host --help"), 2),
+        Err(Failure::Usage(error)) => misuse(error),
         Err(Failure::Task(error)) if has_log && settings.logs_json => {
             if is_mirror {
                 tracing::error!(error, "the mirror failed");
@@ -121,6 +121,10 @@ fn add_token(file: &Path, name: &str, rights: &[String]) -> Result<(), String> {
         );
     }
     print(&format!("{token}\n"))
+}
+
+fn misuse(error: &str) -> ExitCode {
+    fail(&format!("{error}; see {}", help::hint(std::env::args_os().skip(1))), 2)
 }
 
 fn fail(error: &str, status: u8) -> ExitCode {

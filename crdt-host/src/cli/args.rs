@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use lexopt::Arg::{Long, Short, Value};
 use lexopt::{Parser, ValueExt};
 
-use super::commands::{self, Command, Task};
+use super::commands::{self, Command, Kind, Task};
 use super::help;
 use super::options::{self, Opt};
 use super::settings::Settings;
@@ -52,7 +52,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
                 return plain(Task::Help(help::text(
                     words.into_iter().chain(next).next().as_deref(),
                     has_rare,
-                )));
+                )?));
             }
             Long("version") | Short('V') => return plain(Task::Version),
             Long(name) => {
@@ -70,6 +70,9 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
             Short(_) => return Err(text(arg.unexpected())),
         }
     }
+    if words.first().is_some_and(|word| word == "help") {
+        return plain(Task::Help(help::text(words.get(1).map(String::as_str), false)?));
+    }
     let is_given = |name: &str| given.iter().any(|(option, _)| option.name == name);
     let has_url = is_given("url") || !is_given("data") && variable("CRDT_HOST_URL").is_some();
     let name = words.first().map_or("a host", String::as_str);
@@ -84,8 +87,21 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     invocation.read_environment(command, |name| {
         is_given(name) || has_token && matches!(name, "token" | "token-file")
     })?;
-    for (option, value) in &given {
+    for (at, (option, value)) in given.iter().enumerate() {
         invocation.read_option(command, name, option, value)?;
+        if !option.is_list()
+            && given[..at].iter().any(|(other, old)| other.name == option.name && old != value)
+        {
+            invocation
+                .warnings
+                .push(format!("--{} is given twice, and only the last value counts", option.name));
+        }
+    }
+    let has_data = is_given("data") || variable("CRDT_HOST_DATA").is_some();
+    if matches!(invocation.task, Task::Backup { .. }) && !has_data {
+        let text =
+            "this copies the store in crdt-data; name it with --data DIR, or a running host with --url URL";
+        invocation.warnings.push(text.to_owned());
     }
     if matches!(invocation.task, Task::Serve) {
         invocation.settings.raise_defaults();
@@ -132,7 +148,12 @@ impl Invocation {
     ) -> Result<(), String> {
         let name = option.name;
         if !command.uses(option) {
-            let text = format!("--{name} has no effect on {called}");
+            let other_form = match command.kind {
+                _ if !commands::named(called).any(|form| form.uses(option)) => "",
+                Kind::Running => " with --url",
+                _ => " without --url",
+            };
+            let text = format!("--{name} has no effect on {called}{other_form}");
             let is_old =
                 matches!(self.task, Task::Certificates { .. } | Task::Token { .. } | Task::Backup { .. });
             if !is_old || !OLD.contains(&name) {

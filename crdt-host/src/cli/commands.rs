@@ -15,7 +15,7 @@ pub(crate) struct Command {
     options: &'static [&'static str],
 }
 
-/// What a command works on.
+/// The target of a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// It has all options of a host.
@@ -111,13 +111,15 @@ all documents, or those with one of the prefixes. Documents that were deleted af
 ";
 
 const GAPS: &str = "\
+Without --url or its variable, the command copies the store in --data, whatever --http says.
 A running host gives no backup while it lacks the documents of its peers, or while its store fails. If only a member
 does not answer, the command writes the file, names the member, and exits with 3.
 ";
 
 const RIGHTS: &str = "\
 A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
-and exact:NAME matches one. The right `operator` permits status and metrics, and `admin` also the other commands.
+and so does START alone. exact:NAME matches one name.
+The right `operator` permits status and metrics, and `admin` also the other commands.
 {user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-*, and role:NAME is for --rules.
 ";
 
@@ -206,6 +208,9 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
         ("mirror", _) => return Err("mirror takes only options, such as --database URL".to_owned()),
         ("compact", []) => Task::Compact,
         ("certs", [_, ..]) => Task::Certificates { names: rest.to_vec() },
+        ("token", [name, ..]) if ["=read", "=write", "=none"].iter().any(|right| name.ends_with(right)) => {
+            return Err(format!("token needs the name of a user before the right {name:?}"));
+        }
         ("token", [name, rights @ ..]) if !rights.is_empty() => {
             Task::Token { name: name.clone(), rights: rights.to_vec() }
         }

@@ -1,5 +1,7 @@
 //! The texts of `--help` and `--help-all`.
 
+use std::ffi::OsString;
+
 use super::commands::{self, Command, Kind};
 use super::options::{self, Opt};
 
@@ -9,12 +11,15 @@ const TITLE: &str =
 const CLOSING: &str = "
 Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`
 can be repeated, and its variable takes a list with commas. The variable of a flag is true or false.
-The exit code is 2 for a wrong command, option or limit, and 1 if the command was tried and failed.
+The exit code is 2 for an unknown command or option, or an invalid number, and 1 for all other failures.
 ";
 
-/// Returns the help of a command, or that of the program if no command has this name.
-pub(crate) fn text(name: Option<&str>, has_rare: bool) -> String {
+/// Returns the help of a command, or that of the program.
+pub(crate) fn text(name: Option<&str>, has_rare: bool) -> Result<String, String> {
     let named: Vec<_> = commands::named(name.unwrap_or_default()).collect();
+    if let Some(name) = name.filter(|name| named.is_empty() && !name.starts_with('-')) {
+        return Err(format!("there is no command {name:?}"));
+    }
     let (mut text, commands) = match named.is_empty() {
         true => (overview(), vec![&commands::HOST]),
         false => (format!("Usage:\n{}", named.iter().copied().map(usage).collect::<String>()), named),
@@ -42,7 +47,16 @@ pub(crate) fn text(name: Option<&str>, has_rare: bool) -> String {
         text +=
             &format!("\n--help-all also shows {rare} rare options, such as the limits for replication.\n");
     }
-    text + CLOSING
+    Ok(text + CLOSING)
+}
+
+/// Returns the command line that shows the help for these arguments.
+pub(crate) fn hint(args: impl IntoIterator<Item = OsString>) -> String {
+    let first = args.into_iter().next().and_then(|word| word.into_string().ok());
+    match first.filter(|word| commands::named(word).next().is_some()) {
+        Some(command) => format!("crdt-host {command} --help"),
+        None => "crdt-host --help".to_owned(),
+    }
 }
 
 /// Lists all commands.

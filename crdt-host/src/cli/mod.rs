@@ -21,7 +21,7 @@ pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod commands;
 pub(crate) mod doctor;
-mod help;
+pub(crate) mod help;
 pub(crate) mod log;
 #[cfg(feature = "mirror")]
 pub(crate) mod mirror;

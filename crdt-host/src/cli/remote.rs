@@ -43,8 +43,9 @@ pub(crate) async fn request(
     let response = timeout(PATIENCE, exchange(&uri, request, &settings.url_ca, "--url-ca"))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));
+    let options = if base.starts_with("https") { ", and --url-ca its authority" } else { "" };
     let response =
-        response.map_err(|error| format!("no answer from {base}: {error}; --url names the host"))?;
+        response.map_err(|error| format!("no answer from {base}: {error}; --url names the host{options}"))?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);

@@ -131,6 +131,7 @@ async fn convert(host: &Host) -> Result<(), String> {
         };
         converted.await.map_err(|error| format!("cannot convert {name:?}: {error}"))?;
     }
+    tracing::info!("all documents are stored in the old format");
     Ok(())
 }
 
@@ -168,6 +169,9 @@ fn warn(settings: &Settings) {
     if settings.has_jwt() && settings.guests == Some(Guests::Open) {
         tracing::warn!("--guests open: each user who may write a document can damage it on all hosts");
     }
+    if let Some(pages) = settings.pages.as_ref().filter(|pages| !pages.is_dir()) {
+        tracing::warn!(pages = %pages.display(), "the folder of --pages does not exist");
+    }
     if settings.limits.followers >= settings.limits.connections {
         tracing::warn!("followers can take all connections; raise --max-connections above --max-followers");
     }
@@ -179,7 +183,7 @@ async fn hand_over(host: &Host) -> Result<(), String> {
     if report.only_here > 0 {
         tracing::warn!(documents = report.only_here - report.unsaved, "documents are only on this disk");
     } else if report.is_complete {
-        tracing::info!("a peer has stored each document");
+        tracing::info!("no document is only on this disk");
     } else {
         tracing::warn!("stopped before another host or the store had all data");
     }

@@ -32,7 +32,11 @@ fn a_wrong_argument_is_named() {
         ("certs --dir c", "name of a host"),
         ("token --tokens t ann", "right"),
         ("token ann *=read", "--tokens"),
-        ("backup", "one file"),
+        ("token --tokens t a/*=write b/*=read", "name of a user"),
+        ("backup", "one file; see crdt-host backup --help"),
+        ("backup --force b", "--force has no effect on backup without --url"),
+        ("backup --data d --url http://127.0.0.1:1 b", "--data has no effect on backup with --url"),
+        ("stauts --help", "no command"),
         ("retire oslo", "--gone-for-good"),
         ("reclaim", "--gone-for-good"),
     ] {
@@ -45,6 +49,20 @@ fn a_wrong_argument_is_named() {
         0,
         "warning: --name has no effect",
     );
+}
+
+#[test]
+fn a_setting_that_is_easily_a_mistake_gives_a_warning() {
+    let dir = Dir::new();
+    let (code, text) = finish(program(&["backup", "copy"]).current_dir(&dir.0));
+    assert!(code == 1 && text.contains("warning: this copies the store in crdt-data"), "{text}");
+    let (first, last, pages) = (dir.join("first"), dir.join("last"), dir.join("pages"));
+    let line = ["--http", "127.0.0.1:0", "--data", &first, "--data", &last, "--pages", &pages];
+    let host = Host::spawn(&mut program(&line));
+    until("both warnings", || {
+        host.log().contains("--data is given twice") && host.log().contains("--pages does not exist")
+    });
+    assert!(dir.0.join("last").exists() && !dir.0.join("first").exists());
 }
 
 /// Returns the options that a help lists, sorted.
@@ -62,6 +80,7 @@ fn the_help_of_a_command_has_only_its_options() {
     for (line, options) in [
         ("compact --help", "data"),
         ("--help restore", "as-new data"),
+        ("help restore", "as-new data"),
         ("--data x compact -h", "data"),
         ("certs --help", "certs cluster renew"),
         ("token --help-all", "tokens"),
