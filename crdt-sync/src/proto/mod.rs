@@ -153,7 +153,7 @@ pub use multidoc::tombstones::DeletionMark;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::{backlog::Backlog, copied, deletion, policy, residence, tombstone, tombstones};
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{certainty, join, keepers, moves, question, review, site, upkeep};
+pub(crate) use multidoc::{certainty, expiry, join, keepers, moves, question, review, site};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};

@@ -17,7 +17,7 @@ use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::proto::tombstone::Tombstone;
 use crate::proto::tombstones::{Change, HEAD, Times, Traits};
-use crate::proto::{Key, Machine, Report, deletion, question, upkeep};
+use crate::proto::{Key, Machine, Report, deletion, expiry, question};
 
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
 pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
@@ -236,7 +236,7 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
         let (sync, mut number) = (&link.substreams.sync, number);
         loop {
             // The peer may purge tombstones after the answer.
-            upkeep::prepare_answer(&mut &*here);
+            expiry::prepare_answer(&mut &*here);
             if persist::deletions::write(&here).await.is_ok() {
                 question::answer(&mut &*here, link.peer.0, number);
             }

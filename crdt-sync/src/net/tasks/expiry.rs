@@ -12,8 +12,8 @@ use super::{keepers, purge};
 use crate::net::env::{self, Boxed};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
+use crate::proto::expiry::{ANSWERS, Reuse, Upkeep};
 use crate::proto::question::POLL;
-use crate::proto::upkeep::{ANSWERS, Reuse, Upkeep};
 use crate::proto::{Key, Terms};
 
 /// Performs the decisions of [`Upkeep`] until the host ends.

@@ -17,7 +17,7 @@
 //! - `keepers`: the rule that says which members must answer about a name
 //! - `review`: the question *sure*
 //! - `question`: the question *heard*
-//! - `upkeep`: when expired documents and old tombstones go
+//! - `expiry`: when expired documents and old tombstones go
 //! - `moves`: documents that the placement moves
 
 pub(super) mod backlog;
@@ -26,6 +26,7 @@ mod clocks;
 pub(crate) mod copied;
 pub(crate) mod deletion;
 pub(super) mod digest;
+pub(crate) mod expiry;
 pub(crate) mod join;
 pub(crate) mod keepers;
 pub(crate) mod moves;
@@ -38,4 +39,3 @@ pub(crate) mod review;
 pub(crate) mod site;
 pub(crate) mod tombstone;
 pub(crate) mod tombstones;
-pub(crate) mod upkeep;

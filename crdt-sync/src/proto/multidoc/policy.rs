@@ -72,7 +72,7 @@ pub(crate) enum Action<'a, P> {
     Members(Vec<String>),
     /// Merge the tombstone before the next frame, and then call [`received`](super::deletion::received).
     Merge(Report),
-    /// Call [`prepare_answer`](super::upkeep::prepare_answer), store all tombstones, and then [answer](super::question::answer).
+    /// Call [`prepare_answer`](super::expiry::prepare_answer), store all tombstones, and then [answer](super::question::answer).
     Sync(u64),
     /// Call [`Tombstones::adopt`] before the next frame, between two changes of tombstones. Then [review](super::review).
     Noted(Times),

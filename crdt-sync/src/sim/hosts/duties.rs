@@ -15,6 +15,7 @@ use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::host::Host;
 use super::site::HANDSHAKE;
 use crate::proto::certainty::HISTORY;
+use crate::proto::expiry::{self, ANSWERS, Reuse, Upkeep};
 use crate::proto::join::Lack;
 use crate::proto::keepers::Survey;
 use crate::proto::moves::{self, Departure};
@@ -23,7 +24,6 @@ use crate::proto::question::{self, POLL, Question};
 use crate::proto::review::{Review, review};
 use crate::proto::site::Site;
 use crate::proto::tombstones::{Purge, Tombstones};
-use crate::proto::upkeep::{self, ANSWERS, Reuse, Upkeep};
 use crate::proto::{Backlog, CloseReason, Machine, key_of, policy};
 use crate::store::Store;
 
@@ -151,7 +151,7 @@ impl<T: Wire> Host<T> {
         if !self.is_whole() {
             return self.port(to).link().mux.answer_sync(number);
         }
-        upkeep::prepare_answer(self);
+        expiry::prepare_answer(self);
         self.port(to).link().sync = Some(number);
         if self.unsaved.tombstones.is_empty() { self.answer_syncs() } else { self.commit_soon(true) }
     }

@@ -79,8 +79,8 @@ switch reclaim $MACHINE/stranded.rs 'self.count_now(true, now)' 'self.count_now(
 fails reclaim-held-units $MACHINE/stranded.rs 'json.has_held_units()'
 fails move-held-units $MACHINE/handover.rs 'json.has_held_units()'
 # P3
-switch write-asks $HOSTS/upkeep.rs 'answers.check_deadline(site, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(site, name, Some(&exchanged))?; }'
-holds expiry-asks $HOSTS/upkeep.rs 'answers.check_deadline(site, &name, None).is_ok()'
+switch write-asks $HOSTS/expiry.rs 'answers.check_deadline(site, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(site, name, Some(&exchanged))?; }'
+holds expiry-asks $HOSTS/expiry.rs 'answers.check_deadline(site, &name, None).is_ok()'
 holds clocks $HOSTS/clocks.rs 'ahead.unsigned_abs() < TOLERANCE_MS'
 fails agreed-time $HOSTS/tombstones.rs 'self.is_due(&key, self.times.agreed_ms)'
 switch agreed-time $HOSTS/tombstones.rs 'self.clocks.early(now).max(self.times.agreed_ms)' 'self.clocks.early(now).max(if OFF { 0 } else { self.times.agreed_ms })'
@@ -97,8 +97,8 @@ fails age-of-store $HOSTS/tombstones.rs 'one.covered_ms < other.purged'
 fails inherited-age $HOSTS/tombstones.rs 'self.inherits && theirs.covered_ms > 0'
 switch second-check $HOSTS/tombstones.rs 'Ok(has_aged.then(' 'Ok((!OFF && has_aged).then('
 switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)' 'if !OFF { known.cover_backup(now) }'
-holds purge-asks $HOSTS/upkeep.rs 'answers.check_members().is_ok()'
-holds purge-asks $HOSTS/upkeep.rs 'best.check_members().is_ok()'
+holds purge-asks $HOSTS/expiry.rs 'answers.check_members().is_ok()'
+holds purge-asks $HOSTS/expiry.rs 'best.check_members().is_ok()'
 
 # Unchanged files keep their times, so that cargo reuses its work.
 (cd "$copy" && find . -type f) | while read -r file; do
