@@ -84,8 +84,9 @@ impl Machine {
             self.hand_on_rights(now);
             self.ask_for_rights(now);
             self.give_rights(now);
-            self.share_stock(now);
             self.check_stability(now);
+            // An agreement can release units.
+            self.share_stock(now);
         }
         self.seek_transfer(now);
     }
