@@ -72,7 +72,12 @@ pub(crate) fn review(site: &mut impl Site) -> Review {
         known.len() > 0
     });
     let needs_clock = has_deadlines || survey.keeps_all || !is_empty;
+    let horizon = site.tombstones(|known| known.is_enabled().then(|| known.horizon()));
     site.each_link(|link| {
+        // A peer lists this host as a member at once. If the link ended before this frame, it would take it for an old one.
+        if let Some(horizon) = horizon {
+            link.mux.announce_deletions(horizon);
+        }
         link.mux.tell_setting(&survey.placement);
         link.mux.notes.forget_probes(now.mono);
         if link.mux.notes.lacks(&ours, needs_clock, now) {

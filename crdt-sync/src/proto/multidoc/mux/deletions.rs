@@ -50,8 +50,14 @@ impl Report {
 }
 
 impl<P: Clone> Mux<P> {
-    /// Announces that this host keeps tombstones. Call it before all other answers to the hello.
+    /// Announces once that this host keeps tombstones. Call it before all answers to the hello.
     pub(crate) fn announce_deletions(&mut self, ours: Horizon) {
+        if self.deletions.ours.is_none() {
+            self.tell_horizon(ours);
+        }
+    }
+
+    fn tell_horizon(&mut self, ours: Horizon) {
         self.deletions.ours = Some(ours);
         let times = u128::from(ours.purged) << 64 | u128::from(ours.covered_ms);
         self.say(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
@@ -60,7 +66,7 @@ impl<P: Clone> Mux<P> {
     /// Tells another horizon to a peer that has got one. Version 0.1.2 ignores it.
     pub(crate) fn announce_again(&mut self, ours: Horizon) {
         if self.deletions.ours.is_some() {
-            self.announce_deletions(ours);
+            self.tell_horizon(ours);
         }
     }
 
