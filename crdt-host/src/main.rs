@@ -17,6 +17,9 @@ use crdt_host::health::one_line;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // With huge pages, a few live bytes keep 2 MiB resident. If the system refuses, the host only takes more memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let Invocation { task, settings, warnings } = match args::parse(std::env::args_os().skip(1)) {
         Ok(invocation) => invocation,
         Err(error) => return misuse(&error),
