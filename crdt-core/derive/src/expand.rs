@@ -212,6 +212,7 @@ fn crdt(of: &Struct) -> TokenStream {
         sharing(of),
     ];
     let (.., calls) = parts(of);
+    let has_required = of.fields.iter().any(|field| field.is_required);
     quote! {
         #[automatically_derived]
         impl #impls #krate::view::Crdt for #name #types #bounds {
@@ -221,6 +222,8 @@ fn crdt(of: &Struct) -> TokenStream {
             type Editor<'crdt> = #editor<'crdt, #(#arguments),*>;
 
             const HAS_RIGHTS: bool = false #(|| #calls::HAS_RIGHTS)*;
+            const GAINS_RIGHTS: bool = !<Self as #krate::view::Crdt>::HAS_RIGHTS && (false #(|| #calls::GAINS_RIGHTS)*);
+            const NEEDS_ORDER: bool = #has_required #(|| #calls::NEEDS_ORDER)*;
             const HAS_STAMPS: bool = false #(|| #calls::HAS_STAMPS)*;
             const HAS_RUNS: bool = false #(|| #calls::HAS_RUNS)*;
 
@@ -453,14 +456,18 @@ fn sharing(of: &Struct) -> TokenStream {
             }
         }
 
+        fn has_rights(&self) -> bool {
+            false #(|| #calls::has_rights(&self.#names))*
+        }
+
         fn rights_of(&self, holder: #krate::ReplicaId, each: &mut dyn ::core::ops::FnMut(Self::Entry)) {
-            #(if #calls::HAS_RIGHTS {
+            #(if #calls::has_rights(&self.#names) {
                 #calls::rights_of(&self.#names, holder, &mut |at| each(#entry::#variants(at)));
             })*
         }
 
         fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn ::core::ops::FnMut(Self::Entry, u64)) {
-            #(if #calls::HAS_RIGHTS {
+            #(if #calls::HAS_RIGHTS || #calls::GAINS_RIGHTS {
                 #calls::rights_drawn(&scratch.#names, &mut |at, lacking| each(#entry::#variants(at), lacking));
             })*
         }

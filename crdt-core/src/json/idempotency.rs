@@ -89,7 +89,7 @@ impl JsonEditor<'_> {
     ///
     /// Delivered units show at once. They are *held* until all replicas have them, because two runs could otherwise both sell
     /// them. Until then a sale that needs them gives [`Error::Rights`]. Nodes of `crdt-sync` release them, and make the
-    /// repair. Without nodes, [`collect_tombstones`](Doc::collect_tombstones) releases them.
+    /// repair if the whole document is a [`Json`]. Without nodes, [`collect_tombstones`](Doc::collect_tombstones) releases them.
     ///
     /// A document keeps the keys of the last ten minutes, and at least the last 256.
     ///

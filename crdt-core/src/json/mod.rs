@@ -139,8 +139,7 @@ pub enum Kind {
     Text,
     /// A counter.
     Counter,
-    /// A counter that never falls below zero. [`Kinds`] declare it. Nodes move its rights only if the whole document is a
-    /// [`Json`].
+    /// A counter that never falls below zero. [`Kinds`] declare it.
     Stock,
 }
 

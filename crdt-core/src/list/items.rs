@@ -39,6 +39,8 @@ pub(super) struct Items<V> {
     pub(super) moves: HashMap<Dot, (u32, Stamp), RandomState>,
     /// The items that show, in their order.
     pub(super) sequence: Sequence,
+    /// The number of items that have [gained](Crdt::GAINS_RIGHTS) rights.
+    pub(super) with_rights: u32,
 }
 
 impl<V> Default for Items<V> {
@@ -48,6 +50,7 @@ impl<V> Default for Items<V> {
             unknown: Unknown::default(),
             moves: HashMap::default(),
             sequence: Sequence::EMPTY,
+            with_rights: 0,
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{Spot, Writer, key_of};
 use crate::view::{
     At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
-    Vetting,
+    Vetting, has_gained_rights,
 };
 use entry::{ItemRef, Kind, Part, Position};
 use items::{Item, Items};
@@ -184,8 +184,12 @@ impl<V: Crdt> List<V> {
 
     /// Changes the value in `slot`, with its surroundings.
     fn change<R>(&mut self, slot: u32, at: &At<'_>, change: impl FnOnce(&mut V, &mut At<'_>) -> R) -> R {
-        let Items { all, unknown, .. } = &mut self.items;
-        change(&mut all.payload_mut(slot).value, &mut At { unknown, holder: slot, ..*at })
+        let Items { all, unknown, with_rights, .. } = &mut self.items;
+        let value = &mut all.payload_mut(slot).value;
+        let had_rights = has_gained_rights(value);
+        let result = change(value, &mut At { unknown, holder: slot, ..*at });
+        *with_rights = *with_rights + u32::from(has_gained_rights(value)) - u32::from(had_rights);
+        result
     }
 
     fn look<'a>(&'a self, at: Look<'a>, slot: u32) -> Look<'a> {
@@ -224,6 +228,8 @@ impl<V: Crdt> Crdt for List<V> {
     type Editor<'a> = ListEditor<'a, V>;
 
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
+    const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
+    const NEEDS_ORDER: bool = V::NEEDS_ORDER;
     const HAS_RUNS: bool = V::HAS_RUNS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ListEntry(entry): Self::Entry) -> Self::Slot {
@@ -366,7 +372,7 @@ impl<V: Crdt> Crdt for List<V> {
     }
 
     fn heap_bytes(&self) -> usize {
-        let Items { all, unknown, moves, sequence } = &self.items;
+        let Items { all, unknown, moves, sequence, .. } = &self.items;
         let of = |item: &Item<V>| item.value.heap_bytes() + item.moves.heap_bytes();
         all.heap_bytes()
             + unknown.heap_bytes()
@@ -459,6 +465,10 @@ impl<V: Crdt> Crdt for List<V> {
         if let Kind::Content { item, entry } = at {
             V::rights(&editor.item(item.of(editor.replica())), entry, with);
         }
+    }
+
+    fn has_rights(&self) -> bool {
+        V::HAS_RIGHTS || self.items.with_rights > 0
     }
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(Self::Entry)) {

@@ -13,7 +13,7 @@ use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
     At, Change, Characters, Crdt, Flaw, Frozen, Keyed, LocalDot, Look, Positioned, Presence, Renames, Reset,
-    Rights, Standing, Tx, Unknown, Vetting,
+    Rights, Standing, Tx, Unknown, Vetting, has_gained_rights,
 };
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
@@ -52,12 +52,14 @@ pub struct OrMap<K, V> {
     /// Entries of unknown fields, by the slot of their key.
     unknown: Unknown,
     /// The number of keys whose value does not read empty.
-    len: usize,
+    len: u32,
+    /// The number of values that have [gained](Crdt::GAINS_RIGHTS) rights.
+    with_rights: u32,
 }
 
 impl<K, V> Default for OrMap<K, V> {
     fn default() -> Self {
-        Self { values: Keyed::default(), unknown: Unknown::default(), len: 0 }
+        Self { values: Keyed::default(), unknown: Unknown::default(), len: 0, with_rights: 0 }
     }
 }
 
@@ -65,7 +67,7 @@ impl<K, V> OrMap<K, V> {
     /// Returns the number of keys in the map.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.len
+        self.len as usize
     }
 
     /// Returns whether the map has no keys.
@@ -131,11 +133,12 @@ impl<K, V: Crdt> OrMap<K, V> {
         at: &At<'_>,
         change: impl FnOnce(&mut V, &mut At<'_>) -> R,
     ) -> R {
-        let Self { values, unknown, len } = self;
+        let Self { values, unknown, len, with_rights } = self;
         let value = values.payload_mut(slot);
-        let before = usize::from(shows(value, unknown, slot));
+        let (showed, had_rights) = (shows(value, unknown, slot), has_gained_rights(value));
         let result = change(value, &mut At { unknown: &mut *unknown, holder: slot, ..*at });
-        *len = *len + usize::from(shows(value, unknown, slot)) - before;
+        *len = *len + u32::from(shows(value, unknown, slot)) - u32::from(showed);
+        *with_rights = *with_rights + u32::from(has_gained_rights(value)) - u32::from(had_rights);
         result
     }
 }
@@ -236,6 +239,8 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
     type Editor<'a> = OrMapEditor<'a, K, V>;
 
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
+    const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
+    const NEEDS_ORDER: bool = V::NEEDS_ORDER;
     const HAS_STAMPS: bool = V::HAS_STAMPS;
     const HAS_RUNS: bool = V::HAS_RUNS;
 
@@ -413,6 +418,10 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
 
     fn rights(editor: &Self::Editor<'_>, (key, at): &Self::Entry, with: &mut dyn FnMut(&dyn Rights)) {
         V::rights(&editor.entry(key), at, with);
+    }
+
+    fn has_rights(&self) -> bool {
+        V::HAS_RIGHTS || self.with_rights > 0
     }
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(Self::Entry)) {

@@ -125,8 +125,8 @@ pub trait Crdt: Default + 'static {
     /// [`BoundedCounter`](crate::BoundedCounter) does. If false, the rights methods are not called.
     const HAS_RIGHTS: bool = false;
 
-    /// Whether some documents of this type have rights, and the others must not pay for them. It has an effect only for the
-    /// type of a whole document.
+    /// Whether some documents of this type have rights, and the others must not pay for them. It is false for a type with
+    /// [`HAS_RIGHTS`](Crdt::HAS_RIGHTS).
     #[doc(hidden)]
     const GAINS_RIGHTS: bool = false;
 
@@ -371,6 +371,11 @@ pub trait Crdt: Default + 'static {
     fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn FnMut(Self::Entry, u64)) {
         let _ = (scratch, each);
     }
+}
+
+/// Returns whether a value has rights that not all values of its type have.
+pub(crate) fn has_gained_rights<V: Crdt>(value: &V) -> bool {
+    V::GAINS_RIGHTS && value.has_rights()
 }
 
 /// A type that supports observed removals. Maps need this to remove a key.
