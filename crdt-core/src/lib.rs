@@ -112,6 +112,7 @@
 
 extern crate alloc;
 
+mod changes;
 pub mod clock;
 #[cfg(feature = "codec")]
 pub mod codec;
@@ -262,6 +263,7 @@ pub mod view;
 #[cfg(feature = "derive")]
 pub use crdt_core_derive::Crdt;
 
+pub use changes::Changes;
 pub use counter::{
     BoundedCounter, BoundedCounterEditor, CounterScratch, GCounter, GCounterEditor, InsufficientRights,
     PnCounter, PnCounterEditor, RightsEntry, RightsScratch, RunEntry, Tally,

@@ -40,7 +40,7 @@
 //! [`Node::readiness`] returns whether the node is well, with reasons, for load balancers, supervisors and
 //! people. [`Node::status`] returns the state of one node: the lag of each peer in updates, bytes and
 //! seconds, the history of its connections, and the health of its store. [`Node::subscribe`] returns a stream
-//! of events.
+//! of events, and [`Node::watch`] names the keys that change.
 //!
 //! The node logs through `tracing`; `docs/reference/troubleshooting.md` lists all events.
 //! Each contains the name of the node, as the field
@@ -114,7 +114,7 @@ pub use net::{
     Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, NetConfig, Node,
     NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError, Presence, PresenceChange, PresenceError,
     Readiness, Reason, ReclaimReport, ReloadError, Replicated, StartError, Subscription, Traffic, TryError,
-    WaitError, certs,
+    WaitError, Watch, certs,
 };
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]

@@ -108,7 +108,6 @@ impl Unread {
 
 impl<T: Crdt> Doc<T> {
     /// Returns whether one of these dots has a live entry that this build cannot read.
-    #[cfg(feature = "codec")]
     pub(crate) fn has_unread_among(&self, dots: &CausalContext) -> bool {
         self.unread.iter().any(|(dot, _)| dots.contains(self.ids.dot(dot)))
     }

@@ -120,6 +120,8 @@ pub(crate) use document::Document;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use document::Typed;
 #[cfg(feature = "quic")]
+pub(crate) use document::Watcher;
+#[cfg(feature = "quic")]
 pub(crate) use document::untyped::{UntypedBytes, UntypedStruct};
 pub use engine::{Engine, GoneForGood};
 pub use error::{

@@ -73,7 +73,7 @@ impl Touched {
         root
     }
 
-    fn add(&mut self, dot: Dot, entry: &JsonEntry, is_added: bool) {
+    pub(crate) fn add(&mut self, dot: Dot, entry: &JsonEntry, is_added: bool) {
         match entry {
             JsonEntry::Map((key, entry)) => {
                 self.children.entry(Step::Key(key.clone())).or_default().add(dot, &entry.0, is_added);

@@ -2,6 +2,7 @@
 //!
 //! - `subscription`: events of a node
 //! - `node`: `Node`, one document
+//! - `watch`: the typed changes of a document
 //! - `host`: `Host`, many documents
 //! - `builder`: starts a node
 //! - `host_builder`: starts a host
@@ -31,3 +32,4 @@ pub(super) mod presence;
 pub(super) mod retire;
 pub(super) mod subscription;
 pub(super) mod undo;
+pub(super) mod watch;

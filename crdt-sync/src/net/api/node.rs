@@ -275,7 +275,7 @@ impl<T: Replicated> Node<T> {
         Ok(loaded.drive(hub, (engine, Machine::any_mut), Unlock::Fast, write))
     }
 
-    pub(super) fn typed(&self) -> &Document<T> {
+    pub(super) fn typed(&self) -> &Arc<Document<T>> {
         &self.inner.document
     }
 
@@ -304,8 +304,7 @@ impl<T: Replicated> Node<T> {
     /// are deferred while the node is [frozen](Node::freeze) are available too. Read the document if there is
     /// no delta, and after a state transfer.
     ///
-    /// A removal contains only the dots of the removed entries. To know their content, keep each entry when
-    /// it arrives.
+    /// A removal contains only the dots of the removed entries. [`watch`](Node::watch) has their content.
     ///
     /// ```
     /// # use crdt_core::LwwMap;
@@ -470,9 +469,8 @@ impl<T: Replicated> Node<T> {
     /// state transfers, clock skew, divergence, and refused members. A slow subscriber loses events and
     /// receives [`Notice::Lagged`](crate::Notice::Lagged).
     ///
-    /// Use [`Subscription::changed`] to show the whole document again after a change. Use
-    /// [`delta_of`](Node::delta_of) to follow single changes.
-    #[doc(alias("watch", "on_change"))]
+    /// Use [`Subscription::changed`] to show the whole document again after a change. Use [`watch`](Node::watch) to learn
+    /// which keys have changed, and [`delta_of`](Node::delta_of) to follow single updates.
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
         Subscription::new(

@@ -109,6 +109,11 @@ impl<T: Replicated> Subscription<T> {
         while !matches!(self.notices.try_recv(), Err(TryRecvError::Empty | TryRecvError::Closed)) {}
         true
     }
+
+    /// Returns whether the host has ended, or the last handle of the document is gone.
+    pub(super) fn has_ended(&self) -> bool {
+        *self.ended.borrow() || self.dropped.has_changed().is_err()
+    }
 }
 
 impl<T: Replicated> fmt::Debug for Subscription<T> {

@@ -18,6 +18,8 @@ use crdt_core::{Delta, Doc, Dot, Json, Past, Replica, ReplicaId, Span};
 pub(crate) use self::empty::Nothing;
 use self::guest_changes::GuestChanges;
 pub(crate) use self::typed::Typed;
+#[cfg(feature = "quic")]
+pub(crate) use self::typed::Watcher;
 use super::rights::CounterPath;
 
 /// A document, the delta that it will merge next, and its state transfers.

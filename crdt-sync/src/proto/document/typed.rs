@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::mem;
+use std::sync::Weak;
 
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
@@ -29,10 +30,17 @@ pub(crate) struct Typed<T: Wire> {
     pub(super) ledger: Ledger,
     /// The merges since the application has last asked, if it does.
     pub(crate) journal: Option<Box<Journal<T>>>,
+    /// The same for each watcher. A journal ends with its watcher.
+    watched: Vec<(Weak<()>, Journal<T>)>,
     /// The current state transfers, in the order of their start. There are only a few.
     transfers: Vec<Passage<T>>,
     last_transfer: u64,
 }
+
+/// A reader that follows the changes of a document.
+#[cfg(feature = "quic")]
+#[derive(Debug, Default)]
+pub(crate) struct Watcher(std::sync::Arc<()>);
 
 /// A state transfer in progress.
 struct Passage<T: Wire> {
@@ -56,6 +64,7 @@ impl<T: Wire> Typed<T> {
             staged,
             ledger: Ledger::default(),
             journal: None,
+            watched: Vec::new(),
             transfers: Vec::new(),
             last_transfer: 0,
         }
@@ -90,6 +99,18 @@ impl<T: Wire> Typed<T> {
 
     pub(crate) fn doc(&self) -> &Doc<T> {
         &self.doc
+    }
+
+    /// Returns the merges since the last call for this watcher. The first call returns the whole document.
+    #[cfg(feature = "quic")]
+    pub(crate) fn take_watched(&mut self, watcher: &Watcher) -> Journal<T> {
+        let own = std::sync::Arc::downgrade(&watcher.0);
+        self.watched.retain(|(other, _)| other.strong_count() > 0);
+        if let Some((_, journal)) = self.watched.iter_mut().find(|(other, _)| other.ptr_eq(&own)) {
+            return mem::take(journal);
+        }
+        self.watched.push((own, Journal::default()));
+        Journal::of_all(&self.doc)
     }
 
     /// Stages initial content, or an empty delta if the document has a history.
@@ -229,6 +250,12 @@ impl<T: Wire> Document for Typed<T> {
         }
         if let Some(journal) = &mut self.journal {
             journal.note(&self.doc, &delta);
+        }
+        if CAN_BE_MEMBER && !self.watched.is_empty() {
+            self.watched.retain(|(watcher, _)| watcher.strong_count() > 0);
+            for (_, journal) in &mut self.watched {
+                journal.note(&self.doc, &delta);
+            }
         }
         if CAN_BE_MEMBER && T::IS_STRUCT {
             self.ledger.note(&self.doc, &delta);

@@ -86,6 +86,11 @@ impl<T: Wire> Machine<Typed<T>> {
         journal.replace(Box::default()).map(|journal| *journal)
     }
 
+    #[cfg(feature = "quic")]
+    pub(crate) fn take_watched(&mut self, watcher: &crate::proto::document::Watcher) -> Journal<T> {
+        self.state.doc_mut().take_watched(watcher)
+    }
+
     /// Writes the change of a closure, unless the closure or the rule fails.
     fn write_if<R, E>(
         &mut self,

@@ -1,0 +1,154 @@
+//! The keys, items and pieces of text that have changed.
+
+use alloc::vec::Vec;
+use core::fmt;
+use core::hash::Hash;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashSet;
+
+use crate::clock::CausalContext;
+use crate::doc::{Delta, Doc, Journal, sort_entries};
+use crate::dot::Dot;
+#[cfg(feature = "derive")]
+use crate::json::{JsonEntry, Touched};
+use crate::text::{Text, TextChange, TextEntry};
+use crate::view::Crdt;
+
+/// The entries that were added to a document and removed from it, from a [`Journal`] or from `Node::watch` of `crdt-sync`.
+///
+/// An entry is a typed path with a payload. Match the path to learn the place, and read the present value there:
+///
+/// | type | its entry |
+/// |---|---|
+/// | a derived struct `Shop` | the enum `ShopEntry`, with a variant for each field |
+/// | `OrMap`, `LwwMap`, `RwSet` | a pair of the key and the rest |
+/// | `OrSet`, `GSet` | the element |
+/// | `List` | a [`ListEntry`](crate::ListEntry), with the id of its item |
+/// | `Text`, `Json` | an argument for [`text`](Changes::text) or `json` |
+/// | counters, registers, flags | only the payload |
+///
+/// Each place with a new value has an entry here, also after a removal. A named place can have the same value as before, for
+/// example if a write has lost against a concurrent one. If a [required field](derive@crate::Crdt#required-fields) is named,
+/// read its whole struct, because all other fields show or hide with it.
+///
+/// ```
+/// use crdt_core::{Crdt, Doc, Journal, LwwMap, Replica, Text};
+///
+/// #[derive(Crdt)]
+/// struct Page {
+///     settings: LwwMap<String, u32>,
+///     note: Text,
+/// }
+///
+/// let (mut me, mut page, mut journal) = (Replica::random(), Doc::<Page>::new(), Journal::default());
+/// let _ = page.update(&mut me, |page| {
+///     page.settings.insert("width".to_owned(), 80);
+///     page.note.push_str("the cat");
+/// });
+/// let _ = journal.update(&mut page, &mut me, |page| {
+///     page.settings.remove("width");
+///     page.note.replace(4..7, "dog");
+/// });
+///
+/// let changes = journal.changes(&page);
+/// let keys = changes.keys(|_, entry| if let PageEntry::Settings((key, _)) = entry { Some(key) } else { None });
+/// assert_eq!(keys, ["width"]);
+/// let splices = changes.text(&page.note, |_, entry| if let PageEntry::Note(text) = entry { Some(text) } else { None });
+/// assert_eq!((splices[0].at, splices[0].removed, splices[0].inserted.as_str()), (4, 3, "dog"));
+/// ```
+pub struct Changes<T: Crdt> {
+    added: Delta<T>,
+    removed: Delta<T>,
+    is_complete: bool,
+}
+
+impl<T: Crdt> Journal<T> {
+    /// Returns the net changes. `doc` is the document after the last noted delta.
+    #[must_use]
+    pub fn changes(mut self, doc: &Doc<T>) -> Changes<T> {
+        sort_entries(&mut self.removed);
+        Changes {
+            added: doc.entries_of(&self.added),
+            removed: Delta::new(self.removed, CausalContext::default()),
+            is_complete: !self.has_unreadable,
+        }
+    }
+}
+
+impl<T: Crdt> Changes<T> {
+    /// Returns the new entries, ascending by dot. Each character of a text is one.
+    #[must_use]
+    pub fn added(&self) -> &[(Dot, T::Entry)] {
+        self.added.entries()
+    }
+
+    /// Returns the entries that were removed or replaced, with their former content.
+    #[must_use]
+    pub fn removed(&self) -> &[(Dot, T::Entry)] {
+        self.removed.entries()
+    }
+
+    /// Returns whether nothing has changed.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.is_complete && self.added.is_empty() && self.removed.is_empty()
+    }
+
+    /// Returns `false` if entries came or went that this build [cannot read](Doc::unreadable_len). They can make a key show
+    /// that no entry names, so read the whole document then.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns each result of `pick` once, such as the key of a map or the id of a list item.
+    ///
+    /// `pick` gets the removed entries and then the added ones. Of neighbouring characters in a text, it may get only one.
+    pub fn keys<'a, K: Hash + Eq + Clone>(
+        &'a self,
+        pick: impl FnMut(Dot, &'a T::Entry) -> Option<K>,
+    ) -> Vec<K> {
+        let mut seen = HashSet::with_hasher(RandomState::default());
+        self.picked(pick).map(|(_, key, _)| key).filter(|key| seen.insert(key.clone())).collect()
+    }
+
+    /// Returns the changes of one text, in the order in which an editor component applies them. `now` is that text in the
+    /// document, or an empty one if its place is gone. `pick` selects its entries.
+    pub fn text<'a>(
+        &'a self,
+        now: &Text,
+        pick: impl FnMut(Dot, &'a T::Entry) -> Option<&'a TextEntry>,
+    ) -> Vec<TextChange> {
+        let entries: Vec<_> =
+            self.picked(pick).map(|(dot, entry, is_added)| (dot, entry.clone(), is_added)).collect();
+        now.changes_by(&entries)
+    }
+
+    /// Returns the changed places of one [`Json`](crate::Json), as a tree. `pick` selects its entries.
+    #[cfg(feature = "derive")]
+    pub fn json<'a>(&'a self, pick: impl FnMut(Dot, &'a T::Entry) -> Option<&'a JsonEntry>) -> Touched {
+        let mut root = Touched::default();
+        for (dot, entry, is_added) in self.picked(pick) {
+            root.add(dot, entry, is_added);
+        }
+        root
+    }
+
+    /// Returns the results of `pick` with their dots, and whether their entries were added.
+    fn picked<'a, R>(
+        &'a self,
+        mut pick: impl FnMut(Dot, &'a T::Entry) -> Option<R>,
+    ) -> impl Iterator<Item = (Dot, R, bool)> {
+        let of = |delta: &'a Delta<T>, is_added| delta.entries.iter().map(move |entry| (entry, is_added));
+        let all = of(&self.removed, false).chain(of(&self.added, true));
+        all.filter_map(move |((dot, entry), is_added)| Some((*dot, pick(*dot, entry)?, is_added)))
+    }
+}
+
+impl<T: Crdt> fmt::Debug for Changes<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Changes");
+        out.field("added", &self.added).field("removed", &self.removed).finish_non_exhaustive()
+    }
+}

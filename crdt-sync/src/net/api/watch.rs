@@ -1,0 +1,120 @@
+//! The typed changes of a document.
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use crdt_core::{Changes, Doc};
+use parking_lot::RwLockWriteGuard;
+
+use super::node::Node;
+use super::subscription::Subscription;
+use crate::net::document::reentrancy::Inside;
+use crate::net::document::typed::Document;
+use crate::net::error::NodeError;
+use crate::net::replicated::Replicated;
+use crate::proto::Watcher;
+
+/// Reports the keys, items and pieces of text that change on a node, from [`Node::watch`].
+///
+/// The first report has the whole document as added, so no change falls between a read and the watch. Each further one has the
+/// net changes since the last, by this node and by its peers. A slow reader loses nothing: it gets fewer and larger reports.
+///
+/// A watch does not keep its node running. Keep a handle of the node.
+pub struct Watch<T: Replicated> {
+    document: Weak<Document<T>>,
+    subscription: Subscription<T>,
+    watcher: Watcher,
+    has_reported: bool,
+}
+
+impl<T: Replicated> Node<T> {
+    /// Follows the changes of the document, by key. [`Changes`] tells how to match the entries of each type.
+    ///
+    /// ```
+    /// use crdt_core::LwwMap;
+    /// use crdt_sync::{Identity, Node};
+    /// use std::collections::HashMap;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let identity = Identity::from_secret("shop", "tokyo", &Identity::new_secret())?;
+    /// let node = Node::<LwwMap<String, u16>>::builder().listen("127.0.0.1:0".parse()?);
+    /// let node = node.identity(identity).start().await?;
+    /// let (mut watch, mut routes) = (node.watch(), HashMap::new());
+    /// let mut follow = async || {
+    ///     watch.next(|ports, changes| {
+    ///         for name in changes.keys(|_, (name, _)| Some(name)) {
+    ///             match ports.get(name) {
+    ///                 Some(port) => routes.insert(name.clone(), *port),
+    ///                 None => routes.remove(name),
+    ///             };
+    ///         }
+    ///         routes.len()
+    ///     }).await
+    /// };
+    /// node.update(|ports| ports.extend([("web".to_owned(), 80), ("mail".to_owned(), 25)]))?;
+    /// assert_eq!(follow().await, Some(2));
+    /// node.update(|ports| ports.remove("mail"))?;
+    /// assert_eq!(follow().await, Some(1));
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("observe", "on_change", "diff"))]
+    #[must_use]
+    pub fn watch(&self) -> Watch<T> {
+        let (document, subscription) = (Arc::downgrade(self.typed()), self.subscribe());
+        Watch { document, subscription, watcher: Watcher::default(), has_reported: false }
+    }
+}
+
+impl<T: Replicated> Watch<T> {
+    /// Waits for changes, and calls `see` with the present document and these changes. Returns `None` after the node was shut
+    /// down or dropped, or its document was deleted.
+    ///
+    /// `see` runs like the closure of [`Node::read`], so keep it short, and do not call the node in it. Safe to cancel: the next
+    /// call reports the changes.
+    pub async fn next<R>(&mut self, see: impl FnOnce(&Doc<T>, &Changes<T>) -> R) -> Option<R> {
+        let mut see = Some(see);
+        loop {
+            if let Some(result) =
+                self.try_next(|doc, changes| see.take().map(|see| see(doc, changes))).ok()?
+            {
+                return result;
+            }
+            if !self.subscription.changed().await {
+                return None;
+            }
+        }
+    }
+
+    /// Works like [`next`](Watch::next) without waiting, for example once for each frame of a user interface. Returns `None` if
+    /// nothing has changed.
+    ///
+    /// # Errors
+    /// If the node has ended and all its changes are reported, or the document was deleted. If the call comes from within the
+    /// node's own `update` or `read`.
+    pub fn try_next<R>(
+        &mut self,
+        see: impl FnOnce(&Doc<T>, &Changes<T>) -> R,
+    ) -> Result<Option<R>, NodeError> {
+        let document = self.document.upgrade().ok_or(NodeError::Stopped)?;
+        let _inside = Inside::enter(&document.loaded)?;
+        document.loaded.check_present()?;
+        // A change can come before the end, but not after it.
+        let has_ended = self.subscription.has_ended();
+        let mut engine = document.loaded.write_lock(&document.engine);
+        let journal = engine.take_watched(&self.watcher);
+        let engine = RwLockWriteGuard::downgrade(engine);
+        let changes = journal.changes(engine.doc());
+        if std::mem::replace(&mut self.has_reported, true) && changes.is_empty() {
+            return if has_ended { Err(NodeError::Stopped) } else { Ok(None) };
+        }
+        Ok(Some(see(engine.doc(), &changes)))
+    }
+}
+
+impl<T: Replicated> fmt::Debug for Watch<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("subscription", &self.subscription).finish_non_exhaustive()
+    }
+}
