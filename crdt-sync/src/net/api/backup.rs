@@ -58,12 +58,13 @@ impl<T: Replicated> Node<T> {
     /// If the file exists or cannot be written, the store has no file, or the node was shut down.
     #[doc(alias("backup", "snapshot", "copy"))]
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
+        let hub = self.hub();
         // No backup has a deleted document.
-        deletions::write(self.hub()).await?;
-        if !wait::flush_store(self.hub()).await {
-            warn_of_loss(self.hub());
+        hub.enter(deletions::write(hub)).await?;
+        if !hub.enter(wait::flush_store(hub)).await {
+            warn_of_loss(hub);
         }
-        copy(self.hub(), file.as_ref()).await
+        hub.enter(copy(hub, file.as_ref())).await
     }
 }
 
@@ -74,8 +75,9 @@ impl Host {
     /// As [`Node::back_up`]. [`StoreFault::Incomplete`] if the store fails, or if a host that keeps all documents has not
     /// got those of its peers yet. It waits for `NetConfig::drain_timeout` first.
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
-        self.store_all().await?;
-        copy(self.hub(), file.as_ref()).await
+        let hub = self.hub();
+        hub.enter(self.store_all()).await?;
+        hub.enter(copy(hub, file.as_ref())).await
     }
 
     /// Returns all documents as a [`Backup`], which the caller then writes to a file or a connection.
@@ -89,8 +91,9 @@ impl Host {
     /// [`back_up`](Self::back_up).
     #[cfg(feature = "redb")]
     pub async fn begin_backup(&self) -> Result<Backup, StoreError> {
-        self.store_all().await?;
-        stream(self.hub()).await
+        let hub = self.hub();
+        hub.enter(self.store_all()).await?;
+        hub.enter(stream(hub)).await
     }
 
     /// Like [`begin_backup`](Self::begin_backup), but takes whatever the store has. Use it to rescue the data of a host
@@ -101,10 +104,11 @@ impl Host {
     #[cfg(feature = "redb")]
     #[doc(alias("force"))]
     pub async fn begin_partial_backup(&self) -> Result<Backup, StoreError> {
-        if flush(self.hub()).await.is_err() {
-            warn_of_loss(self.hub());
+        let hub = self.hub();
+        if hub.enter(flush(hub)).await.is_err() {
+            warn_of_loss(hub);
         }
-        stream(self.hub()).await
+        hub.enter(stream(hub)).await
     }
 
     /// Waits until the host has the documents of its peers, and its store has those of the host.

@@ -107,7 +107,7 @@ impl Host {
             return Err(WaitError::Volatile);
         }
         let begun = env::instant();
-        if within(limit, persist::deletions::write(hub)).await == Some(Ok(())) {
+        if hub.enter(within(limit, persist::deletions::write(hub))).await == Some(Ok(())) {
             return Ok(());
         }
         let missing = hub.tombstones.unsaved().tombstones.len().max(1) as u64;
@@ -129,7 +129,7 @@ impl Host {
             replicas = question.poll(site).stored.len();
             if replicas >= count { Ok(()) } else { Err(Silent::default()) }
         });
-        if stored.await.is_ok() {
+        if hub.enter(stored).await.is_ok() {
             return Ok(());
         }
         Err(WaitError::NotReplicated {
@@ -169,7 +169,7 @@ impl Host {
                 drop(self.hub().documents.loading.lock().await);
             }
         };
-        within(limit, arrived).await;
+        self.hub().enter(within(limit, arrived)).await;
         self.compare_deletions(name, mark)
     }
 }

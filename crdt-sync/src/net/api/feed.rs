@@ -156,14 +156,14 @@ impl<'a> Feed<'a> {
             }
             tokio::task::coop::consume_budget().await;
         }
-        for (place, number) in feed::await_store(hub, unstored).await {
+        for (place, number) in hub.enter(feed::await_store(hub, unstored)).await {
             let Some(entry) = entries[place].take() else { continue };
             let copy =
                 feed::copies(hub, vec![(number, entry.name.clone())], make::<T>).await?.remove(&number);
             entries[place] =
                 read_copy(copy, &mut read).map(|value| FeedEntry { value: value.map(either), ..entry });
         }
-        position.seen = feed::last(hub).await?;
+        position.seen = hub.enter(feed::last(hub)).await?;
         Ok(FeedPage { entries: entries.into_iter().flatten().collect(), position, has_more })
     }
 

@@ -66,12 +66,12 @@ impl Host {
 #[inline(never)]
 fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
     let mut question = Question::about(name);
-    Box::pin(until(hub, limit, move |site| question.catch_up(site)))
+    hub.boxed(until(hub, limit, move |site| question.catch_up(site)))
 }
 
 #[inline(never)]
 fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
-    Box::pin(until(hub, limit, move |site| {
+    hub.boxed(until(hub, limit, move |site| {
         let is_sure = {
             let ours = site.placed.certainty.read();
             ours.is_sure_of(name) && !ours.is_refused()
@@ -83,5 +83,5 @@ fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a
 #[inline(never)]
 fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
     let mut question = Question::about_all();
-    Box::pin(until(hub, limit, move |site| question.poll(site).check_hosts()))
+    hub.boxed(until(hub, limit, move |site| question.poll(site).check_hosts()))
 }

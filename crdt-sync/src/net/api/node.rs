@@ -29,6 +29,8 @@ use crate::proto::{Machine, Now, Token, Typed, Written};
 /// Reads and writes are synchronous, wait for no peer, and work offline. A write is visible to every later
 /// read on this node. It is safe when other nodes have it, see [`replicated`](Node::replicated).
 ///
+/// The node runs on the tokio runtime that has started it. All its calls also work on other threads and executors.
+///
 /// ```no_run
 /// use crdt_core::OrSet;
 /// use crdt_sync::{Identity, Node};
@@ -193,6 +195,19 @@ impl<T: Replicated> Node<T> {
     /// As [`update`](Node::update).
     pub fn initialize(&self, content: Delta<T>) -> Result<Written<()>, NodeError> {
         self.write(|engine, now| engine.initialize(now, content))?.map_err(NodeError::Update)
+    }
+
+    /// Merges data that came by another way than a peer, such as a saved file: `node.import(doc.to_delta())`. Its new part
+    /// becomes an update of this node, so all nodes get it. A second import of the same data writes nothing.
+    ///
+    /// Removals in the cluster stay valid for all writes that the cluster had seen. But a write that it never saw can bring
+    /// back a key of an [`LwwMap`](crdt_core::LwwMap) whose tombstone is gone.
+    ///
+    /// # Errors
+    /// As [`update`](Node::update), but the delta may exceed [`max_update_bytes`](crate::Config::max_update_bytes).
+    #[doc(alias("merge", "load"))]
+    pub fn import(&self, delta: Delta<T>) -> Result<Written<()>, NodeError> {
+        self.write(|engine, now| engine.import(now, delta))?.map_err(NodeError::Update)
     }
 
     /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.
@@ -513,8 +528,8 @@ impl<T: Replicated> Node<T> {
     /// store. In that case the last handle may hold the only copy of some data.
     ///
     /// The rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next start from it
-    /// has them again. A node without a store first gives them to a linked peer. Without a linked peer, they are
-    /// lost: no node can use them any more. They are also lost if such a node crashes, or is dropped without a
+    /// has them again. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start), first
+    /// gives them to a linked peer. Without one, the result is `false`, and no node can use them any more. They are also lost if such a node crashes, or is dropped without a
     /// shutdown. The stock of a [`Json`](crdt_core::Json) document always goes to a linked member, and the next start gets
     /// its share again.
     ///

@@ -196,7 +196,7 @@ impl Pipe {
         loop {
             let pause = self.end.lock().pause();
             if let Some(pause) = pause {
-                sleep(pause).await;
+                self.hub.enter(async { sleep(pause).await }).await;
             }
             self.check()?;
             let message = self.document.output(&self.hub, |engine, now| {
@@ -238,7 +238,7 @@ impl Pipe {
             return Err(PipeError::Refused(error));
         }
         if let Some(pause) = pause {
-            sleep(pause).await;
+            self.hub.enter(async { sleep(pause).await }).await;
         }
         Ok(())
     }

@@ -497,6 +497,27 @@ impl Hub {
     }
 }
 
+/// The futures of the public API. Callers can await them on any executor.
+impl Hub {
+    /// Lends the runtime of the node to a future, if its caller has none. Timers and the store need one.
+    pub(super) async fn enter<F: Future>(&self, future: F) -> F::Output {
+        let mut future = std::pin::pin!(future);
+        std::future::poll_fn(|context| {
+            let _entered = Handle::try_current().is_err().then(|| self.runtime.enter());
+            future.as_mut().poll(context)
+        })
+        .await
+    }
+
+    /// Does the same for a future that is compiled once.
+    pub(super) fn boxed<'a, T: 'a>(
+        &'a self,
+        future: impl Future<Output = T> + Send + 'a,
+    ) -> env::Boxed<'a, T> {
+        Box::pin(self.enter(future))
+    }
+}
+
 /// Runs a task until the node ends. A task that slept longer would keep the node's port in use.
 ///
 /// The task runs on the runtime that started the node, because users call from any thread. Its log messages

@@ -29,7 +29,7 @@ pub(in crate::net) fn delete<'a>(
     name: &'a str,
     verdict: Verdict<'a>,
 ) -> Boxed<'a, Result<bool, DeleteError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         check_allowed(hub, name)?;
         let _loading = hub.documents.loading.lock().await;
         Ok(delete_locked(hub, name, verdict).await?)
@@ -63,7 +63,7 @@ pub(in crate::net) fn expire<'a>(
     name: &'a str,
     after: Option<Duration>,
 ) -> Boxed<'a, Result<bool, DeleteError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         check_allowed(hub, name)?;
         let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
         let now = hub.now();

@@ -27,7 +27,7 @@ pub(in crate::net) fn open<'a>(
     make: Make,
     as_draft: bool,
 ) -> Boxed<'a, Result<Opened, OpenError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         check_name(name)?;
         hub.check_running()?;
         if !hub.store_of(name).has_names {
@@ -185,7 +185,7 @@ fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
 /// Removes a document without handles. Returns whether the host had it.
 #[inline(never)]
 pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<bool, OpenError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         hub.check_running()?;
         give_up_rights(hub, name).await?;
         let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);

@@ -46,7 +46,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
 /// Returns when a name is not expired: its document is deleted, or a keeper has brought a later deadline.
 #[inline(never)]
 pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<(), OpenError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         let (key, begun) = (hub.key_of(name), env::instant());
         while hub.is_expired(&key) && (hub.holds(name) || hub.documents.contains(&key)) {
             hub.check_running()?;

@@ -92,7 +92,7 @@ pub(in crate::net) fn rows<'a>(
     is_wanted: &'a (dyn Fn(&str) -> bool + Sync),
     (limit, wait): (usize, Duration),
 ) -> Boxed<'a, Result<Rows, FeedError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         let (begun, mut rows) = (env::instant(), Vec::new());
         let (mut commits, mut ended) = (hub.store_handle.last_change.subscribe(), hub.ended());
         let _hurry = (!wait.is_zero()).then(|| hub.dirty.hurry());
@@ -193,7 +193,7 @@ pub(in crate::net) fn copies(
     rows: Vec<(u64, String)>,
     make: Make,
 ) -> Boxed<'_, Result<BTreeMap<u64, StoredCopy>, FeedError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         let (config, now) = (hub.read(|engine| named_config(engine.config())), hub.now());
         let start = hub.store_handle.start;
         let contents = hub.store_handle.with(move |store| load(store, start, rows)).await;

@@ -28,7 +28,7 @@ const ASK_EVERY: u32 = 10;
 /// Stops the host and all its documents.
 #[inline(never)]
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
-    Box::pin(async move {
+    hub.boxed(async move {
         hub.stop();
         let mut drain = begin(hub);
         if hub.is_orphaned() {
@@ -147,7 +147,7 @@ impl Loaded {
     /// Shuts down one document of a host that continues.
     #[inline(never)]
     pub(in crate::net) fn shutdown_document<'a>(&'a self, hub: &'a Hub) -> Boxed<'a, bool> {
-        Box::pin(async move {
+        hub.boxed(async move {
             self.close();
             if hub.is_orphaned() {
                 return self.read(|engine| is_stored(engine) || is_elsewhere(engine));

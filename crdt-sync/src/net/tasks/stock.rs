@@ -103,7 +103,7 @@ pub(in crate::net) fn reclaim(
     hub: &Arc<Hub>,
     limit: Duration,
 ) -> Boxed<'_, Result<ReclaimReport, OpenError>> {
-    Box::pin(async move {
+    hub.boxed(async move {
         hub.check_running()?;
         let (names, mut report, mut awaited) =
             (with_rights(hub).await?, ReclaimReport::default(), BTreeMap::new());

@@ -25,7 +25,7 @@ impl Loaded {
         token: &'a Token,
         limit: Duration,
     ) -> Boxed<'a, Result<(), WaitError>> {
-        Box::pin(async move {
+        hub.boxed(async move {
             if self.wait(hub, limit, |engine| engine.covers(token)).await? {
                 return Ok(());
             }
@@ -41,7 +41,7 @@ impl Loaded {
         token: &'a Token,
         limit: Duration,
     ) -> Boxed<'a, Result<(), WaitError>> {
-        Box::pin(async move {
+        hub.boxed(async move {
             match self.ask(|engine| engine.durable().map(|_| engine.covers_durably(token)))? {
                 None => return Err(WaitError::Volatile),
                 Some(true) => return Ok(()),
@@ -66,7 +66,7 @@ impl Loaded {
         count: usize,
         limit: Duration,
     ) -> Boxed<'a, Result<(), WaitError>> {
-        Box::pin(async move {
+        hub.boxed(async move {
             let most = hub.read(Machine::most_replicas);
             if count > most {
                 return Err(WaitError::TooManyReplicas { wanted: count, most });
@@ -123,7 +123,7 @@ impl Loaded {
         hub: &'a Hub,
         limit: Duration,
     ) -> Boxed<'a, Result<bool, NodeError>> {
-        Box::pin(async move {
+        hub.boxed(async move {
             self.wait(hub, limit, |engine| self.was_shared() || engine.has_all_of_a_peer()).await
         })
     }
