@@ -113,8 +113,12 @@ fn report(hub: &Hub, drain: &mut Drain, flushed: bool, has_tombstones: bool) -> 
         left.only_here += 1;
         left.unsaved += usize::from(!hub.read(is_stored));
     }
+    let loses_rights = hub.loaded().iter().any(|document| document.read(Machine::would_lose_rights));
+    if loses_rights {
+        tracing::warn!(node = %hub.name, "stock rights lost: the store does not list starts, and no peer took them");
+    }
     DrainReport {
-        is_complete: flushed && left.unsaved == 0,
+        is_complete: flushed && left.unsaved == 0 && !loses_rights,
         only_here: left.only_here,
         unsaved: left.unsaved,
         ..DrainReport::default()

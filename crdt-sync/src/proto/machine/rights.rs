@@ -65,6 +65,14 @@ impl Machine {
         self.state.replica().is_some_and(|own| !self.state.doc().rights_of(own).is_empty())
     }
 
+    /// Returns whether this start has rights that the next one from its store cannot take over.
+    pub(crate) fn would_lose_rights(&self) -> bool {
+        self.durable().is_some()
+            && self.rights.inherited.is_none()
+            && self.state.doc().has_rights()
+            && self.holds_rights()
+    }
+
     pub(super) fn moves_rights(&self) -> bool {
         CAN_BE_MEMBER && self.state.doc().has_rights() && self.config.move_rights
     }
