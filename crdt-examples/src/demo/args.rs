@@ -11,7 +11,7 @@ pub(crate) const AS_REGION: &str = "--as-region";
 pub(crate) const HELP: &str = "\
 gossip-demo: three regions, three processes, one document
 
-It starts tokyo, london and sao-paulo as processes of their own on loopback, with certificates made
+It starts tokyo, london and sao-paulo as processes of their own on loopback, with a secret made
 for this run, and has them write at the same time, apart, and across a crash. Exit status 0 means
 that every story held and that all three show the same.
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crdt_core::clock::CausalContext;
 use crdt_examples::shop::{Change, View};
-use crdt_sync::certs::Ca;
+use crdt_sync::Identity;
 
 use super::error::Failure;
 use super::messages::{Answer, Order, Place, Pulse, Sent, Start};
@@ -27,7 +27,7 @@ pub(crate) type Views = BTreeMap<Place, View>;
 
 /// Three regions, and a record of their orders.
 pub(crate) struct Cluster {
-    ca: Ca,
+    secret: String,
     members: BTreeMap<Place, Member>,
     /// The regions whose links are cut.
     apart: BTreeSet<Place>,
@@ -61,16 +61,17 @@ pub(crate) struct Convergence {
 
 impl Cluster {
     /// Starts the regions with their links cut. Each region knows the ones before it.
-    pub(crate) fn start(ca: Ca, progress: Progress) -> Result<Self, Failure> {
+    pub(crate) fn start(progress: Progress) -> Result<Self, Failure> {
+        let secret = Identity::new_secret();
         let mut members = BTreeMap::new();
         for place in Place::ALL {
             let known: Vec<SocketAddr> = members.values().map(|member: &Member| member.address).collect();
             let any = SocketAddr::from(([127, 0, 0, 1], 0));
-            let (process, address) = start_region(&ca, place, any, known, true)?;
+            let (process, address) = start_region(&secret, place, any, known, true)?;
             let (expected, known) = (Oracle::default(), CausalContext::default());
             members.insert(place, Member { process, address, expected, known });
         }
-        Ok(Self { ca, members, apart: Place::ALL.into(), writes: 0, progress })
+        Ok(Self { secret, members, apart: Place::ALL.into(), writes: 0, progress })
     }
 
     /// Returns the place, process id and address of each process.
@@ -151,13 +152,13 @@ impl Cluster {
         self.member(place).process.kill()
     }
 
-    /// Starts a region again, with its old name and address, and no data except its certificate.
+    /// Starts a region again, with its old name and address, and no data except the secret.
     pub(crate) fn restart(&mut self, place: Place) -> Result<Mark, Failure> {
         let others: Vec<Place> = place.others().collect();
         let mark = self.mark(&others)?;
         let peers = others.iter().map(|other| self.member(*other).address).collect();
         let address = self.member(place).address;
-        let (process, address) = start_region(&self.ca, place, address, peers, false)?;
+        let (process, address) = start_region(&self.secret, place, address, peers, false)?;
         let member = self.member(place);
         (member.process, member.address) = (process, address);
         Ok(mark)
@@ -292,15 +293,13 @@ impl Cluster {
 
 /// Starts the process of a region, and its node.
 fn start_region(
-    ca: &Ca,
+    secret: &str,
     place: Place,
     listen: SocketAddr,
     peers: Vec<SocketAddr>,
     apart: bool,
 ) -> Result<(Process, SocketAddr), Failure> {
-    let identity = ca.issue(place.name())?;
-    let (ca, cert) = (ca.cert_pem().to_owned(), identity.cert_pem().to_owned());
-    let start = Start { ca, cert, key: identity.key_pem().to_owned(), listen, peers, apart };
+    let start = Start { name: place.name().to_owned(), secret: secret.to_owned(), listen, peers, apart };
     let mut process = Process::spawn(place)?;
     match process.ask(&Order::Start(start))? {
         Answer::Started(address) => Ok((process, address)),

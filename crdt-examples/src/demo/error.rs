@@ -4,8 +4,6 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use crdt_sync::certs::CertError;
-
 use super::messages::Place;
 
 /// The reason for an early end of the demo.
@@ -19,8 +17,6 @@ pub(crate) enum Failure {
     Late { waited: Duration, what: String },
     /// A region shows a wrong state.
     Wrong(String),
-    /// There are no certificates.
-    Certificates(CertError),
     /// The reader of the output has closed it.
     Output(io::Error),
 }
@@ -32,7 +28,6 @@ impl fmt::Display for Failure {
             Self::Refused { place, reason } => write!(f, "{place} could not: {reason}"),
             Self::Late { waited, what } => write!(f, "after {waited:?} {what}"),
             Self::Wrong(what) => f.write_str(what),
-            Self::Certificates(error) => error.fmt(f),
             Self::Output(error) => write!(f, "cannot print: {error}"),
         }
     }
@@ -43,11 +38,5 @@ impl std::error::Error for Failure {}
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
-    }
-}
-
-impl From<CertError> for Failure {
-    fn from(error: CertError) -> Self {
-        Self::Certificates(error)
     }
 }

@@ -59,12 +59,11 @@ pub(crate) enum Order {
     Show,
 }
 
-/// The settings of a node. Keys pass through the pipe and are never written to a disk.
+/// The settings of a node. The secret passes through the pipe and is never written to a disk.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Start {
-    pub(crate) ca: String,
-    pub(crate) cert: String,
-    pub(crate) key: String,
+    pub(crate) name: String,
+    pub(crate) secret: String,
     pub(crate) listen: SocketAddr,
     pub(crate) peers: Vec<SocketAddr>,
     /// Whether the links are cut from the beginning.

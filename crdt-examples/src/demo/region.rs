@@ -99,7 +99,7 @@ impl Region {
 }
 
 async fn start_node(start: &Start) -> Result<Node<Shop>, String> {
-    let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(text)?;
+    let identity = Identity::from_secret("gossip-demo", &start.name, &start.secret).map_err(text)?;
     // The links of the demo are near, and they come and go every second. Short pauses suit them.
     let mut net = NetConfig::default();
     net.dial_backoff_min = Duration::from_millis(20);

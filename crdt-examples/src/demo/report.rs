@@ -4,7 +4,6 @@ use std::io::{IsTerminal, Write, stderr};
 use std::time::Instant;
 
 use crdt_examples::shop::View;
-use crdt_sync::certs::Ca;
 
 use super::cluster::Cluster;
 use super::error::Failure;
@@ -26,9 +25,9 @@ pub(crate) fn tell_all(out: &mut impl Write, updates: usize) -> Result<(), Strin
 }
 
 fn introduce(out: &mut impl Write) -> Result<Cluster, Failure> {
-    writeln!(out, "Three processes on loopback, mutual TLS, certificates made for this run.\n")?;
+    writeln!(out, "Three processes on loopback, mutual TLS, a secret made for this run.\n")?;
     let progress = Progress { shown: stderr().is_terminal() };
-    let cluster = Cluster::start(Ca::generate("gossip-demo")?, progress)?;
+    let cluster = Cluster::start(progress)?;
     let row =
         |(place, id, address): (Place, u32, _)| [place.to_string(), format!("{id}"), format!("{address}")];
     let rows: Vec<_> = cluster.processes().map(row).collect();

@@ -73,7 +73,7 @@ pub(crate) const STORIES: [Story; 6] = [
     },
     Story {
         title: "crash",
-        plot: "london's process is killed; the others go on, and close orders that london had opened;\nlondon starts again with nothing but its certificate, and writes at once",
+        plot: "london's process is killed; the others go on, and close orders that london had opened;\nlondon starts again with nothing but the secret, and writes at once",
         aspects: &[("open orders", open_orders), ("likes", likes)],
         play: crash,
     },

@@ -103,6 +103,7 @@ impl<T> Builder<T> {
     }
 
     /// Sets the certificate of the node, which contains its name, and the trusted authorities. Required.
+    /// [`Identity::from_secret`] is the shortest way to one.
     pub fn identity(mut self, identity: Identity) -> Self {
         self.settings.identity = Some(identity);
         self

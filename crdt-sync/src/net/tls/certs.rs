@@ -16,7 +16,7 @@ use super::validity::{Validity, nameable};
 use crate::net::env;
 
 /// The validity of a certificate authority that is made here.
-const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+pub(super) const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The validity of a node certificate that is made here. Issue a new one before it ends; the name stays.
 const NODE_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Certificates begin this much earlier, because the clocks of new machines differ.
@@ -74,6 +74,11 @@ pub enum CertError {
     /// The certificate has no URI `crdt://CLUSTER/NAME` as subject alternative name.
     #[error("the certificate has no URI crdt://CLUSTER/NAME; issue one that names the node")]
     NoName,
+    /// The secret of a cluster does not consist of 64 hexadecimal digits.
+    #[error(
+        "a secret has 64 random hexadecimal digits; make one with `openssl rand -hex 32` or Identity::new_secret"
+    )]
+    Secret,
     /// Generating or signing failed.
     #[error("cannot create the certificate: {reason}")]
     Signing {
@@ -97,8 +102,12 @@ impl Ca {
     /// If the name does not fit into a URI.
     #[doc(alias("self-signed", "mTLS"))]
     pub fn generate(cluster: &str) -> Result<Self, CertError> {
+        Self::with_key(cluster, KeyPair::generate().map_err(|error| signing(&error))?)
+    }
+
+    /// Makes a certificate for the key of an authority. All certificates for one key and cluster accept the same nodes.
+    pub(super) fn with_key(cluster: &str, key: KeyPair) -> Result<Self, CertError> {
         check_name(cluster)?;
-        let key = KeyPair::generate().map_err(|error| signing(&error))?;
         let mut params = params(&format!("{cluster} authority"), env::wall(), CA_LIFE);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
@@ -328,6 +337,6 @@ fn uri(uri: &str) -> Result<SanType, CertError> {
     Ok(SanType::URI(uri))
 }
 
-fn signing(error: &impl ToString) -> CertError {
+pub(super) fn signing(error: &impl ToString) -> CertError {
     CertError::Signing { reason: error.to_string() }
 }
