@@ -93,6 +93,7 @@
 //! | feature | default | adds |
 //! |---|---|---|
 //! | `quic` | yes | the node on tokio and quinn: [`Node`], [`certs`] |
+//! | `mdns` | no | `Builder::find_peers`: finds the other nodes on the local network |
 //! | `metrics` | no | metrics of a node through the [`metrics`](https://docs.rs/metrics) facade |
 //! | `redb` | yes | [`store::RedbStore`](crate::store): keeps a node in one file across restarts |
 //! | `sim` | no | the simulator |

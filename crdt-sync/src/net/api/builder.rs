@@ -25,6 +25,8 @@ use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::count_conflicts::count_conflicts;
 use crate::net::tasks::dial::dial_too;
+#[cfg(feature = "mdns")]
+use crate::net::tasks::dial::lan::Lan;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
@@ -67,6 +69,8 @@ pub(in crate::net) struct Settings {
     store: Option<Box<dyn Store>>,
     frozen: bool,
     few_links: bool,
+    #[cfg(feature = "mdns")]
+    finds_peers: bool,
     pub(in crate::net) keeps_all: bool,
     /// The type for documents that only peers open, and whether it is a struct.
     pub(in crate::net) kept_type: Option<(Make, bool)>,
@@ -140,6 +144,19 @@ impl<T> Builder<T> {
     /// ```
     pub fn peer(mut self, address: impl ToString, name: impl Into<String>) -> Self {
         self.settings.peers.push(DialTarget::new(address.to_string(), Some(name.into())));
+        self
+    }
+
+    /// Finds the other nodes of the cluster on the local network, with multicast DNS. All of them need this setting, or a link
+    /// to one that has it.
+    ///
+    /// The node announces its address with a hash of the cluster's name, on the interfaces of [`listen`](Builder::listen). So
+    /// listen on `0.0.0.0:0`, and allow UDP port 5353. A found node must pass the same check of its certificate as any peer.
+    /// Routers and most cloud networks do not forward multicast, so use [`peers`](Builder::peers) there.
+    #[cfg(feature = "mdns")]
+    #[doc(alias("discovery", "mDNS", "zeroconf", "bonjour", "LAN"))]
+    pub fn find_peers(mut self) -> Self {
+        self.settings.finds_peers = true;
         self
     }
 
@@ -270,8 +287,12 @@ impl Settings {
         let tombstones = SharedTombstones::open(&store_handle, self.net.keep_tombstones).await;
         let (tombstones, history) = tombstones.map_err(StartError::Store)?;
         let opened = socket::open(listen, quic, server);
-        let (endpoint, replacement) =
-            opened.map_err(|error| StartError::Listen { address: listen, error })?;
+        let cannot_listen = |error| StartError::Listen { address: listen, error };
+        let (endpoint, replacement) = opened.map_err(cannot_listen)?;
+        #[cfg(feature = "mdns")]
+        let lan = self.finds_peers.then(|| Lan::start(identity.cluster(), endpoint.local_addr()?));
+        #[cfg(feature = "mdns")]
+        let lan = lan.transpose().map_err(cannot_listen)?;
         let (name, net, keeps_all, access) =
             (identity.name().to_owned(), self.net, self.keeps_all, self.access);
         let parts = Parts {
@@ -303,32 +324,41 @@ impl Settings {
             hub.input(Machine::freeze);
         }
         hub.store.opened(has_store);
-        tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
-        spawn(&hub, evict::sweep(hub.clone()));
-        if has_store {
-            spawn(&hub, stock::review(hub.clone()));
-        }
-        spawn(&hub, presence::refresh(hub.clone()));
-        spawn(&hub, monitor::expire(hub.clone()));
         spawn(&hub, monitor::guard(hub.clone(), replacement));
-        // A node that starts with data, or without peers, has no data to wait for.
-        let has_data = hub.read(|engine| engine.status().updates > 0 && !engine.is_partial());
-        hub.root.joined.store(has_data || self.peers.is_empty(), Ordering::Relaxed);
-        for peer in self.peers {
-            dial_too(&hub, peer);
+        start_tasks(&hub, self.peers, history);
+        #[cfg(feature = "mdns")]
+        if let Some(lan) = lan {
+            spawn(&hub, lan.search(hub.clone()));
         }
-        // These tasks check the readiness. Without its peers, the node would take itself for the first of a cluster.
-        spawn(&hub, accept::accept(hub.clone()));
-        spawn(&hub, link_members(hub.clone()));
-        spawn(&hub, keepers::run(hub.clone()));
-        spawn(&hub, expiry::run(hub.clone()));
-        monitor::spawn(&hub);
-        spawn(&hub, handover::run(hub.clone(), history));
-        #[cfg(feature = "metrics")]
-        crate::net::tasks::metrics::spawn(&hub);
         tracing::info!(node = %hub.name, address = %hub.address(), "started");
         Ok(hub)
     }
+}
+
+/// Starts the work of a host. `history` is that of its placement.
+fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
+    tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
+    spawn(hub, evict::sweep(hub.clone()));
+    if hub.store_handle.is_given {
+        spawn(hub, stock::review(hub.clone()));
+    }
+    spawn(hub, presence::refresh(hub.clone()));
+    spawn(hub, monitor::expire(hub.clone()));
+    // A node that starts with data, or without peers, has no data to wait for.
+    let has_data = hub.read(|engine| engine.status().updates > 0 && !engine.is_partial());
+    hub.root.joined.store(has_data || peers.is_empty(), Ordering::Relaxed);
+    for peer in peers {
+        dial_too(hub, peer);
+    }
+    // These tasks check the readiness. Without its peers, the node would take itself for the first of a cluster.
+    spawn(hub, accept::accept(hub.clone()));
+    spawn(hub, link_members(hub.clone()));
+    spawn(hub, keepers::run(hub.clone()));
+    spawn(hub, expiry::run(hub.clone()));
+    monitor::spawn(hub);
+    spawn(hub, handover::run(hub.clone(), history));
+    #[cfg(feature = "metrics")]
+    crate::net::tasks::metrics::spawn(hub);
 }
 
 /// Finds out how far the host can rely on its store. `start` has the facts that the hub lacks.

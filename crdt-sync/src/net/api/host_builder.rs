@@ -53,6 +53,12 @@ impl HostBuilder {
         Self { node: self.node.peer(address, name) }
     }
 
+    /// Finds the other hosts on the local network: see [`Builder::find_peers`].
+    #[cfg(feature = "mdns")]
+    pub fn find_peers(self) -> Self {
+        Self { node: self.node.find_peers() }
+    }
+
     /// Sets the limits and intervals of the protocol: see [`Builder::config`].
     pub fn config(self, config: Config) -> Self {
         Self { node: self.node.config(config) }

@@ -4,9 +4,12 @@
 //! - `dns`: host names and their addresses
 //! - `overlay`: spare links and visits of a node with few links
 //! - `members`: the members that the node has learned of
+//! - `lan`: the nodes that multicast DNS finds
 
 pub(in crate::net) mod configured;
 pub(in crate::net) mod dns;
+#[cfg(feature = "mdns")]
+pub(in crate::net) mod lan;
 pub(in crate::net) mod members;
 pub(in crate::net) mod overlay;
 

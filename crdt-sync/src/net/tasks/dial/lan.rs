@@ -1,0 +1,174 @@
+//! Finds the nodes of a cluster on the local network, with multicast DNS (RFC 6762 and 6763).
+//!
+//! Anybody can announce an address. So an address is only a hint: the node dials it a few times, and TLS decides. It does not
+//! become a configured peer, for which an empty node would wait.
+
+use std::io;
+use std::net::{SocketAddr, SocketAddrV6};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mdns_sd::{IfKind, Receiver, ResolvedService, ScopedIp, ServiceDaemon, ServiceEvent, ServiceInfo};
+use sha2::{Digest, Sha256};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::configured::{UnderWay, reach};
+use super::dns::usable;
+use crate::net::env;
+use crate::net::hub::{Hub, spawn};
+use crate::net::tasks::handshake::{ExpectedPeer, in_time, serve};
+use crate::net::transport::link_error::LinkError;
+
+const SERVICE: &str = "_crdt-sync._udp.local.";
+/// The property with a hash of the cluster's name.
+const CLUSTER: &str = "cluster";
+/// The most hints that the node follows at once, and the most addresses of one.
+const MAX_HINTS: usize = 64;
+const MAX_ADDRESSES: usize = 8;
+/// The pauses before the attempts to dial a hint.
+const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_secs(1), Duration::from_secs(5)];
+
+/// The announcement of this node, and its search. Both end with this value.
+pub(in crate::net) struct Lan {
+    daemon: ServiceDaemon,
+    events: Receiver<ServiceEvent>,
+    own: ServiceInfo,
+}
+
+impl Lan {
+    /// Announces a node on the interfaces of its address. Its name and that of its cluster stay private.
+    pub(in crate::net) fn start(cluster: &str, address: SocketAddr) -> io::Result<Self> {
+        let daemon = ServiceDaemon::new().map_err(failed)?;
+        let joined = join(&daemon, cluster, address).inspect_err(|_| drop(daemon.shutdown()));
+        joined.map(|(own, events)| Self { daemon, events, own }).map_err(failed)
+    }
+
+    /// Dials each node of the cluster that appears, until the host ends.
+    pub(in crate::net) async fn search(self, hub: Arc<Hub>) {
+        let (mut hints, mut has_warned) = (JoinSet::new(), false);
+        loop {
+            tokio::select! {
+                event = self.events.recv_async() => match event {
+                    Ok(ServiceEvent::ServiceResolved(found)) if self.is_peer(&found) && hints.len() < MAX_HINTS => {
+                        hints.spawn(follow(hub.clone(), addresses(&found)));
+                    }
+                    Ok(_) => {}
+                    Err(_) => return,
+                },
+                Some(ended) = hints.join_next() => {
+                    // A stranger can cause any number of these.
+                    if let Ok(Err((address, error))) = ended && !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(%address, %error, "node on the local network not linked");
+                    }
+                }
+            }
+        }
+    }
+
+    fn is_peer(&self, found: &ResolvedService) -> bool {
+        found.get_property_val_str(CLUSTER) == self.own.get_property_val_str(CLUSTER)
+            && found.get_fullname() != self.own.get_fullname()
+    }
+}
+
+impl Drop for Lan {
+    fn drop(&mut self) {
+        // Both fail only if the thread of the daemon has ended already.
+        let _ = self.daemon.unregister(self.own.get_fullname());
+        let _ = self.daemon.shutdown();
+    }
+}
+
+fn join(
+    daemon: &ServiceDaemon,
+    cluster: &str,
+    address: SocketAddr,
+) -> mdns_sd::Result<(ServiceInfo, Receiver<ServiceEvent>)> {
+    let name = format!("{:016x}", u64::from_le_bytes(env::random()));
+    let hash: String = Sha256::digest(cluster)[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let (ip, host, properties) = (address.ip(), format!("{name}.local."), [(CLUSTER, hash)]);
+    let own = if ip.is_unspecified() {
+        if ip.is_ipv4() {
+            daemon.disable_interface(IfKind::IPv6)?;
+        }
+        ServiceInfo::new(SERVICE, &name, &host, (), address.port(), &properties[..])?.enable_addr_auto()
+    } else {
+        daemon.disable_interface(IfKind::All)?;
+        daemon.enable_interface(IfKind::Addr(ip))?;
+        ServiceInfo::new(SERVICE, &name, &host, ip, address.port(), &properties[..])?
+    };
+    daemon.register(own.clone())?;
+    Ok((own, daemon.browse(SERVICE)?))
+}
+
+fn failed(error: mdns_sd::Error) -> io::Error {
+    io::Error::other(format!("multicast DNS fails: {error}"))
+}
+
+fn addresses(found: &ResolvedService) -> Vec<SocketAddr> {
+    let address = |ip: &ScopedIp| match ip {
+        ScopedIp::V6(ip) if ip.addr().is_unicast_link_local() => {
+            SocketAddrV6::new(*ip.addr(), found.port, 0, ip.scope_id().index).into()
+        }
+        ip => SocketAddr::new(ip.to_ip_addr(), found.port),
+    };
+    let mut all: Vec<SocketAddr> = found.addresses.iter().map(address).collect();
+    // Other members learn the address of a link, and only this machine can use one of loopback.
+    all.sort_unstable_by_key(|address| (address.ip().is_loopback(), *address));
+    all.truncate(MAX_ADDRESSES);
+    all
+}
+
+/// Dials the addresses of one node until it answers. Returns the last failure.
+async fn follow(hub: Arc<Hub>, addresses: Vec<SocketAddr>) -> Result<(), (SocketAddr, LinkError)> {
+    let mut result = Ok(());
+    for pause in PAUSES {
+        sleep(pause).await;
+        for address in usable(&addresses, hub.address()) {
+            if addresses.iter().any(|address| hub.is_linked(None, Some(*address))) {
+                return Ok(());
+            }
+            let _under_way = UnderWay::begin(&hub);
+            match in_time(&hub, reach(&hub, address, ExpectedPeer::Anybody)).await {
+                Ok(greeted) => {
+                    let linking = hub.clone();
+                    spawn(&hub, async move { drop(serve(&linking, greeted, None).await) });
+                    return Ok(());
+                }
+                Err(failed) => result = Err((address, failed.error)),
+            }
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::OrSet;
+
+    use super::*;
+    use crate::{Identity, Node};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_hint_links_a_member_behind_a_stranger_and_is_no_configured_peer() {
+        let start = async |name, secret: &str| {
+            let node = Node::<OrSet<String>>::builder().listen(([127, 0, 0, 1], 0).into());
+            node.identity(Identity::from_secret("test", name, secret).unwrap()).start().await.unwrap()
+        };
+        let (secret, other) = (Identity::new_secret(), Identity::new_secret());
+        let (here, member, stranger) =
+            (start("a", &secret).await, start("b", &secret).await, start("c", &other).await);
+        let token = member.update(|set| set.insert("found".to_owned())).unwrap().token;
+        assert_eq!(
+            follow(here.hub().clone(), vec![stranger.local_addr(), member.local_addr()]).await,
+            Ok(())
+        );
+        here.wait_for(&token, Duration::from_secs(45)).await.unwrap();
+        let peers = here.status().unwrap().peers;
+        assert_eq!(
+            peers.iter().map(|peer| (peer.name.as_deref(), &peer.configured)).collect::<Vec<_>>(),
+            [(Some("b"), &None)]
+        );
+    }
+}
