@@ -12,6 +12,7 @@ mod limits;
 mod links;
 mod members;
 mod names;
+mod nested;
 mod outages;
 mod push;
 mod reconcile;

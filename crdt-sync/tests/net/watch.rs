@@ -1,0 +1,73 @@
+//! Typed changes on real nodes.
+
+use std::time::Duration;
+
+use crdt_core::{Changes, Doc};
+use crdt_sync::certs::Ca;
+use crdt_sync::{Config, NodeError, Watch};
+use tokio::time::timeout;
+
+use crate::net::support::{LIMIT, Set, add, builder, cluster};
+
+/// Returns the named elements, sorted, with a sign that tells whether they are in the set.
+fn signed(set: &Doc<Set>, changes: &Changes<Set>) -> String {
+    let mut names = changes.keys(|_, name| Some(name));
+    names.sort();
+    names.iter().map(|name| format!("{}{name}", if set.contains(*name) { '+' } else { '-' })).collect()
+}
+
+async fn next(watch: &mut Watch<Set>) -> Option<String> {
+    timeout(LIMIT, watch.next(signed)).await.expect("no change is reported")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_watch_gets_the_net_changes_since_its_last_report() {
+    let nodes = cluster(&["a", "b"]).await;
+    let (mut quick, mut slow) = (nodes[1].watch(), nodes[1].watch());
+    assert_eq!(next(&mut quick).await.unwrap(), "", "an empty document has a first report too");
+    add(&nodes[0], "pump");
+    assert_eq!(
+        (next(&mut quick).await.unwrap(), next(&mut slow).await.unwrap()),
+        ("+pump".into(), "+pump".into())
+    );
+    assert!(timeout(Duration::ZERO, quick.next(signed)).await.is_err(), "a cancelled call loses nothing");
+    add(&nodes[1], "valve");
+    assert_eq!(next(&mut quick).await.unwrap(), "+valve");
+    nodes[0].wait_for(&nodes[1].token().unwrap(), LIMIT).await.unwrap();
+    nodes[0].update(|set| set.clear()).unwrap();
+    assert_eq!(next(&mut quick).await.unwrap(), "-pump-valve");
+    // More events than a subscription keeps.
+    for _ in 0..3_000 {
+        add(&nodes[1], "fan");
+    }
+    assert_eq!((slow.try_next(signed), slow.try_next(signed)), (Ok(Some("+fan-pump".into())), Ok(None)));
+    assert_eq!(nodes[1].read(|_| slow.try_next(signed)), Ok(Err(NodeError::Reentrant)));
+    nodes[1].shutdown().await;
+    assert_eq!((next(&mut quick).await, next(&mut quick).await), (Some("+fan".into()), None));
+    assert_eq!(slow.try_next(signed), Err(NodeError::Stopped));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_state_transfer_names_the_elements_that_were_removed_meanwhile() {
+    let (ca, mut config) = (Ca::generate("test").unwrap(), Config::new("test"));
+    (config.max_update_bytes, config.log_bytes) = (1 << 10, 1 << 10);
+    let a = builder(&ca, "a").config(config).start().await.unwrap();
+    let b = builder(&ca, "b").peers([a.local_addr()]).start().await.unwrap();
+    add(&a, "kept");
+    b.wait_for(&add(&a, "gone"), LIMIT).await.unwrap();
+    let mut watch = b.watch();
+    assert_eq!(next(&mut watch).await.unwrap(), "+gone+kept");
+    a.cut(None);
+    a.update(|set| set.remove("gone")).unwrap();
+    // These updates push the removal out of the log.
+    let long: Vec<String> = (0..100).map(|n| format!("{n:0200}")).collect();
+    long.iter().for_each(|element| drop(add(&a, element)));
+    long.iter().for_each(|element| drop(a.update(|set| set.remove(element)).unwrap()));
+    let token = add(&a, "new");
+    a.heal();
+    b.wait_for(&token, LIMIT).await.unwrap();
+    assert!(b.status().unwrap().engine.counters.walks_in > 0);
+    assert_eq!(next(&mut watch).await.unwrap(), "-gone+new");
+    drop(b);
+    assert_eq!(next(&mut watch).await, None);
+}

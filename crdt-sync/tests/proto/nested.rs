@@ -1,0 +1,44 @@
+//! Documents that contain a `Json` or a required field have the order and the stock of a `Json`.
+
+use std::time::Duration;
+
+use crdt_core::json::{Kind, Kinds, Request};
+use crdt_core::{Crdt, Json, JsonEditor, List, LwwRegister, OrMap, OrSet};
+use crdt_sync::sim::{Cluster, SimConfig};
+
+#[derive(Crdt)]
+struct Catalogue {
+    shelves: OrMap<u8, List<Json>>,
+}
+
+#[derive(Crdt)]
+struct Asset {
+    #[crdt(required)]
+    model: LwwRegister<u8>,
+}
+
+#[test]
+fn a_type_that_can_have_leftovers_needs_order() {
+    let needs = [Catalogue::NEEDS_ORDER, OrMap::<u8, Asset>::NEEDS_ORDER, List::<Asset>::NEEDS_ORDER];
+    assert_eq!((needs, OrMap::<u8, OrSet<u8>>::NEEDS_ORDER), ([true; 3], false));
+}
+
+#[test]
+fn a_stock_deep_in_a_struct_is_released_and_sells_on_other_nodes() {
+    const STEP: Duration = Duration::from_millis(100);
+    let mut config = SimConfig::quic(3);
+    config.names = true;
+    let mut cluster = Cluster::<Catalogue>::new(config, 1).expect("a configuration that works");
+    cluster.run_for(20 * STEP);
+    let (kinds, request) =
+        (Kinds::default().with("/units", Kind::Stock).unwrap(), Request::new(b"key", &1.into()));
+    let deliver =
+        |json: JsonEditor<'_>| json.run_once(&request, || json.with_kinds(&kinds).at("/units")?.add(90));
+    assert!(cluster.write(0, |all| deliver(all.shelves.entry(&1).push())).unwrap().value.unwrap());
+    cluster.run_for(300 * STEP);
+    for (node, units, is_sold) in [(1, 30, true), (2, 60, false), (2, 60, true), (0, 1, false)] {
+        let sale = cluster.write(node, |all| all.shelves.entry(&1).entry(0).at("/units")?.add(-units));
+        assert_eq!(sale.unwrap().value.is_ok(), is_sold, "{units} on {node}");
+        cluster.run_for(20 * STEP);
+    }
+}
