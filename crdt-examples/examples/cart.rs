@@ -1,55 +1,44 @@
-//! One cart on two devices: no added item is lost, and no removed item returns.
+//! One cart on two devices, with a `PnCounter` for each item. No change of a quantity is lost, and no removed item returns.
 //!
 //! `cargo run -p crdt-examples --example cart`
 
-use crdt_core::{Doc, OrSet, Replica};
+use crdt_core::{Doc, OrMap, PnCounter, Replica};
 
-type Cart = OrSet<String>;
+type Cart = OrMap<String, PnCounter>;
+
+/// Two devices can take out the same last item, so a quantity can fall below zero. The cart shows only positive ones.
+fn lines(cart: &Cart) -> Vec<(&str, i128)> {
+    let all = cart.sorted().into_iter().map(|(item, quantity)| (item.as_str(), quantity.value()));
+    all.filter(|(_, quantity)| *quantity > 0).collect()
+}
 
 fn main() {
     // Each device writes with its own replica id. The cart itself is plain data.
     let (mut phone, mut laptop) = (Replica::random(), Replica::random());
-    let (mut on_phone, mut on_laptop) = (Doc::<Cart>::default(), Doc::<Cart>::default());
+    let (mut on_phone, mut on_laptop) = (Doc::<Cart>::new(), Doc::<Cart>::new());
+    on_laptop.merge(on_phone.update(&mut phone, |cart| cart.entry("pen").add(3)));
 
-    // Both devices add an item while they are disconnected. An update returns its changes as a delta.
-    let book = on_phone.update(&mut phone, |cart| cart.insert("book".to_owned()));
-    let pen = on_laptop.update(&mut laptop, |cart| cart.insert("pen".to_owned()));
-    assert!(on_phone.merge(pen.clone()));
-    assert!(on_laptop.merge(book.clone()));
-    assert_eq!(on_phone.sorted(), ["book", "pen"]);
-    println!("both added:                  {:?}", on_laptop.sorted());
+    // Both change the cart while they are disconnected. An update returns its changes as a delta.
+    let fewer = on_phone.update(&mut phone, |cart| cart.entry("pen").sub(1));
+    let more = on_laptop.update(&mut laptop, |cart| {
+        cart.entry("pen").add(2);
+        cart.entry("book").add(1);
+    });
+    on_laptop.merge(fewer);
+    assert!(on_phone.merge(more.clone()));
+    assert!(!on_phone.merge(more), "the network may deliver a delta twice");
+    assert_eq!(lines(&on_phone), [("book", 1), ("pen", 4)]);
+    println!("3 pens, 1 fewer and 2 more:   {:?}", lines(&on_laptop));
 
-    // The network may deliver a delta twice.
-    assert!(!on_phone.merge(pen));
-    assert!(!on_laptop.merge(book));
-
-    // The phone removes the book while the laptop adds it again. The addition wins, because the removal
-    // affects only entries that the phone had seen.
-    let removal = on_phone.update(&mut phone, |cart| cart.remove("book"));
-    let addition = on_laptop.update(&mut laptop, |cart| cart.insert("book".to_owned()));
-    on_phone.merge(addition);
-    on_laptop.merge(removal);
-    assert!(on_phone.contains("book") && on_laptop.contains("book"));
-    println!("removed and added at once:   {:?}", on_phone.sorted());
-
-    // A removal of all known entries is final, even if a device was away and sends its whole cart.
+    // The phone removes the four pens that it shows, while the laptop adds one. Only that one stays.
     let old_cart = on_laptop.clone();
     let removal = on_phone.update(&mut phone, |cart| cart.remove("pen"));
+    on_phone.merge(on_laptop.update(&mut laptop, |cart| cart.entry("pen").add(1)));
     on_laptop.merge(removal);
-    on_phone.merge_from(&old_cart);
-    assert_eq!(on_phone.sorted(), ["book"]);
-    println!("an old copy turns up:        {:?}", on_phone.sorted());
+    println!("removed and added at once:    {:?}", lines(&on_phone));
 
-    // An item can be removed and added again any number of times.
-    for _ in 0..3 {
-        let removal = on_phone.update(&mut phone, |cart| cart.remove("book"));
-        on_laptop.merge(removal);
-        let addition = on_laptop.update(&mut laptop, |cart| cart.insert("book".to_owned()));
-        on_phone.merge(addition);
-    }
-    assert_eq!(on_phone.sorted(), on_laptop.sorted());
-    // There is one entry for one book, because removals leave no tombstones.
-    assert_eq!(on_phone.live_len(), 1);
-    assert_eq!(on_phone.fingerprint(), on_laptop.fingerprint());
-    println!("after three rounds more:     {:?}, in {} entry", on_phone.sorted(), on_phone.live_len());
+    // A device that was away sends its whole cart. It brings nothing back.
+    on_phone.merge_from(&old_cart);
+    assert_eq!(lines(&on_phone), [("book", 1), ("pen", 1)]);
+    assert_eq!(on_phone, on_laptop);
 }

@@ -16,17 +16,21 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 /// An increment takes a dot. Each replica has one live entry. (Shapiro et al. 2011, spec 6. This version uses
 /// dots instead of a vector, so a map can remove exactly the increments that it saw.)
 ///
-/// ```
-/// use crdt_core::{Doc, GCounter, Replica, ReplicaId};
+/// A rate limit that two gateways share, with one counter for each minute and client:
 ///
-/// let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
-/// let (mut tokyo, mut london) = (Doc::<GCounter>::default(), Doc::<GCounter>::default());
-/// let ten = tokyo.update(&mut a, |likes| likes.add(10));
-/// let five = london.update(&mut b, |likes| likes.add(5));
-/// tokyo.merge(five.clone());
-/// tokyo.merge(five); // once more changes nothing
-/// london.merge(ten);
-/// assert_eq!((tokyo.value(), london.value()), (15, 15));
+/// ```
+/// use crdt_core::{Doc, GCounter, OrMap, Replica};
+///
+/// type Requests = OrMap<(u64, &'static str), GCounter>;
+/// let (mut a, mut b) = (Replica::random(), Replica::random());
+/// let (mut tokyo, mut london) = (Doc::<Requests>::new(), Doc::<Requests>::new());
+/// let key = (7, "ann");
+/// let _ = tokyo.update(&mut a, |requests| requests.entry(&key).add(60));
+/// tokyo.merge(london.update(&mut b, |requests| requests.entry(&key).add(40)));
+/// assert_eq!(tokyo[&key].value(), 100, "the limit of this minute is reached");
+///
+/// let _ = tokyo.update(&mut a, |requests| requests.retain(|(minute, _), _| *minute >= 8));
+/// assert!(tokyo.is_empty());
 /// ```
 #[doc(alias = "grow-only counter")]
 #[derive(Clone, Default)]

@@ -17,21 +17,21 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 /// [`BoundedCounter`](crate::BoundedCounter). An increment takes a dot. Each replica has one live entry.
 /// (Shapiro et al. 2011, spec 7.)
 ///
+/// The quantities of a cart on two devices:
+///
 /// ```
-/// use crdt_core::{Doc, OrMap, PnCounter, Replica, ReplicaId};
+/// use crdt_core::{Doc, OrMap, PnCounter, Replica};
 ///
-/// let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
-/// type Stock = OrMap<String, PnCounter>;
-/// let (mut here, mut there) = (Doc::<Stock>::default(), Doc::<Stock>::default());
-/// there.merge(here.update(&mut a, |stock| stock.entry("pens").add(10)));
+/// type Cart = OrMap<String, PnCounter>;
+/// let (mut a, mut b) = (Replica::random(), Replica::random());
+/// let (mut phone, mut laptop) = (Doc::<Cart>::new(), Doc::<Cart>::new());
+/// laptop.merge(phone.update(&mut a, |cart| cart.entry("pens").add(3)));
 ///
-/// // One takes the counter away, the other sells a pen at the same time.
-/// let removal = here.update(&mut a, |stock| stock.remove("pens"));
-/// let sale = there.update(&mut b, |stock| stock.entry("pens").sub(1));
-/// here.merge(sale);
-/// there.merge(removal);
-/// assert_eq!(here.get("pens").map(PnCounter::value), Some(-1));
-/// assert_eq!(there.get("pens").map(PnCounter::value), Some(-1));
+/// // One device takes a pen out, while the other adds two.
+/// let fewer = phone.update(&mut a, |cart| cart.entry("pens").sub(1));
+/// phone.merge(laptop.update(&mut b, |cart| cart.entry("pens").add(2)));
+/// laptop.merge(fewer);
+/// assert_eq!((phone["pens"].value(), laptop["pens"].value()), (4, 4));
 /// ```
 #[doc(alias = "positive-negative counter")]
 #[derive(Clone, Default)]

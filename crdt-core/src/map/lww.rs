@@ -24,19 +24,21 @@ use crate::view::{At, Change, Crdt, Ids, Keyed, LocalDot, Look, Reset, Tx};
 /// only the writes that they saw. A value that lost stays readable until the next write of its key. There is at most one per
 /// replica.
 ///
-/// ```
-/// use crdt_core::{Doc, LwwMap, Replica, ReplicaId};
+/// The settings of a user on two devices:
 ///
-/// let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
-/// type Profile = LwwMap<&'static str, &'static str>;
-/// let (mut here, mut there) = (Doc::<Profile>::default(), Doc::<Profile>::default());
-/// let ours = here.update(&mut a, |profile| profile.insert("email", "a@example.org"));
-/// let theirs = there.update(&mut b, |profile| profile.insert("phone", "555-9999"));
-/// here.merge(theirs);
-/// there.merge(ours);
-/// assert_eq!(here.get("email"), Some(&"a@example.org"));
-/// assert_eq!(there.get("phone"), Some(&"555-9999"));
-/// assert_eq!(here.len(), 2);
+/// ```
+/// use crdt_core::{Doc, LwwMap, Replica};
+///
+/// type Settings = LwwMap<&'static str, &'static str>;
+/// let (mut a, mut b) = (Replica::random(), Replica::random());
+/// let (mut phone, mut laptop) = (Doc::<Settings>::new(), Doc::<Settings>::new());
+/// let theme = phone.update(&mut a, |settings| settings.insert("theme", "dark"));
+/// phone.merge(laptop.update(&mut b, |settings| settings.insert("language", "ja")));
+/// laptop.merge(theme);
+/// assert_eq!(laptop.sorted(), [(&"language", &"ja"), (&"theme", &"dark")]);
+///
+/// phone.merge(laptop.update(&mut b, |settings| settings.remove("theme")));
+/// assert_eq!(phone.get("theme").copied().unwrap_or("light"), "light", "the default is back");
 /// ```
 #[doc(alias("last-write-wins map", "dictionary"))]
 #[derive(Clone)]

@@ -16,20 +16,21 @@ use crate::view::{Place, PlaceEditor, view_through};
 /// visible to its writer, even if its clock is behind, because it supersedes the values that the writer saw.
 /// (Shapiro et al. 2011, spec 8.)
 ///
+/// A feature flag whose parts must change together:
+///
 /// ```
-/// use crdt_core::{Doc, LwwRegister, Replica, ReplicaId};
+/// use crdt_core::{Doc, LwwRegister, Replica};
 ///
-/// let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
-/// let (mut here, mut there) = (Doc::<LwwRegister<&str>>::default(), Doc::<LwwRegister<&str>>::default());
-/// let ours = here.update(&mut a, |email| email.set("a@example.org"));
-/// let theirs = there.update(&mut b, |email| email.set("b@example.org"));
-/// here.merge(theirs);
-/// there.merge(ours);
+/// #[derive(Clone, Debug, PartialEq)]
+/// enum Rollout { Off, Percent(u8) }
 ///
-/// // The stamps tie; both replicas show the same value, and neither has lost the other.
-/// assert_eq!(here.get(), Some(&"b@example.org"));
-/// assert_eq!(there.get(), here.get());
-/// assert_eq!(here.siblings().count(), 2);
+/// let (mut ann, mut bob) = (Replica::random(), Replica::random());
+/// let (mut tokyo, mut london) = (Doc::<LwwRegister<Rollout>>::new(), Doc::<LwwRegister<Rollout>>::new());
+/// let wider = tokyo.update(&mut ann, |flag| flag.set(Rollout::Percent(50)));
+/// tokyo.merge(london.update(&mut bob, |flag| flag.set(Rollout::Off)));
+/// london.merge(wider);
+/// assert_eq!(tokyo.get(), london.get(), "both regions show the later write");
+/// assert_eq!(tokyo.siblings().count(), 2, "and neither has lost the other one");
 /// ```
 #[doc(alias("last-write-wins register", "LWWReg"))]
 #[derive(Clone)]

@@ -21,20 +21,20 @@ use crate::view::{At, Change, Crdt, Keyed, LocalDot, Look, Reset, Room, Tx};
 /// document](crate::Doc#from-a-collection) explains why there is no `collect`. (Bieniusa et al. 2012,
 /// optimised OR-set; Almeida, Shoker, Baquero 2018, figure "AWSet".)
 ///
+/// The instances of a service in a registry:
+///
 /// ```
-/// use crdt_core::{Doc, OrSet, Replica, ReplicaId};
+/// use crdt_core::{Doc, OrSet, Replica};
 ///
-/// let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
-/// let mut here = Doc::<OrSet<String>>::default();
-/// let mut there = Doc::<OrSet<String>>::default();
-/// there.merge(here.update(&mut a, |cart| cart.insert("apple".to_owned())));
+/// let (mut service, mut checker) = (Replica::random(), Replica::random());
+/// let (mut here, mut there) = (Doc::<OrSet<&str>>::new(), Doc::<OrSet<&str>>::new());
+/// there.merge(here.update(&mut service, |instances| instances.insert("192.0.2.1:80")));
 ///
-/// // One removes what it sees, the other adds it anew.
-/// let removal = here.update(&mut a, |cart| cart.remove("apple"));
-/// let addition = there.update(&mut b, |cart| cart.insert("apple".to_owned()));
-/// here.merge(addition);
-/// there.merge(removal);
-/// assert!(here.contains("apple") && there.contains("apple"));
+/// // A health check removes the instance, while it restarts and registers again.
+/// let removal = there.update(&mut checker, |instances| instances.remove("192.0.2.1:80"));
+/// there.merge(here.update(&mut service, |instances| instances.insert("192.0.2.1:80")));
+/// here.merge(removal);
+/// assert!(here.contains("192.0.2.1:80") && there.contains("192.0.2.1:80"));
 /// ```
 #[doc(alias("add-wins set", "observed-remove set", "AWSet"))]
 #[derive(Clone)]
