@@ -2,8 +2,8 @@
 # Installs the files of `.ci/pack.sh` outside the checkout, with the commands and examples of the pages:
 # `bash .ci/install.sh FOLDER [PART]...`. Without a part, it checks all.
 #
-#   crates     the first example of docs/rust/nodes.md, with the packed crates
-#   git        the same and the Rust start of the README, with the last commit from a git URL
+#   crates     the Rust start of the README, with the packed crates
+#   git        the same, with the last commit from a git URL
 #   npm        the example of the npm package, with the program of the archive
 #   host       the archive, and the example of its README
 #   sources    `cargo check` for the packed crdt-host, which uses all crates
@@ -70,7 +70,7 @@ install_crates() {
     done
     # The program includes this file.
     test -s "$crate/openapi.json"
-    block docs/running/installing.md 'toml crates' | run_example docs/rust/nodes.md
+    block docs/running/installing.md 'toml crates' | run_example README.md
 }
 
 install_sources() {
@@ -81,16 +81,14 @@ install_sources() {
 }
 
 install_git() {
-    local page dependencies origin="$scratch/origin"
+    local dependencies origin="$scratch/origin"
     # Cargo cannot fetch from a shallow clone, so the files get a repository of their own.
     git init --quiet "$origin"
     git -C "$REPOSITORY" archive HEAD | tar -x -C "$origin"
     git -C "$origin" add --force .
     git -C "$origin" -c user.name=ci -c user.email=ci@example.org commit --quiet --no-gpg-sign --message sources
-    for page in README.md docs/rust/nodes.md; do
-        dependencies="$(block "$page" toml)"
-        run_example "$page" <<<"${dependencies//\/path\/to\/crdt/$origin}"
-    done
+    dependencies="$(block README.md toml)"
+    run_example README.md <<<"${dependencies//\/path\/to\/crdt/$origin}"
     grep -A 2 '^name = "crdt-sync"' Cargo.lock | grep '^source = "git+file://' || fail 'crdt-sync did not come from git'
 }
 

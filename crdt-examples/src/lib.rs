@@ -25,6 +25,7 @@ mod pages {
         Stock: "concepts/stock.md",
         WithoutANetwork: "rust/without-a-network.md",
         Nodes: "rust/nodes.md",
+        Changes: "rust/changes.md",
         ManyDocuments: "rust/many-documents.md",
         Operating: "rust/operating.md",
         Upgrading: "reference/upgrading.md",

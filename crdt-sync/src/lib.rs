@@ -5,14 +5,15 @@
 //!
 //! ```
 //! use crdt_core::OrSet;
-//! use crdt_sync::{Node, certs::Ca};
+//! use crdt_sync::{Identity, Node};
 //! use std::time::Duration;
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
-//! let tokyo = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?).start().await?;
-//! let london = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("london")?);
+//! let secret = Identity::new_secret();
+//! let node = || Node::<OrSet<String>>::builder().listen(([127, 0, 0, 1], 0).into());
+//! let tokyo = node().identity(Identity::from_secret("shop", "tokyo", &secret)?).start().await?;
+//! let london = node().identity(Identity::from_secret("shop", "london", &secret)?);
 //! let london = london.peers([tokyo.local_addr()]).start().await?;
 //!
 //! let written = tokyo.update(|cart| cart.insert("apple".to_owned()))?;
