@@ -286,7 +286,7 @@ impl<T: Wire> Host<T> {
             self.load(name).expect(FAULTLESS);
         }
         let bytes = self.doc(name).and_then(|doc| doc.encode().ok());
-        Box::new(bytes.and_then(|bytes| Doc::decode(&bytes, &Limits::TRUSTED).ok()).unwrap_or_else(Doc::new))
+        Box::new(bytes.and_then(|bytes| Doc::decode(&bytes, &Limits::TRUSTED).ok()).unwrap_or_default())
     }
 }
 

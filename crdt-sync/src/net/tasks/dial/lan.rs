@@ -133,7 +133,7 @@ async fn follow(hub: Arc<Hub>, addresses: Vec<SocketAddr>) -> Result<(), (Socket
             match in_time(&hub, reach(&hub, address, ExpectedPeer::Anybody)).await {
                 Ok(greeted) => {
                     let linking = hub.clone();
-                    spawn(&hub, async move { drop(serve(&linking, greeted, None).await) });
+                    spawn(&hub, async move { _ = serve(&linking, greeted, None).await });
                     return Ok(());
                 }
                 Err(failed) => result = Err((address, failed.error)),
