@@ -180,3 +180,19 @@ fn a_copy_of_a_store_reports_its_units_and_reclaims_them() {
     drop(lima);
     sell_out(&cluster.start("lima", "", &[], QUICK), 90);
 }
+
+#[test]
+fn a_sale_wakes_a_holder_whose_copy_rests_while_another_one_is_in_use() {
+    const BUSY: &[&str] = &["--stop-notice", "0", "--rest-after", "600"];
+    let cluster = Cluster::new();
+    let lima = cluster.start("lima", "", &[], BUSY);
+    let oslo = cluster.start("oslo", "", &[&lima], BUSY);
+    let paris = cluster.start("paris", "", &[&lima, &oslo], BUSY);
+    linked(&lima, 2);
+    create(&lima, 30, 2);
+    assert!(paris.stop());
+    // A host that has only got its share closes the substream after a second.
+    let paris = cluster.start("paris", "", &[&lima, &oslo], BUSY);
+    rest(&[&paris]);
+    sell_out(&lima, 30);
+}

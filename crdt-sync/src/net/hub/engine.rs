@@ -26,7 +26,7 @@ struct Effects {
     missing: Vec<String>,
     /// Whether there is something for the store, and whether it is urgent.
     store: Option<bool>,
-    /// Whether a write lacked rights that no peer of the engine could give.
+    /// Whether a write lacked more rights than the peers of the engine could give.
     lacks_peers: bool,
 }
 

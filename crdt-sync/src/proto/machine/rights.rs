@@ -370,7 +370,7 @@ impl Machine {
         self.ask_for_rights(now);
     }
 
-    /// Returns whether a write lacked rights while no peer could give any, since the last call.
+    /// Returns whether a write lacked more rights than the peers could give, since the last call.
     pub(crate) fn take_lack_of_peers(&mut self) -> bool {
         std::mem::take(&mut self.rights.lacks_peers)
     }
@@ -393,20 +393,20 @@ impl Machine {
         let (places, holders) = (looked.iter().map(|looked| &looked.place[..]).collect(), self.holders());
         let may_visit = self.config.few_links && looked.iter().any(|looked| looked.lacking(0) > 0);
         let unlinked = if may_visit { self.unlinked_members(&holders) } else { Vec::new() };
-        let (mut asked, mut awaits_release) = (Vec::new(), None);
+        let (mut asked, mut awaits_release, mut lacks_peers) = (Vec::new(), None, false);
         // This edit only reads the rights.
         let _ = self.edit_rights(places, now, &mut |at, rights| {
             let held = held(&rights.holders(), own);
             let lacking = looked[at].lacking(held);
             awaits_release = awaits_release.max((rights.held_back() > 0).then_some(lacking > 0));
+            lacks_peers |= lacking > 0 && !can_cover(rights, lacking, &holders);
             let far = members_to_visit(rights, lacking, &holders, &unlinked);
             asked.push((at, (held, lacking), peers_to_ask(rights, (own, lacking), &holders), far));
         });
         if let Some(is_awaited) = awaits_release {
             self.hasten_release(is_awaited, now);
         }
-        let is_short = asked.iter().any(|(_, (_, lacking), ..)| *lacking > 0);
-        self.rights.lacks_peers |= is_short && holders.is_empty();
+        self.rights.lacks_peers |= lacks_peers;
         for (at, (held, lacking), asked, far) in asked {
             let place = &looked[at].place;
             for name in far {
@@ -621,16 +621,19 @@ fn members_to_visit<'a>(
     peers: &BTreeMap<ReplicaId, PeerId>,
     unlinked: &'a [(String, Vec<ReplicaId>)],
 ) -> Vec<&'a String> {
-    if lacking == 0 || unlinked.is_empty() {
+    if lacking == 0 || unlinked.is_empty() || can_cover(rights, lacking, peers) {
         return Vec::new();
     }
     let holders = rights.holders();
-    if peers.keys().fold(0u128, |sum, id| sum.saturating_add(held(&holders, *id))) >= lacking.into() {
-        return Vec::new();
-    }
     let possible = unlinked.iter().filter(|(_, ids)| ids.iter().any(|id| held(&holders, *id) > 0));
     let certain = possible.take(SUMMED).filter(|(_, ids)| rights.together(ids) > 0);
     certain.take(VISITED).map(|(name, _)| name).collect()
+}
+
+/// Returns whether the linked peers together have this many rights.
+fn can_cover(rights: &dyn Rights, lacking: u64, peers: &BTreeMap<ReplicaId, PeerId>) -> bool {
+    let holders = rights.holders();
+    peers.keys().fold(0u128, |sum, id| sum.saturating_add(held(&holders, *id))) >= lacking.into()
 }
 
 /// Returns how many rights a replica has, according to the list of all holders.
