@@ -196,3 +196,19 @@ fn a_sale_wakes_a_holder_whose_copy_rests_while_another_one_is_in_use() {
     rest(&[&paris]);
     sell_out(&lima, 30);
 }
+
+#[test]
+fn a_host_of_another_cluster_reclaims_all_units_of_a_backup() {
+    let cluster = Cluster::new();
+    let [lima, oslo, paris] = trio(&cluster, "");
+    create(&lima, 90, 2);
+    rest(&[&lima, &oslo, &paris]);
+    let backup = cluster.0.join("backup");
+    expect(&["backup", "--url", &lima.url(), &backup], 0, "");
+    drop([lima, oslo, paris]);
+    expect(&["restore", "--data", &cluster.0.join("quito"), "--as-new", &backup], 0, "");
+    let quito = cluster.start("quito", "", &[], QUICK);
+    reports(&quito, 90);
+    reclaim(&quito, 0, "quito has reclaimed 90 units in 1 document");
+    sell_out(&quito, 90);
+}

@@ -41,9 +41,7 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
 
 /// Tells the engine of a document which members its agreements need.
 pub(super) fn name_keepers(hub: &Hub, survey: &Survey, document: &DocumentGuard) {
-    let (needs_keepers, excused) =
-        document.read(|engine| (engine.needs_keepers(), engine.excused().to_vec()));
-    survey.instruct(&mut &*hub, &document.name, needs_keepers, &excused);
+    survey.instruct(&mut &*hub, &document.name, document.read(Machine::needs));
 }
 
 fn evict_if_idle(hub: &Hub, document: DocumentGuard) {

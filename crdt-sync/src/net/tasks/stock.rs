@@ -28,11 +28,13 @@ const LOADING: Duration = Duration::from_millis(250);
 const WATCH: Duration = Duration::from_millis(500);
 
 /// Loads and offers each document with stock, so that the host gets its shares and counts stranded units. It does so after
-/// the start, and again for each host that is linked for the first time, or has ended a move.
+/// the start, at the end of a doubt, and for each host that is linked for the first time or has ended a move.
 pub(in crate::net) async fn review(hub: Arc<Hub>) {
     let (mut placement, mut is_due) = (hub.placed.current(), true);
-    let (mut met, mut cleared) = (BTreeSet::new(), BTreeSet::new());
+    let (mut met, mut cleared, mut was_in_doubt) = (BTreeSet::new(), BTreeSet::new(), false);
     loop {
+        let is_in_doubt = hub.placed.certainty.read().is_in_doubt();
+        is_due |= std::mem::replace(&mut was_in_doubt, is_in_doubt) && !is_in_doubt;
         for name in hub.equal_peers() {
             is_due |= met.insert(name);
         }
@@ -44,6 +46,9 @@ pub(in crate::net) async fn review(hub: Arc<Hub>) {
         if is_due && let Ok(names) = with_rights(&hub).await {
             is_due = false;
             let offer = |document: &DocumentGuard, _: &mut Handover| {
+                if !document.is_root() {
+                    name_keepers(&hub, &hub.survey(), document);
+                }
                 hub.offer(&document.name);
                 true
             };

@@ -20,6 +20,17 @@ pub(crate) struct Handover {
     token: Option<Token>,
 }
 
+/// The state of a document's agreements, for its host.
+#[derive(Debug)]
+pub(crate) struct Needs {
+    /// Whether the host must name the [keepers](Machine::set_keepers).
+    pub(crate) keepers: bool,
+    /// The members that agreements leave out.
+    pub(crate) excused: Vec<String>,
+    /// The names on the roster, if the document was restored as new.
+    pub(crate) restored: Vec<String>,
+}
+
 impl Machine {
     /// Gives the rights to a holder, and asks all holders to store the document. Returns whether they have.
     ///
@@ -68,9 +79,10 @@ impl Machine {
         is_complete && !self.holds_rights() && !(is_heir && self.moves_rights())
     }
 
-    /// Returns the members that agreements leave out.
-    pub(crate) fn excused(&self) -> &[String] {
-        &self.roster.excused
+    /// Returns the facts from which the host decides whom the agreements of this document need.
+    pub(crate) fn needs(&self) -> Needs {
+        let (excused, restored) = (self.roster.excused.clone(), self.roster.restored().cloned().collect());
+        Needs { keepers: self.needs_keepers(), excused, restored }
     }
 
     /// Lets agreements leave out members that have no copy, and that admit no guest before they have one again.

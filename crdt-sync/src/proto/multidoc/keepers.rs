@@ -24,6 +24,7 @@ use super::placement::{Placement, Progress};
 use super::site::{Dialling, LinkParts, Site};
 use super::tombstones::Traits;
 use crate::proto::machine::Machine;
+use crate::proto::machine::handover::Needs;
 use crate::proto::membership::list::MemberState;
 
 /// The largest number of names in the text of [`Silent`].
@@ -139,14 +140,17 @@ impl Survey {
     }
 
     /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
-    pub(crate) fn instruct(&self, site: &mut impl Site, name: &str, needs_keepers: bool, excused: &[String]) {
+    pub(crate) fn instruct(&self, site: &mut impl Site, name: &str, needs: Needs) {
         let members = self.members.iter().take_while(|_| !self.placement.is_empty());
         let away = members.filter(|(other, member)| self.is_excused(other, member, name));
-        let away: Vec<String> = away.map(|(other, _)| other.clone()).collect();
-        if away != excused {
+        // The hosts of a backup that never joined this cluster cannot answer. Their units are stranded.
+        let knows_all = !self.is_in_doubt && self.unreached.is_empty();
+        let gone = needs.restored.into_iter().filter(|other| knows_all && !self.members.contains_key(other));
+        let away: Vec<String> = away.map(|(other, _)| other.clone()).chain(gone).collect();
+        if away != needs.excused {
             site.input(name, |engine, now| engine.excuse(away, now));
         }
-        if !needs_keepers {
+        if !needs.keepers {
             return;
         }
         // A device can admit guests to a document that it has not exchanged yet.

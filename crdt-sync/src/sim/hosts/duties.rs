@@ -132,9 +132,9 @@ impl<T: Wire> Host<T> {
 
     /// Tells the engine of a document which members its agreements need.
     pub(super) fn name_keepers(&mut self, survey: &Survey, name: &str) {
-        let Some(engine) = self.engine(name) else { return };
-        let (needs_keepers, excused) = (engine.needs_keepers(), engine.excused().to_vec());
-        survey.instruct(self, name, needs_keepers, &excused);
+        if let Some(needs) = self.engine(name).map(Machine::needs) {
+            survey.instruct(self, name, needs);
+        }
     }
 
     /// Continues after a commit of everything.

@@ -34,6 +34,9 @@ const MAX_IDS: usize = 256;
 /// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
 const MAX_VERSION: u64 = 1 << 48;
 
+/// A line with this name says that the roster came from a backup without its cluster. No member can have the name.
+const RESTORED: &str = "(restored as new)";
+
 /// The sender wants the hash of the receiver.
 const ASKS: u8 = 1;
 /// A store of the cluster is older than its roster.
@@ -143,7 +146,14 @@ impl Roster {
     /// Returns the same members, each with the ids under which it has rights.
     pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
         let here = self.rows.iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
-        here.filter(|(name, _)| !self.excused.contains(name)).map(|(name, row)| (name.as_str(), &row.ids))
+        let here = here.filter(|(name, _)| *name != RESTORED && !self.excused.contains(name));
+        here.map(|(name, row)| (name.as_str(), &row.ids))
+    }
+
+    /// Returns the names that may belong to the cluster of a backup, and not to this one.
+    pub(in crate::proto) fn restored(&self) -> impl Iterator<Item = &String> {
+        let names = self.has(RESTORED).then(|| self.rows.keys()).into_iter().flatten();
+        names.filter(|name| **name != self.own && *name != RESTORED)
     }
 
     /// Returns the number of names, with the retired ones.

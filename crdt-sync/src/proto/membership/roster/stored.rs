@@ -22,6 +22,9 @@ pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
     let mut old = Roster::default();
     old.recall(bytes, &config)?;
     old.rows.retain(|_, row| !row.ids.is_empty());
+    if !old.rows.is_empty() {
+        old.rows.insert(super::RESTORED.to_owned(), Row::default());
+    }
     let mut new = Roster {
         rows: old.rows,
         facts: old.facts,
