@@ -161,6 +161,9 @@ pub enum DeleteError {
         /// The names of the members. They can include this host.
         names: Vec<String>,
     },
+    /// The clock of this host is before a time that the members have agreed on, and no peer has told its own.
+    #[error("the clock of this host is behind, and it has no link to another host; correct the clock")]
+    ClockBehind,
     /// The name is not possible, the document cannot be loaded, or the host may not write it.
     #[error("{0}")]
     Open(#[from] OpenError),

@@ -126,6 +126,9 @@ impl From<DeleteError> for Problem {
     fn from(error: DeleteError) -> Self {
         match error {
             DeleteError::Open(OpenError::Host(error)) => error.into(),
+            DeleteError::ClockBehind => {
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, format!("nothing was written: {error}"))
+            }
             DeleteError::Open(error) => Refused::Host(error).into(),
             error => Self::new(StatusCode::CONFLICT, format!("nothing was written: {error}")),
         }

@@ -7,12 +7,12 @@ use crdt_sync::Node;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::{Call, Expires};
 
-/// Refuses the parameter `expires` until all members can delete. Call it before the change.
+/// Refuses the parameter `expires` until all members can delete, and a time while the clock is wrong. Call it before the change.
 pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
-    if call.parameters.expires.is_some() {
-        call.app.documents.host().check_deletion()?;
-    }
-    Ok(())
+    let Some(Expires(after)) = call.parameters.expires else { return Ok(()) };
+    let host = call.app.documents.host();
+    host.check_deletion()?;
+    Ok(after.map_or(Ok(()), |_| host.check_clock())?)
 }
 
 /// Applies the parameter `expires` after a change. Returns whether the document got a deadline.

@@ -84,6 +84,12 @@ impl Host {
         if names.is_empty() { Ok(()) } else { Err(DeleteError::OldMembers { names }) }
     }
 
+    /// Checks that [`expire`](Host::expire) would not fail with [`DeleteError::ClockBehind`].
+    #[doc(hidden)]
+    pub fn check_clock(&self) -> Result<(), DeleteError> {
+        deletions::check_clock(self.hub())
+    }
+
     /// Returns whether all members have announced the features of version 0.1.2, such as deletion.
     #[doc(hidden)]
     #[must_use]

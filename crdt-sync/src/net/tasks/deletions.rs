@@ -65,6 +65,7 @@ pub(in crate::net) fn expire<'a>(
 ) -> Boxed<'a, Result<bool, DeleteError>> {
     hub.boxed(async move {
         check_allowed(hub, name)?;
+        after.map_or(Ok(()), |_| check_clock(hub))?;
         let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
         let now = hub.now();
         let is_set = hub.documents.contains(&key) && hub.tombstones.lock().expire(key, after, now).is_some();
@@ -73,6 +74,12 @@ pub(in crate::net) fn expire<'a>(
         }
         Ok(is_set)
     })
+}
+
+/// Checks that the host can set a deadline.
+pub(in crate::net) fn check_clock(hub: &Hub) -> Result<(), DeleteError> {
+    let now = hub.now();
+    if hub.tombstones.lock().is_behind(now) { Err(DeleteError::ClockBehind) } else { Ok(()) }
 }
 
 /// Returns the members that keep no tombstones, as far as this host knows.

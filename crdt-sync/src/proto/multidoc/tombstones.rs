@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use siphasher::sip::SipHasher24;
 
-use super::clocks::Clocks;
+use super::clocks::{Clocks, TOLERANCE_MS};
 use super::digest::{Digest, Key};
 use super::tombstone::{NEVER, Tombstone};
 use crate::proto::error::{FrameError, PeerError};
@@ -368,15 +368,20 @@ impl Tombstones {
     }
 
     /// Sets the deadline of a document, or none. Returns `None` if this host has agreed that the old one has passed, because
-    /// another host can delete the document then.
+    /// another host can delete the document then. Also returns `None` for a time while the [clock is behind](Self::is_behind).
     pub(crate) fn expire(&mut self, key: Key, after: Option<Duration>, now: Now) -> Option<Change> {
-        if self.is_due(&key, self.times.agreed_ms) {
+        if self.is_due(&key, self.times.agreed_ms) || after.is_some() && self.is_behind(now) {
             return None;
         }
         let now_ms = self.stamp(now);
         let after_ms = after.and_then(|after| u64::try_from(after.as_millis()).ok());
         let deadline = after_ms.map_or(NEVER, |after_ms| now_ms.saturating_add(after_ms));
         self.update(key, |record| record.expire(deadline, now_ms))
+    }
+
+    /// Returns whether the only known clock is before a time that members have agreed on. A deadline by it could have passed.
+    pub(crate) fn is_behind(&self, now: Now) -> bool {
+        self.clocks.is_empty() && now.wall_ms.saturating_add(TOLERANCE_MS) < self.times.agreed_ms
     }
 
     /// Returns the time for a new deletion or deadline. It is not in the past, and after all covered times.
