@@ -212,3 +212,23 @@ fn a_host_of_another_cluster_reclaims_all_units_of_a_backup() {
     reclaim(&quito, 0, "quito has reclaimed 90 units in 1 document");
     sell_out(&quito, 90);
 }
+
+#[test]
+fn a_stop_gives_no_units_to_a_host_that_has_just_crashed_and_names_it() {
+    const BUSY: &[&str] = &["--stop-notice", "0", "--rest-after", "600"];
+    let cluster = Cluster::new();
+    // The oldest link would get the units.
+    let mut lima = cluster.start("lima", "", &[], BUSY);
+    let oslo = cluster.start("oslo", "", &[&lima], BUSY);
+    create(&lima, 90, 1);
+    let paris = cluster.start("paris", "", &[&lima, &oslo], BUSY);
+    paris.wait_for("/documents/eu/d", &json!({ "tea": 90 }));
+    linked(&lima, 2);
+    assert_eq!([add(&oslo, -1), add(&paris, -1), add(&lima, -1)], [200; 3]);
+    paris.wait_for("/documents/eu/d", &json!({ "tea": 87 }));
+    drop(oslo);
+    lima.signal("-TERM");
+    assert!(lima.process.wait().unwrap().success());
+    assert!(lima.log().contains(r#"members=["oslo"]"#), "{}", lima.log());
+    assert_eq!(add(&paris, -40), 200);
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::wait::within;
 use super::{keepers, persist, stock};
@@ -48,6 +48,9 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         let flushed = within(limit.saturating_sub(begun.elapsed()), flush).await.is_some();
         let report =
             DrainReport { stock_documents, stock_units, ..report(hub, &mut drain, flushed, has_tombstones) };
+        if report.only_here > 0 || !flushed {
+            name_silent(hub, begun);
+        }
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
@@ -56,6 +59,15 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         within(limit, async { tokio::join!(hub.endpoint.wait_idle(), hub.store.closed()) }).await;
         report
     })
+}
+
+/// Logs the members that have sent nothing since the stop began.
+fn name_silent(hub: &Hub, begun: Instant) {
+    let mut members = hub.read(Machine::others);
+    members.retain(|name| hub.links().live.get(name).is_none_or(|link| link.heard() < begun));
+    if !members.is_empty() {
+        tracing::warn!(node = %hub.name, ?members, "members did not answer during the stop");
+    }
 }
 
 fn begin(hub: &Hub) -> Drain {

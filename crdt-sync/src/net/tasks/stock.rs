@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::documents::find_or_load;
@@ -65,15 +66,21 @@ pub(super) async fn hand_over(hub: &Arc<Hub>, limit: Duration) -> (usize, u64) {
         return (0, 0);
     }
     let begun = env::instant();
-    for document in hub.loaded().iter().filter(|document| document.read(Machine::may_have_stock)) {
-        document.input(hub, Machine::leave_stock);
-    }
     // The drain reports a store that fails.
     let Some(Ok(names)) = within(limit, with_rights(hub)).await else { return (0, 0) };
+    let silent = if names.is_empty() { Vec::new() } else { silent_peers(hub, limit / 3).await };
+    for document in hub.loaded().iter().filter(|document| document.read(Machine::may_have_stock)) {
+        document.input(hub, |engine, now| {
+            engine.withhold_shares(&silent);
+            engine.leave_stock(now);
+        });
+    }
     let (mut left, mut kept) = (BTreeMap::new(), 0);
     let step = |document: &DocumentGuard, handover: &mut Handover| {
         let mut linked = hub.equal_peers();
-        linked.retain(|peer| document.is_root() || hub.may_see(peer, &document.name));
+        linked.retain(|peer| {
+            !silent.contains(peer) && (document.is_root() || hub.may_see(peer, &document.name))
+        });
         if !hub.keeps_all {
             let others = document.read(Machine::others);
             linked.retain(|peer| others.contains(peer));
@@ -100,6 +107,17 @@ pub(super) async fn hand_over(hub: &Arc<Hub>, limit: Duration) -> (usize, u64) {
         );
     }
     (documents, units)
+}
+
+/// Returns the linked peers that do not answer. The link to a host that has crashed lasts for some seconds.
+async fn silent_peers(hub: &Hub, limit: Duration) -> Vec<String> {
+    let mut probes = JoinSet::new();
+    for link in hub.links().live.values().cloned() {
+        probes.spawn(async move {
+            (within(limit, link.answers()).await != Some(true)).then(|| link.name.clone())
+        });
+    }
+    probes.join_all().await.into_iter().flatten().collect()
 }
 
 /// Takes over the stranded rights of all documents.

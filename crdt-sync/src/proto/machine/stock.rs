@@ -35,6 +35,13 @@ impl Machine {
         }
     }
 
+    /// Does the same for the peers with these names, because they do not answer.
+    pub(crate) fn withhold_shares(&mut self, names: &[String]) {
+        for peer in self.peers.values_mut().filter(|peer| names.contains(&peer.name)) {
+            peer.share.is_withheld = true;
+        }
+    }
+
     /// Returns whether a peer gets units without a request. They never go from a store to a node without one.
     pub(super) fn takes_share(&self, peer: &Peer) -> bool {
         let is_as_safe = !peer.holdings.is_volatile() || self.durable().is_none();
