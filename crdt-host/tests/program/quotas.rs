@@ -170,3 +170,16 @@ fn the_defaults_limit_signed_tokens_and_not_the_token_file() {
     assert!(pages.iter_mut().all(|page| page.read().unwrap().is_text()));
     assert_eq!(refusal(&mut connect(&host, "a0", &ann)).0, 4429);
 }
+
+#[test]
+fn a_repeat_gets_its_first_answer_although_the_first_run_has_used_the_room() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let host = start(&dir, &["--max-user-bytes", "1500"]);
+    let body = json!([{ "op": "insert", "at": "/items/-", "value": "x".repeat(900) }]).to_string();
+    let send = |key: &str| {
+        let headers = format!("Authorization: Bearer {ann}\r\nIdempotency-Key: {key}\r\n");
+        let (status, answer) = host.ask_with("POST /documents/a", &headers, &body);
+        (status, answer["repeated"] == true)
+    };
+    assert_eq!([send("first"), send("first"), send("second")], [(200, false), (200, true), (403, false)]);
+}

@@ -98,8 +98,12 @@ impl Head {
         let is_large = body.len() > heavy::BYTES;
         let action =
             heavy::run(is_large, || form.parse(body, &call.parameters.at, call.app.limits.request_bytes))?;
-        call.hold = growth::admit(&call, &action, body.len()).await?;
         let once = key.map(|key| heavy::run(is_large, || key.once(&call, &method, body)));
+        call.hold = match (growth::admit(&call, &action, body.len()).await, &once) {
+            // The first run may have used the room. A repeat writes nothing, and gets the first answer.
+            (Err(_), Some(once)) if once.has_run(&call).await => None,
+            (hold, _) => hold?,
+        };
         let is_heavy = is_large || matches!(&action, Action::JsonPatch(patch) if patch.copies());
         Ok(Change { call, action, conditions, seen, kinds, once, is_followed, is_heavy })
     }

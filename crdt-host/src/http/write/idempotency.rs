@@ -35,6 +35,13 @@ impl Once {
     pub(crate) fn request(&self, host: &Host) -> Request {
         self.parsed.or_bytes(&self.bytes, host.all_keep_promises())
     }
+
+    /// Returns whether this host has a run of the request.
+    pub(crate) async fn has_run(&self, call: &Call) -> bool {
+        let Ok(Some(node)) = call.app.documents.find(&call.name).await else { return false };
+        let request = self.request(call.app.documents.host());
+        node.read(|doc| doc.has_run(&request).unwrap_or(false)).unwrap_or(false)
+    }
 }
 
 /// Returns the value of a body. A batch can have a change that is no valid value, and then counts by its bytes.
