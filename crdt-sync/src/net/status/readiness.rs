@@ -324,6 +324,9 @@ fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Sile
 const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones; start this host with an \
                        empty store, or restore it with `--as-new`";
 
+const STRANDED: &str = "units of stock cannot be sold, because their store was lost or restored; run `crdt-host reclaim \
+                        --gone-for-good` on this host, or call `reclaim` or `reclaim_rights` in Rust";
+
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -380,11 +383,7 @@ impl fmt::Display for Reason {
             Self::GuestsWait => f.write_str(
                 "the store was empty or a copy, so the changes of checked pages wait for the data of the other members",
             ),
-            Self::RightsStranded { rights } => write!(
-                f,
-                "{rights} units of stock cannot be sold, because their store was lost or restored; run \
-                 `crdt-host reclaim --gone-for-good` on this host, or call `reclaim` or `reclaim_rights` in Rust"
-            ),
+            Self::RightsStranded { rights } => write!(f, "{rights} {STRANDED}"),
             Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
             Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
             Self::AwaitsKeepers { prefixes, silent } => awaits_keepers(f, prefixes, silent),
