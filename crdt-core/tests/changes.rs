@@ -104,11 +104,11 @@ fn edit(board: &BoardEditor<'_>, roll: &mut dyn FnMut(usize) -> usize) {
     match roll(13) {
         0 => board.settings.insert(key, roll(9) as u8),
         1 => _ = board.settings.remove(&key),
-        2 => _ = board.online.insert(key),
+        2 => board.online.insert(key),
         3 => _ = board.online.remove(&key),
         4 => board.votes.entry(&key).add(1 + roll(3) as u64),
         5 => _ = board.votes.remove(&key),
-        6 if cards > 0 => _ = board.cards.remove(roll(cards)),
+        6 if cards > 0 => board.cards.remove(roll(cards)),
         7 if cards > 0 => board.cards.move_to(roll(cards), roll(cards)),
         8 if cards > 0 => board.cards.entry(roll(cards)).insert(0, "x"),
         6..=9 => board.cards.insert(roll(cards + 1)).push_str("card"),

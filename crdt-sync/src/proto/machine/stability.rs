@@ -25,7 +25,7 @@ impl Machine {
     }
 
     /// Returns whether the host must tell this machine the [keepers](Self::set_keepers) of its document.
-    pub(super) fn needs_keepers(&self) -> bool {
+    pub(crate) fn needs_keepers(&self) -> bool {
         matches!(self.stability.keepers, Keepers::Wanted | Keepers::Named(_)) || self.has_guest_receipts()
     }
 

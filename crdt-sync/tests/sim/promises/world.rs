@@ -470,7 +470,9 @@ impl World {
     }
 
     pub(super) fn check_readiness(&mut self) -> Verdict {
-        let ready: Vec<_> = self.owed.extract_if(.., |host, _| self.hosts.is_ready(*host)).collect();
+        let ready: BTreeMap<_, _>;
+        (ready, self.owed) =
+            std::mem::take(&mut self.owed).into_iter().partition(|(host, _)| self.hosts.is_ready(*host));
         for (host, owed) in ready {
             for (name, runs) in owed {
                 let missing = &self.oracle.lasting(&runs) - &runs_at(&self.hosts, host, name);
