@@ -1,5 +1,10 @@
 //! Histories for races that few seeds meet. Each runs with several seeds, which choose the delays of frames and commits.
 
+use std::time::Duration;
+
+use crdt_core::Json;
+use crdt_sync::sim::{Hosts, HostsConfig};
+
 use super::plan::Step::{self, *};
 use super::plan::{ACCOUNTS, Body, Holders, KEEP, NEVER, Name, Plan, Request, SESSIONS, STOCKS};
 use super::report;
@@ -66,6 +71,26 @@ fn a_host_that_has_agreed_to_an_expiry_extends_nothing_after_a_restart_with_a_wr
         let broken = report(&Plan { seed: 0, hosts: 3, holders: None, steps });
         assert!(broken.is_none(), "{}", broken.unwrap_or_default());
     }
+}
+
+#[test]
+fn a_host_without_links_sets_no_deadline_while_its_clock_is_before_the_agreed_time() {
+    let minute = Duration::from_secs(60);
+    let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(2), 0).unwrap();
+    hosts.link(0, 1);
+    hosts.run_for(minute / 10);
+    for name in ["short", "long"] {
+        hosts.write(0, name, |doc| doc.set(1)).unwrap().value.unwrap();
+    }
+    assert!(hosts.expire(0, "short", Some(minute / 10)));
+    hosts.run_for(minute);
+    hosts.crash(1);
+    hosts.set_clock(1, -3_600_000);
+    hosts.restart(1).unwrap();
+    assert!(!hosts.expire(1, "long", Some(minute)));
+    assert!(hosts.expire(1, "long", None));
+    hosts.set_clock(1, 0);
+    assert!(hosts.expire(1, "long", Some(minute)));
 }
 
 #[test]
