@@ -36,7 +36,7 @@ pub(crate) fn undo(of: &Struct) -> TokenStream {
         ) -> #krate::view::Standing {
             match entry {
                 #(#entry::#variants(entry) => #calls::standing(view.map(|view| &view.#names), entry, dot)#firsts,)*
-                #entry::Unknown(_) => ::core::default::Default::default(),
+                #entry::Unknown(_) => #krate::view::Standing::__unknown(),
             }
         }
 

@@ -75,6 +75,7 @@ fn save<T: Wire>(step: &UndoStep<T>) -> SavedStep<&Delta<T>> {
 fn load<T: Wire>(
     SavedStep { added, removed, firsts, spared, standings }: SavedStep<Delta<T>>,
 ) -> UndoStep<T> {
-    let standing = |(shown, firm, is_cut, dots)| (Standing { shown, firm, is_cut, is_first: false }, dots);
+    let standing =
+        |(shown, firm, is_cut, dots)| (Standing { shown, firm, is_cut, ..Standing::default() }, dots);
     UndoStep { added, removed, firsts, spared, standings: standings.into_iter().map(standing).collect() }
 }

@@ -64,7 +64,7 @@ counter_of_runs!(PnCounter, PnCounterEditor, true);
 /// Changes a [`PnCounter`] within one update.
 #[derive(Clone, Copy)]
 pub struct PnCounterEditor<'a> {
-    runs: RunsEditor<'a>,
+    pub(super) runs: RunsEditor<'a>,
 }
 
 impl PnCounterEditor<'_> {

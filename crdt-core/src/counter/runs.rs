@@ -208,13 +208,28 @@ impl Runs {
         }
     }
 
-    /// Calls `each` with the records of every run that no longer counts.
+    /// Calls `each` with the records of every run that no longer counts. Those of a run that was
+    /// [restored](RunsEditor::restore) stay as long as the new run.
     pub(super) fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         self.read(None, |runs, taken| {
+            if taken.is_empty() {
+                return;
+            }
+            let whole = runs.iter().filter(|record| last_about(taken, record.run).is_none());
+            let mut starts: Vec<_> = whole.map(|record| (record.dot.replica(), record.run.seq)).collect();
+            sort::ascending(&mut starts);
+            let most = taken.len() as u64;
+            let is_restored = |Record { dot, .. }: &Record| {
+                let before =
+                    starts[..starts.partition_point(|start| *start < (dot.replica(), dot.seq()))].last();
+                before.is_some_and(|(writer, first)| *writer == dot.replica() && dot.seq() - first <= most)
+            };
             for taken in taken.chunk_by(|a, b| a.run == b.run) {
                 let runs = about(runs, taken[0].run);
                 let longest = taken[taken.len() - 1].tally;
-                if runs.last().is_none_or(|newest| newest.tally.count <= longest.count) {
+                if runs.last().is_none_or(|newest| newest.tally.count <= longest.count)
+                    && !taken.iter().any(is_restored)
+                {
                     each(&runs.iter().chain(taken).map(|record| record.dot).collect::<Vec<_>>());
                 }
             }
@@ -421,11 +436,27 @@ impl RunsEditor<'_> {
 
     /// Replaces the `seen` records of a run by one that takes all their increments away.
     pub(super) fn take(self, seen: &Lists, run: Dot) {
+        self.take_at_least(seen, run, Tally::default());
+    }
+
+    fn take_at_least(self, seen: &Lists, run: Dot, least: Tally) {
         let all = about(&seen.runs, run).iter().chain(about(&seen.taken, run));
         all.clone().for_each(|record| self.supersede(record.dot));
-        let tally = all.map(|record| record.tally).max().unwrap_or_default();
+        let tally = all.map(|record| record.tally).fold(least, Tally::max);
         let record = Record { run, tally, dot: self.tx.mint() };
         self.scratch.borrow_mut().add(Kind::Taken, record);
+    }
+
+    /// Begins a run in place of removed ones, and returns its first dot. The next dots repeat the records of their removal,
+    /// which tells other undos that they are back.
+    pub(super) fn restore(self, seen: &Lists, (plus, minus): (u128, u128), removals: &[Record]) -> Dot {
+        let dot = self.tx.mint();
+        let run = Dot::new(self.tx.replica(), dot.seq());
+        self.scratch
+            .borrow_mut()
+            .add(Kind::Run, Record { run, tally: Tally::default().step(plus, minus), dot });
+        removals.iter().for_each(|removal| self.take_at_least(seen, removal.run, removal.tally));
+        run
     }
 
     /// Supersedes a record. The edit sees it, or only the writing replica still needed it.
@@ -534,7 +565,8 @@ macro_rules! counter_of_runs {
                 _entry: &RunEntry,
                 _dot: $crate::dot::Dot,
             ) -> $crate::view::Standing {
-                $crate::view::Standing::first(view.is_none_or(|counter| counter.runs.is_empty()))
+                let is_first = view.is_none_or(|counter| counter.runs.is_empty());
+                $crate::view::Standing { is_count: true, ..$crate::view::Standing::first(is_first) }
             }
         }
 

@@ -38,21 +38,24 @@ impl RunsEditor<'_> {
         if let Some(runs) = whole_runs(change, [&added, &removed, &seen], net((up, down))) {
             return runs.into_iter().for_each(|run| self.take(&seen, run));
         }
-        // A removed counter with a sum of zero comes back too.
-        let is_zero = up == down && seen.is_empty() && !removed.is_empty();
+        // Increments with a sum of zero come back too. They keep a counter in its map, and other steps name their runs.
+        let is_zero = can_fall && up == down && !(removed.is_empty() && added.runs.is_empty());
         let steps = if is_zero { (1, 1) } else { (down.saturating_sub(up), up.saturating_sub(down)) };
         // If the change replaced increments by an equal sum, its own run stands for them from now on.
         let own = || added.runs.last().map(|record| change.name(record.run));
-        let Some(new) = self.step_by(steps.0, steps.1).or_else(own) else { return };
+        let new = if rivals.is_empty() || steps == (0, 0) {
+            self.step_by(steps.0, steps.1).or_else(own)
+        } else {
+            Some(self.restore(&seen, steps, &rivals))
+        };
+        let Some(new) = new else { return };
         for record in removed.newest().filter(|old| added.newest().all(|new| new.run != old.run)) {
             change.rename_run(record.run, new);
         }
-        for run in rivals.into_iter().filter(|run| last_about(&seen.runs, *run).is_none()) {
-            self.take(&seen, run);
-        }
     }
 
-    /// Returns the runs that another replica has removed too. Drops those from `removed` that its undo has brought back.
+    /// Returns the removals that another replica has made too, or may have made before they were freed. Drops the runs from
+    /// `removed` that its undo has brought back.
     ///
     /// Such an undo replaces the equal records of all removals by one of its own. So the increments come back once.
     fn rival_removals(
@@ -61,17 +64,34 @@ impl RunsEditor<'_> {
         added: &Lists,
         seen: &Lists,
         removed: &mut Lists,
-    ) -> Vec<Dot> {
+    ) -> Vec<Record> {
         let (mut rivals, mut restored) = (Vec::new(), Vec::new());
         for own in &added.taken {
             let is_own = |record: &Record| self.tx.ids().dot(record.dot) == change.added_dot(own.dot);
             let equal = || about(&seen.taken, own.run).iter().filter(|record| record.tally == own.tally);
-            if equal().any(|record| !is_own(record)) {
-                (if equal().any(is_own) { &mut rivals } else { &mut restored }).push(own.run);
+            let has_rival = equal().any(|record| !is_own(record));
+            let is_freed =
+                about(&seen.taken, own.run).is_empty() && last_about(&removed.runs, own.run).is_some();
+            if has_rival && !equal().any(is_own) {
+                restored.push(own.run);
+            } else if (has_rival || is_freed) && last_about(&seen.runs, own.run).is_none() {
+                rivals.push(*own);
             }
         }
         removed.runs.retain(|old| restored.binary_search(&old.run).is_err());
         rivals
+    }
+}
+
+#[cfg(feature = "derive")]
+impl super::PnCounterEditor<'_> {
+    /// Resets a counter that has only increments of this replica and these writers, and their opposites.
+    pub(crate) fn drop_undone(&self, is_writer: &dyn Fn(crate::dot::ReplicaId) -> bool) {
+        let seen = self.runs.seen();
+        let is_own = |writer| writer == self.runs.tx.replica() || is_writer(writer);
+        if net(seen.totals()) == 0 && seen.newest().all(|record| is_own(record.run.replica)) {
+            self.runs.reset();
+        }
     }
 }
 
@@ -89,7 +109,7 @@ fn whole_runs(
         return None;
     }
     let shown = || seen.newest().filter(|record| !is_taken(record));
-    let is_first = added.runs.iter().any(|record| change.is_first(record.dot));
+    let is_first = added.runs.iter().any(|record| change.is_first(record.dot, false));
     let runs: Vec<&Record> = if is_first && shown().all(|record| change.is_writer(record.run.replica)) {
         // Later changes and their undos can be in other runs, for example after a restart.
         shown().collect()

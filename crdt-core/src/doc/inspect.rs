@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::unread::UnreadEntries;
 use super::{Delta, Digest, Doc};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::Dot;
@@ -196,6 +197,17 @@ impl<T: Crdt> Doc<T> {
         only
     }
 
+    /// Returns copies of the unreadable entries among some dots, ascending.
+    pub(crate) fn unread_among(&self, dots: &CausalContext) -> UnreadEntries {
+        let mut blocks = Vec::new();
+        for (id, runs) in dots.iter().take_while(|_| !self.unread.is_empty()) {
+            let Some((place, replica)) = self.ids.place(id).zip(self.replica_index(id)) else { continue };
+            let live = runs.iter().flat_map(|(first, last)| replica.bits_in(first, last));
+            blocks.extend(live.map(|(base, bits)| (place, base / BLOCK, bits)));
+        }
+        self.unread_of(&blocks)
+    }
+
     /// Returns the size of the document. The method looks at every key of an `OrMap`, but not at other
     /// values.
     #[must_use]
@@ -250,15 +262,16 @@ impl<T: Crdt> Doc<T> {
         self.collect(stable, usize::MAX, |_| true)
     }
 
-    /// Returns a delta that removes tombstones with a timestamp, which are removed keys of an `LwwMap`. It has about
-    /// `most` dots, and at least one tombstone if there is any. Call it again for the next ones.
+    /// Returns a delta that removes the tombstones that cannot beat a later write: removed keys of an `LwwMap`, and
+    /// removed increments of counters. It has about `most` dots, and at least one tombstone if there is any. Call it again
+    /// for the next ones. A handwritten type around a counter must implement [`Crdt::standing`] for this.
     ///
     /// This is safe beside [`update_observed`](Doc::update_observed), which can write as if it had not seen a
-    /// removal. Such a write has a later timestamp than the removal, so it wins with or without the tombstone. A ban
-    /// of an `RwSet` would win against the write, and must stay.
+    /// removal. Such a write has a later timestamp than the removal, or is a new increment. So it shows with or without
+    /// the tombstone. A ban of an `RwSet` would win against the write, and must stay.
     pub fn collect_removed_keys(&self, stable: &CausalContext, most: usize) -> Delta<T> {
-        let has_stamp = |dot| self.entry(dot).is_some_and(|entry| T::stamp(&entry).is_some());
-        self.collect(stable, most, has_stamp)
+        let yields = |dot, entry| T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count;
+        self.collect(stable, most, |dot| self.entry(dot).is_some_and(|entry| yields(dot, entry)))
     }
 
     /// Returns a delta that removes about `most` dots of stable tombstones. `takes` gets the first dot of each.

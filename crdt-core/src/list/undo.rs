@@ -39,12 +39,15 @@ impl<V: Crdt> ListEditor<'_, V> {
             let content = change.of(part.map(value));
             let was_removed = part[1].is_some_and(|removed| removed.inserted.is_some());
             if let Some(at) = self.index_of(item) {
-                let is_created = is_created(part, change);
+                let is_created = is_created(item, part, change);
                 V::take_back(&self.item(item), &content.as_new_item(is_created));
-                if !is_created {
-                    returns.extend(self.return_of(item, part, change));
-                } else if V::reads_empty(&self.item(item)) {
+                let has_only_moves =
+                    || self.stored(item).is_some_and(|(_, stored)| stored.inserted.is_none());
+                if (is_created || has_moves(part[0]) && has_only_moves()) && V::reads_empty(&self.item(item))
+                {
                     self.withdraw(at);
+                } else if !is_created {
+                    returns.extend(self.return_of(item, part, change));
                 }
             } else if was_removed
                 && self
@@ -52,7 +55,7 @@ impl<V: Crdt> ListEditor<'_, V> {
                     .is_none_or(|(_, stored)| stored.value.is_empty() && !stored.value.is_leftover())
             {
                 lost.push((item, part));
-            } else if was_removed || change.has_emptied() || is_withdrawn(item, part) {
+            } else if was_removed || change.has_emptied() || is_withdrawn(part) {
                 // The item has no insertion. It shows again through its content, under the same id.
                 V::take_back(&self.item(item), &content);
                 if part[1].is_some() && !V::reads_empty(&self.item(item)) {
@@ -179,17 +182,21 @@ pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Ent
 }
 
 /// Returns whether the change brought an item into the list: by an insertion, or by a move and content.
-fn is_created<V>(part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
+fn is_created<V>(item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
     let Some((added, list)) = part[0].zip(change.added()) else { return false };
+    let had_no_place = item.is_name() && !has_moves(part[1]);
     added.inserted.is_some()
-        || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot)))
+        || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot), had_no_place))
 }
 
-/// Returns whether the change took a [named](Dot::is_name) item out of the list. Such an item has no insertion, so the change
+/// Returns whether the change took an item without an insertion out of the list, such as a [named](Dot::is_name) one. It then
 /// removed its move. This needs no [observed](crate::UndoStep::observe) step.
-fn is_withdrawn<V>(item: Dot, [added, removed, ..]: Part<'_, V>) -> bool {
-    let has_moves = |part: Option<&Item<V>>| part.is_some_and(|part| part.moves.values().next().is_some());
-    item.is_name() && has_moves(removed) && !has_moves(added)
+fn is_withdrawn<V>([added, removed, ..]: Part<'_, V>) -> bool {
+    has_moves(removed) && !has_moves(added)
+}
+
+fn has_moves<V>(item: Option<&Item<V>>) -> bool {
+    item.is_some_and(|item| !item.moves.is_empty())
 }
 
 fn value<V>(item: Option<&Item<V>>) -> Option<&V> {

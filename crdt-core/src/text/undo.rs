@@ -6,10 +6,10 @@ use crate::sequence::EMPTY;
 use crate::view::{Change, Renewal};
 
 impl TextEditor<'_> {
-    /// If others have written into the text, removes the characters of `added` except those with these numbers, and
+    /// If others have written into the text, removes the characters of `added` at these indices, and
     /// returns true. Otherwise it changes nothing.
     #[cfg(feature = "derive")]
-    pub(crate) fn take_back_except(&self, added: &Text, kept: core::ops::Range<u64>) -> bool {
+    pub(crate) fn take_back_only(&self, added: &Text, is_typed: impl Fn(usize) -> bool) -> bool {
         let ranges = |sequence| self.with(|changes| changes.draft.ranges_of(self.base, sequence));
         if ranges(added.sequence()).iter().map(ExactSizeIterator::len).sum::<usize>() == self.len() {
             return false;
@@ -17,7 +17,7 @@ impl TextEditor<'_> {
         let mut later = added.sequence().clone();
         let spots =
             added.sequence().order.pieces().flat_map(|piece| (0..piece.len).map(move |at| piece.at(at)));
-        spots.filter(|spot| kept.contains(&spot.key.unsigned_abs())).for_each(|spot| later.remove(spot));
+        spots.enumerate().filter(|(at, _)| !is_typed(*at)).for_each(|(_, spot)| later.remove(spot));
         ranges(&later).into_iter().rev().for_each(|range| self.remove(range));
         true
     }

@@ -47,6 +47,8 @@ const STEPS: usize = 100;
 ///
 /// The log belongs to the user, not to the document. It names entries by their dots. So it works with any copy of
 /// the document, and after a restart with a new [`Replica`]. With the feature `codec`, serde saves and loads it.
+/// It also works after tombstones were [freed](Doc::collect_tombstones). An older build cannot bring back the content of a
+/// newer one: see [`undoes_all`](UndoLog::undoes_all).
 ///
 /// ```
 /// use crdt_core::{Doc, Replica, Text, UndoLog};
@@ -176,6 +178,16 @@ impl<T: Crdt> UndoLog<T> {
     #[must_use]
     pub fn would_redo(&self, doc: &Doc<T>, me: ReplicaId) -> bool {
         self.would_write(&self.future, doc, me)
+    }
+
+    /// Returns whether this build can take back all of the last step. Ask before an [`undo`](UndoLog::undo), and warn the user.
+    ///
+    /// It is false if the step has entries of a newer build: fields that this build does not know, or values that it
+    /// [cannot read](Doc::unreadable_len). An undo brings back only the rest, and then forgets the step. A saved log
+    /// keeps these entries, so the newer build can load it and take back all.
+    #[must_use]
+    pub fn undoes_all(&self) -> bool {
+        self.past.steps.back().is_none_or(UndoStep::is_readable)
     }
 
     fn would_write(&self, stack: &Stack<T>, doc: &Doc<T>, me: ReplicaId) -> bool {

@@ -1,5 +1,6 @@
 //! One step of an undo log.
 
+use alloc::vec;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::{fmt, mem};
@@ -15,7 +16,8 @@ pub struct UndoStep<T: Crdt> {
     pub(crate) removed: Delta<T>,
     /// The added entries that [began](Standing::is_first) their container.
     pub(crate) firsts: CausalContext,
-    /// The entries of others that an undo left at the places that it changed.
+    /// The entries of others that an undo left at the places that it changed. If the change has
+    /// [revealed](Standing::reveals) content, all dots before it.
     pub(crate) spared: CausalContext,
     /// The removed entries, by their standing directly after the change.
     pub(crate) standings: Vec<(Standing, CausalContext)>,
@@ -29,7 +31,8 @@ pub(super) struct Views<'a, T: Crdt> {
     removed: Doc<T>,
     /// The removed entries whose container another writer has removed since.
     withheld: Doc<T>,
-    has_emptied: bool,
+    openers: CausalContext,
+    tombstones: CausalContext,
 }
 
 impl<T: Crdt> UndoStep<T> {
@@ -38,18 +41,24 @@ impl<T: Crdt> UndoStep<T> {
     /// Call [`observe`](UndoStep::observe) after the change is merged.
     #[must_use]
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
-        let mut firsts = CausalContext::default();
-        for entry in
-            change.entries.iter().filter(|(dot, entry)| T::standing(Some(before), entry, *dot).is_first)
-        {
-            firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+        let removed = before.entries_of(change.dead()).with_unread(before.unread_among(change.dead()));
+        // A loose item goes with its content. Until the step is observed, assume that the change took all of it.
+        let loose = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
+        let cut = Standing { is_cut: true, ..Standing::default() };
+        let (mut firsts, mut reveals) = (CausalContext::default(), false);
+        for entry in change.entries.iter() {
+            let standing = T::standing(Some(before), &entry.1, entry.0);
+            reveals |= standing.reveals;
+            if standing.is_first {
+                firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+            }
         }
         Self {
             added: Delta::new(change.entries.to_vec(), CausalContext::default()),
-            removed: before.entries_of(change.dead()),
+            removed,
             firsts,
-            spared: CausalContext::default(),
-            standings: Vec::new(),
+            spared: if reveals { before.context() } else { CausalContext::default() },
+            standings: if loose.is_empty() { Vec::new() } else { vec![(cut, loose)] },
         }
     }
 
@@ -59,7 +68,7 @@ impl<T: Crdt> UndoStep<T> {
     pub fn observe(&mut self, after: &Doc<T>) {
         self.standings.clear();
         for entry in self.removed.entries.iter() {
-            let standing = Standing { is_first: false, ..T::standing(Some(after), &entry.1, entry.0) };
+            let standing = T::standing(Some(after), &entry.1, entry.0).containers();
             if standing != Standing::default() {
                 let dots = dots_with(&mut self.standings, standing);
                 dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
@@ -74,7 +83,9 @@ impl<T: Crdt> UndoStep<T> {
     }
 
     /// Adds a later change. Entries that this one added and the later one removed drop out.
-    pub(super) fn join(&mut self, later: Self) {
+    pub(super) fn join(&mut self, mut later: Self) {
+        self.correct_firsts(&mut later);
+        let least = later.least_standing();
         // A typed key removes nothing, and then costs no pass over the earlier ones.
         if !later.removed.is_empty() {
             let (mine, gone) = (self.added.live(), later.removed.live());
@@ -83,13 +94,51 @@ impl<T: Crdt> UndoStep<T> {
         }
         self.added.merge(later.added);
         self.firsts.union_with(&later.firsts);
+        if self.spared.is_empty() {
+            self.spared = later.spared;
+        }
         // The later change may have removed the containers of earlier entries.
-        let least = later.standings.iter().map(|(standing, _)| *standing).reduce(Standing::least);
         let own = mem::take(&mut self.standings).into_iter();
         let own = own.map(|(standing, dots)| (least.map_or(standing, |least| standing.least(least)), dots));
         for (standing, dots) in own.chain(later.standings) {
             dots_with(&mut self.standings, standing).union_with(&dots);
         }
+    }
+
+    /// Returns the containers that all removed entries have. An entry without a standing has none.
+    fn least_standing(&self) -> Option<Standing> {
+        let others =
+            self.standings.iter().fold(self.removed.live(), |others, (_, dots)| others.difference(dots));
+        let none = (!others.is_empty()).then(Standing::default);
+        self.standings.iter().map(|(standing, _)| *standing).chain(none).reduce(Standing::least)
+    }
+
+    /// Makes the first entries of a later change those that began their container in both changes together.
+    fn correct_firsts(&self, later: &mut Self) {
+        let replaced = common(&later.removed.live(), &self.firsts);
+        if !replaced.is_empty() {
+            // An entry that replaces a first one takes its role.
+            let both = view_of::<T>(
+                later.added.entries.iter().chain(later.removed.entries.iter()).cloned().collect(),
+            );
+            for (dot, _) in later.added.entries.iter() {
+                if both.siblings(*dot).iter().any(|sibling| replaced.contains(*sibling)) {
+                    later.firsts.insert(*dot);
+                }
+            }
+        }
+        if !later.firsts.is_empty() && !self.removed.is_empty() {
+            // A container that this change emptied had content before.
+            let before = view_of::<T>(self.removed.entries.to_vec());
+            later.firsts = common(&later.firsts, &firsts(&later.added, Some(&before)));
+        }
+    }
+
+    /// Returns whether this build knows the fields of all entries, and can read them.
+    pub(super) fn is_readable(&self) -> bool {
+        [&self.added, &self.removed].into_iter().all(|delta| {
+            delta.unreadable_len() == 0 && dots_where(delta, None, |standing| standing.is_unknown).is_empty()
+        })
     }
 
     /// Replaces entries that an undo has written again. `made` are the entries of the undo, and `renewals` name some of them.
@@ -109,9 +158,10 @@ impl<T: Crdt> UndoStep<T> {
     /// Gives list items their new ids. A later step can still use an old id, if a concurrent edit keeps that item.
     pub(super) fn rename(&mut self, items: &Renames) {
         for delta in [&mut self.added, &mut self.removed] {
+            let unread = delta.unread().to_vec();
             let mut entries = mem::take(delta).entries.into_vec();
             entries.iter_mut().for_each(|(dot, entry)| T::rename_items(entry, *dot, items));
-            *delta = Delta::new(entries, CausalContext::default());
+            *delta = Delta::new(entries, CausalContext::default()).with_unread(unread);
         }
     }
 
@@ -122,13 +172,18 @@ impl<T: Crdt> UndoStep<T> {
             doc.zip(then).is_some_and(|(doc, (then, _))| T::standing(Some(doc), entry, *dot).is_below(*then))
         };
         let (withheld, removed) = self.removed.entries.iter().cloned().partition(is_withheld);
+        let (added, mut tombstones) = (view_of::<T>(self.added.entries.to_vec()), CausalContext::default());
+        T::tombstones(&added, &mut |dots| {
+            dots.iter().for_each(|dot| _ = tombstones.insert(added.ids().dot(*dot)))
+        });
         Views {
             step: self,
             lineage,
-            added: view_of(self.added.entries.to_vec()),
+            added,
             removed: view_of(removed),
             withheld: view_of(withheld),
-            has_emptied: doc.is_some() && self.standings.iter().any(|(standing, _)| standing.is_cut),
+            openers: firsts(&self.added, None),
+            tombstones,
         }
     }
 }
@@ -163,15 +218,36 @@ impl<T: Crdt> Views<'_, T> {
             added: self.added.ids(),
             removed: self.removed.ids(),
             lineage: self.lineage,
+            added_dots: &self.step.added.live(),
             firsts: &self.step.firsts,
             spared: &self.step.spared,
-            has_emptied: self.has_emptied,
+            openers: &self.openers,
+            tombstones: &self.tombstones,
+            has_emptied: self.step.standings.iter().any(|(standing, _)| standing.is_cut),
             renewed: RefCell::default(),
         };
         let change = Change::<T>::new([&self.added, &self.removed, waiting, &self.withheld], &names);
         let result = write(&|editor| T::take_back(&editor, &change));
         (result, names.renewed.into_inner())
     }
+}
+
+/// Returns the dots of the entries whose standing in a view is such.
+fn dots_where<T: Crdt>(delta: &Delta<T>, view: Option<&T>, is_such: fn(Standing) -> bool) -> CausalContext {
+    let mut dots = CausalContext::default();
+    for entry in delta.entries.iter().filter(|(dot, entry)| is_such(T::standing(view, entry, *dot))) {
+        dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+    }
+    dots
+}
+
+/// Returns the dots of the entries that would begin their container in a view.
+fn firsts<T: Crdt>(delta: &Delta<T>, view: Option<&T>) -> CausalContext {
+    dots_where(delta, view, |standing| standing.is_first)
+}
+
+fn common(one: &CausalContext, other: &CausalContext) -> CausalContext {
+    one.difference(&one.difference(other))
 }
 
 fn dots_with(standings: &mut Vec<(Standing, CausalContext)>, standing: Standing) -> &mut CausalContext {
@@ -211,10 +287,11 @@ fn view_of<T: Crdt>(mut entries: Vec<(Dot, T::Entry)>) -> Doc<T> {
 
 /// Returns the entries whose dots are not among these.
 fn without<T: Crdt>(delta: Delta<T>, dots: &CausalContext) -> Delta<T> {
+    let unread = delta.unread().iter().filter(|(dot, _)| !dots.contains(*dot)).cloned().collect();
     let mut left = Vec::new();
     for entry in delta.entries {
         let seqs = dots.get(entry.0.replica);
         runs::cut_out::<T>(entry, seqs, &mut |part| left.push(part));
     }
-    Delta::new(left, CausalContext::default())
+    Delta::new(left, CausalContext::default()).with_unread(unread)
 }

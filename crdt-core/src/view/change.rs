@@ -35,8 +35,14 @@ pub(crate) struct Names<'a> {
     /// The replica ids in the view of the removed entries.
     pub(crate) removed: &'a Ids,
     pub(crate) lineage: &'a Lineage,
+    #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` asks"))]
+    pub(crate) added_dots: &'a CausalContext,
     /// The added entries that began their container.
     pub(crate) firsts: &'a CausalContext,
+    /// The added entries that can begin a container. A handwritten type without [`standing`](super::Crdt::standing) has none.
+    pub(crate) openers: &'a CausalContext,
+    /// The added entries that are tombstones.
+    pub(crate) tombstones: &'a CausalContext,
     /// The entries of others that were beside the changed ones already.
     pub(crate) spared: &'a CausalContext,
     /// Whether the change itself made a key or an item disappear.
@@ -213,15 +219,25 @@ impl<'a, T> Change<'a, T> {
         self.names.added.dot(dot)
     }
 
-    /// Returns whether an added entry began a counter, a list item or a JSON container.
-    pub(crate) fn is_first(&self, dot: LocalDot) -> bool {
-        self.names.firsts.contains(self.added_dot(dot))
+    /// Returns whether an added entry began a counter, a list item or a JSON container. `guess` decides if the step
+    /// cannot tell.
+    pub(crate) fn is_first(&self, dot: LocalDot, guess: bool) -> bool {
+        let dot = self.added_dot(dot);
+        if self.names.openers.contains(dot) { self.names.firsts.contains(dot) } else { guess }
     }
 
     /// Returns whether the change itself made a key or an item disappear. The entries of those that others have removed
     /// are then withheld.
     pub(crate) fn has_emptied(&self) -> bool {
         self.names.has_emptied
+    }
+
+    /// Returns the dots that were there before the change, as far as the step has recorded them, and the added ones.
+    #[cfg(feature = "derive")]
+    pub(crate) fn known(&self) -> CausalContext {
+        let mut known = self.names.added_dots.clone();
+        known.union_with(self.names.spared);
+        known
     }
 
     /// Returns whether the user of the log has written under this id.
@@ -252,9 +268,11 @@ impl<'a, T> Change<'a, T> {
             }
         }
         let is_free = others.iter().all(|dot| self.names.spared.contains(*dot));
+        // A tombstone can go without a write of others: see `Doc::collect_tombstones`.
+        let left_nothing = added.iter().all(|dot| self.names.tombstones.contains(*dot));
         let room = match (is_ours, is_free) {
             (true, false) => Room::Shared,
-            (_, true) if is_ours || added.is_empty() => Room::Free,
+            (_, true) if is_ours || left_nothing => Room::Free,
             _ => return Room::Taken,
         };
         for dot in others {

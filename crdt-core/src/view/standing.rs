@@ -14,6 +14,12 @@ pub struct Standing {
     pub(crate) is_cut: bool,
     /// Whether the entry would begin a counter, a list item, a JSON container or a struct with a required field.
     pub(crate) is_first: bool,
+    /// Whether the entry would open a JSON container that has content already, such as a leftover.
+    pub(crate) reveals: bool,
+    /// Whether the entry belongs to a counter. Its tombstones hide no later write.
+    pub(crate) is_count: bool,
+    /// Whether the entry belongs to a field that this build does not know.
+    pub(crate) is_unknown: bool,
 }
 
 /// The state of one container.
@@ -29,6 +35,18 @@ impl Standing {
     /// Returns the standing of an entry without a container.
     pub(crate) fn first(is_first: bool) -> Self {
         Self { is_first, ..Self::default() }
+    }
+
+    /// Returns the standing of an entry of an unknown field.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __unknown() -> Self {
+        Self { is_unknown: true, ..Self::default() }
+    }
+
+    /// Returns the part that describes the containers. A step keeps only this part.
+    pub(crate) fn containers(self) -> Self {
+        Self { shown: self.shown, firm: self.firm, is_cut: self.is_cut, ..Self::default() }
     }
 
     /// Marks the entry of a required field, if its struct has no other content yet.

@@ -5,7 +5,7 @@ use crdt_core::{Doc, UndoLog};
 use super::{Desk, Dice, edit, replica};
 
 /// Returns all visible data.
-fn shown(desk: &Desk) -> String {
+pub(super) fn shown(desk: &Desk) -> String {
     let cards: Vec<_> = desk.cards.iter().map(|card| (card.name.to_string(), card.votes.value())).collect();
     let stock: Vec<_> = desk.stock.sorted().into_iter().map(|(key, count)| (key, count.value())).collect();
     let sets = (desk.tags.sorted(), desk.bans.sorted(), desk.settings.sorted());

@@ -3,10 +3,14 @@
 mod alone;
 mod cost;
 mod examples;
+mod histories;
 mod merged;
 mod released;
 mod several;
+mod subjects;
 mod together;
+mod upkeep;
+mod ways;
 
 use crdt_core::{
     Crdt, DwFlag, EwFlag, List, LwwMap, LwwRegister, MvRegister, OrMap, OrSet, PnCounter, Replica, ReplicaId,

@@ -5,8 +5,10 @@
 
 use alloc::vec::Vec;
 
+use super::diff;
 use crate::dot::Dot;
 use crate::json::node::lazy::Lazy;
+use crate::json::node::notes::MARKER;
 use crate::json::node::register::Atom;
 use crate::json::{Json, JsonEditor, JsonEntry, Kind};
 use crate::map::OrMap;
@@ -17,17 +19,14 @@ pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json
     if node.depth() == 0 && is_move_overtaken(node, change) {
         return;
     }
+    // The removal of a whole `Json` from a map or a list has taken its marker too.
+    if change.removed().is_some_and(|removed| removed.note_place(MARKER).is_some()) {
+        node.hide_fragments();
+    }
     let created = match converted(change) {
         // The integer comes back, and the additions of others count on top of it.
-        Some((Atom::Number(_), _)) => None,
-        Some((Atom::String(plain), first)) if node.kind() == Some(Kind::Text) => {
-            let (added, characters) = (change.added().and_then(Json::as_text), plain.chars().count() as u64);
-            if added.is_some_and(|added| node.text.open().take_back_except(added, first..first + characters))
-            {
-                return;
-            }
-            created(node, change)
-        }
+        Some(Atom::Number(_)) => None,
+        Some(Atom::String(plain)) if take_back_typed(node, change, plain) => return,
         _ => created(node, change),
     };
     let record = if created == Some(Kind::Map) { compare(node, change) } else { None };
@@ -59,7 +58,11 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
     let (kind, inner) = match entry {
         JsonEntry::Value(written) => {
             let kind = written.value.kind();
-            return Standing::first(kind != Kind::Value && node.is_none_or(|node| !node.has(kind)));
+            let Some(node) = node.filter(|node| node.has(kind)) else {
+                return Standing::first(kind != Kind::Value);
+            };
+            let is_open = node.held().inner.first().is_some_and(|shown| shown.value.kind() == kind);
+            return Standing { reveals: !is_open, ..Standing::default() };
         }
         JsonEntry::Map(entry) => (Kind::Map, Crdt::standing(parts.map(|parts| &parts.map), entry, dot)),
         JsonEntry::List(entry) => (Kind::List, Crdt::standing(parts.map(|parts| &parts.list), entry, dot)),
@@ -67,7 +70,8 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
         JsonEntry::Count(entry) => {
             (Kind::Counter, Crdt::standing(parts.map(|parts| &parts.count), entry, dot))
         }
-        JsonEntry::Notes(_) | JsonEntry::Stocks(_) | JsonEntry::Unknown(_) => return Standing::default(),
+        JsonEntry::Notes(_) | JsonEntry::Stocks(_) => return Standing::default(),
+        JsonEntry::Unknown(_) => return Standing::__unknown(),
     };
     inner.inside(match node.filter(|node| node.kind() == Some(kind)) {
         None => Presence::Absent,
@@ -76,36 +80,70 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
     })
 }
 
-/// Returns the plain value that the change made a counter or a text, and the number of the first dot of that content. The new
-/// kind has the stamp of the value.
-fn converted<'a>(change: &Change<'a, Json>) -> Option<(&'a Atom, u64)> {
+/// Returns the plain value that the change made a counter or a text. The new kind has the stamp of the value.
+fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
     let (new, old) = (&change.added()?.held().inner, change.removed()?.held().inner.first()?);
     let is_converted = new
         .first()
         .is_some_and(|new| new.stamp == old.stamp && matches!(new.value, Atom::Counter | Atom::Text));
-    is_converted.then_some((&old.value, new.dots().next()?.seq() + 1))
+    is_converted.then_some(&old.value)
 }
 
-/// Returns the kind of the container that shows, if all its content is of the change or newer.
+/// If others have written into a text that was this string, removes only what the change typed, and returns true.
+fn take_back_typed(node: &JsonEditor<'_>, change: &Change<'_, Json>, plain: &str) -> bool {
+    let added = change.added().and_then(Json::as_text);
+    let Some(added) = added.filter(|_| node.kind() == Some(Kind::Text)) else { return false };
+    let [old, new] = [plain, &added.slice(..)].map(|text| text.chars().collect::<Vec<_>>());
+    let typed = diff::changes(&old, &new);
+    let is_typed = |at| {
+        typed.get(typed.partition_point(|part| part.new.end <= at)).is_some_and(|part| part.new.start <= at)
+    };
+    node.text.open().take_back_only(added, is_typed)
+}
+
+/// Returns the kind of the container that shows, if the change created it or [holds it open](holds_open).
 fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     let kind = node.kind().filter(|kind| *kind != Kind::Value)?;
-    let Some(added) = change.added().filter(|added| !added.held().inner.is_empty()) else {
+    if change.added().is_none_or(|added| added.held().inner.is_empty()) {
         // The change removed a value of another kind. Content without a register entry has arrived since.
         let replaced = change.removed()?.held().inner.first()?.value.kind();
-        let is_restored = change.added().is_some_and(|added| added.has(kind));
-        return (node.value.inner.is_empty() && replaced != kind && !is_restored).then_some(kind);
-    };
-    let own = &added.held().inner;
-    (own.first()?.value.kind() == kind && change.is_first(own.dots().next()?)).then_some(kind)
+        let is_restored = || change.added().is_some_and(|added| added.has(kind)) && !has_news(node, change);
+        return (node.value.inner.is_empty() && replaced != kind && !is_restored()).then_some(kind);
+    }
+    (begun(change) == Some(kind) || holds_open(node, change, kind)).then_some(kind)
+}
+
+/// Returns whether a container shows only by an entry of the change, and has got content since.
+fn holds_open(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) -> bool {
+    let is_alone = written_kind(change.removed()) != Some(kind)
+        || kind_of_others(node, change).is_some_and(|other| other != kind);
+    matches!(kind, Kind::Map | Kind::List | Kind::Text)
+        && written_kind(change.added()) == Some(kind)
+        && is_alone
+        && has_news(node, change)
+}
+
+/// Returns whether a node shows content that the change does not [know](Change::known).
+fn has_news(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
+    node.observed_value(&change.known().into()) != node.value()
+}
+
+fn written_kind(view: Option<&Json>) -> Option<Kind> {
+    Some(view?.held().inner.first()?.value.kind())
+}
+
+/// Returns the kind of the container that the change began with its entry in the register.
+fn begun(change: &Change<'_, Json>) -> Option<Kind> {
+    let (dot, kind) = (change.added()?.held().inner.dots().next()?, written_kind(change.added())?);
+    let is_other = change.removed().is_none_or(|old| written_kind(Some(old)) != Some(kind) && !old.has(kind));
+    change.is_first(dot, is_other).then_some(kind)
 }
 
 /// Returns the kind that would show without the entries that the change wrote into the register.
 fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
-    let added = &change.added()?.held().inner;
-    node.value.inner.read(|seen| {
-        let others = seen.iter().find(|seen| added.iter().all(|own| own.stamp != seen.stamp));
-        others.map(|written| written.value.kind())
-    })
+    let (added, seen) = (&change.added()?.held().inner, &node.base?.held().inner);
+    let is_other = |dot| added.dots().all(|own| change.added_dot(own) != node.tx.ids().dot(dot));
+    seen.dots().zip(seen.iter()).find(|(dot, _)| is_other(*dot)).map(|(_, written)| written.value.kind())
 }
 
 /// Takes back the change of one container, or of the register.
@@ -117,6 +155,9 @@ fn take_back_part(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) 
         Kind::Text => Crdt::take_back(&node.text, &change.part(|of| Some(&of.parts()?.text))),
         Kind::Counter => {
             Crdt::take_back(&node.count, &change.part(|of| Some(&of.parts()?.count)));
+            if begun(change) == Some(kind) {
+                node.count.open().drop_undone(&|writer| change.is_writer(writer));
+            }
             node.take_back_start(&change.part(|of| of.parts()?.notes.get()));
         }
         Kind::Stock => Crdt::take_back(&node.stocks, &change.part(|of| Some(&of.parts()?.stocks))),
@@ -157,7 +198,7 @@ fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     let (Some(added), Some(removed)) = (change.added(), change.removed()) else { return false };
     let (mut copies, mut is_overtaken) = (Vec::new(), false);
     for_each_record(added, Some(*root), &mut |copy, now| {
-        let is_new = copy.held().inner.dots().next().is_some_and(|dot| change.is_first(dot));
+        let is_new = copy.held().inner.dots().next().is_some_and(|dot| change.is_first(dot, false));
         if is_new && copies.len() < COPIES {
             copies.extend(Some(copy.value()).filter(|then| now.is_none_or(|now| now.value() != *then)));
         }

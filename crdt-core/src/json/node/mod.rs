@@ -15,7 +15,7 @@ use core::mem;
 use super::edit::JsonScratch;
 use super::edit::undo;
 use super::offers::vet;
-use super::{Json, JsonEditor, JsonEntry, JsonSlot};
+use super::{Json, JsonEditor, JsonEntry, JsonSlot, Kind};
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
@@ -286,7 +286,14 @@ impl Crdt for Json {
     }
 
     fn is_leftover(&self) -> bool {
-        Crdt::is_empty(self) && !self.is_bottom()
+        // The tombstones of counters are no edit.
+        let has_edits = |Parts { map, list, notes, stocks, .. }: &Parts| {
+            Kind::CONTAINERS.into_iter().any(|kind| self.has(kind))
+                || map.get().is_some_and(Crdt::is_leftover)
+                || list.get().is_some_and(Crdt::is_leftover)
+                || !(notes.is_bottom() && stocks.is_bottom())
+        };
+        Crdt::is_empty(self) && self.parts().is_some_and(has_edits)
     }
 
     fn stamp(entry: &JsonEntry) -> Option<Stamp> {

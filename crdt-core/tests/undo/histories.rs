@@ -1,0 +1,218 @@
+//! Random histories in all ways, with joined steps, restarts and freed tombstones.
+//!
+//! The variable `UNDO_HISTORIES` sets the number of histories of each test.
+#![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
+
+use std::collections::BTreeSet;
+
+use crdt_core::{Doc, Json};
+use serde_json::Value;
+
+use super::subjects::{Office, Pen, Subject, Wrapped};
+use super::ways::{Calls, User, WAYS, Way};
+use super::{Dice, replica_at};
+
+/// Plays the turns with these numbers, and tells the story. Each turn has its own dice, so a history can be shortened.
+type Play = fn(u64, &[u64], &mut Vec<String>) -> Result<(), String>;
+
+/// The character before the first one that a writer marks its values with. Each turn has 100, and each writer 10,000.
+const MARKS: u32 = 0x1_0000;
+
+fn dice(seed: u64, turn: u64) -> Dice {
+    let mut dice = Dice((seed << 8 | turn).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    dice.0 ^= dice.0 >> 29;
+    dice
+}
+
+/// Plays histories of this many turns. Prints the shortest stories of those that fail.
+fn check(play: Play, turns: u64, histories: u64) {
+    let histories = std::env::var("UNDO_HISTORIES").map_or(histories, |count| count.parse().unwrap());
+    let all: Vec<u64> = (0..turns).collect();
+    let fails = |seed, turns: &[u64]| play(seed, turns, &mut Vec::new()).is_err();
+    let failed: Vec<u64> = (0..histories).filter(|seed| fails(*seed, &all)).collect();
+    for &seed in failed.iter().take(5) {
+        let (mut turns, mut story) = (all.clone(), Vec::new());
+        for turn in all.iter().rev().cycle().take(2 * all.len()) {
+            let fewer: Vec<u64> = turns.iter().copied().filter(|other| other != turn).collect();
+            if fewer.len() < turns.len() && fails(seed, &fewer) {
+                turns = fewer;
+            }
+        }
+        let fault = play(seed, &turns, &mut story).unwrap_err();
+        println!("seed {seed}, {:?}\n  {}\n  {fault}", way(seed), story.join("\n  "));
+    }
+    assert!(failed.is_empty(), "{} of {histories} histories fail", failed.len());
+}
+
+fn way(seed: u64) -> Way {
+    WAYS[seed as usize % WAYS.len()]
+}
+
+fn ensure(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(fault()) }
+}
+
+/// Makes one to three edits in one update.
+fn change<T: Subject>(editor: &T::Editor<'_>, seed: u64, turn: u64, mark: Option<u32>) {
+    let mut pen = Pen { dice: dice(!seed, turn), mark };
+    (0..[1, 1, 1, 2, 3][pen.dice.below(5)]).for_each(|_| T::change(&mut pen, editor, seed));
+}
+
+/// Returns the number of steps that a user can undo, or redo.
+fn steps<T: Subject>(user: &User<T>, is_undo: bool) -> usize {
+    let text = format!("{:?}", user.log);
+    text.split([' ', ',']).filter_map(|word| word.parse().ok()).nth(usize::from(!is_undo)).unwrap()
+}
+
+/// The oracle of one user: the value before each step that can be undone, and after each that can be redone.
+#[derive(Default)]
+struct Snapshots {
+    past: Vec<Value>,
+    future: Vec<Value>,
+}
+
+impl Snapshots {
+    /// Undoes or redoes, and compares the value. The log may skip only steps that nobody can see.
+    fn turn<T: Subject>(
+        &mut self,
+        user: &mut User<T>,
+        is_undo: bool,
+        story: &mut Vec<String>,
+    ) -> Result<bool, String> {
+        let (from, to) =
+            if is_undo { (&mut self.past, &mut self.future) } else { (&mut self.future, &mut self.past) };
+        let before = user.engine.doc.shown();
+        let has_turned = user.turn(is_undo);
+        let after = user.engine.doc.shown();
+        story.push(format!("{}: {after}", if is_undo { "undo" } else { "redo" }));
+        let mut taken = from.split_off(steps(user, is_undo)).into_iter();
+        let right = if has_turned { taken.next().unwrap() } else { before.clone() };
+        ensure(taken.all(|skipped| skipped == before), || "a visible step was skipped".to_owned())?;
+        ensure(after == right, || format!("right is {right}"))?;
+        to.extend(has_turned.then_some(before));
+        Ok(has_turned)
+    }
+}
+
+fn alone<T: Subject>(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Result<(), String> {
+    let (mut user, mut oracle) = (User::<T>::new(50, way(seed)), Snapshots::default());
+    for &turn in turns {
+        let (mut dice, before) = (dice(seed, turn), user.engine.doc.shown());
+        match dice.below(20) {
+            // Some data is there before.
+            0..=9 if turn < 2 => {
+                let mut other = replica_at(200 + u128::from(turn), 900);
+                let delta =
+                    user.engine.doc.update(&mut other, |editor| change::<T>(&editor, seed, turn, None));
+                user.engine.sent.push(delta);
+                story.push(format!("start: {}", user.engine.doc.shown()));
+            }
+            _ if turn < 2 => {}
+            choice @ 0..=9 => {
+                let joins = choice < 3 && oracle.future.is_empty() && !oracle.past.is_empty();
+                if joins {
+                    user.log.join();
+                }
+                if user.edit(&|editor| change::<T>(&editor, seed, turn, None)) {
+                    oracle.past.extend((!joins).then_some(before));
+                    oracle.future.clear();
+                }
+                story.push(format!("{}: {}", if joins { "join" } else { "edit" }, user.engine.doc.shown()));
+            }
+            choice @ 10..=15 => {
+                let (is_undo, would) = (choice < 14, user.would_turn(choice < 14));
+                ensure(oracle.turn(&mut user, is_undo, story)? == would, || format!("the log said {would}"))?;
+            }
+            choice => {
+                if choice < 18 {
+                    user.restart(u128::from(turn) + 60 * dice.below(2) as u128, 990 + dice.below(20) as u64);
+                } else {
+                    user.collect(choice == 18);
+                }
+                story.push((if choice < 18 { "restart" } else { "collect" }).to_owned());
+                ensure(user.engine.doc.shown() == before, || "the value has changed".to_owned())?;
+            }
+        }
+    }
+    for is_undo in [true, false] {
+        while oracle.turn(&mut user, is_undo, story)? {}
+    }
+    let mut copy = Doc::<T>::default();
+    user.engine.sent.drain(..).rev().for_each(|delta| _ = copy.merge(delta));
+    ensure(copy == user.engine.doc && copy.shown() == user.engine.doc.shown(), || {
+        format!("a copy has {}", copy.shown())
+    })
+}
+
+/// Returns the characters of a value that other writers have written.
+fn marks_of_others(value: &Value, writer: usize) -> BTreeSet<char> {
+    let is_other =
+        |mark: &char| (*mark as u32).checked_sub(MARKS).is_some_and(|mark| mark as usize / 10_000 != writer);
+    value.to_string().chars().filter(is_other).collect()
+}
+
+/// Three users write, undo and merge. No undo hides a value of others, unless the user's own change has made it appear.
+fn together<T: Subject>(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Result<(), String> {
+    let mut users = [101, 102, 103].map(|id| User::<T>::new(id, way(seed)));
+    let mut revealed: [BTreeSet<char>; 3] = Default::default();
+    for &turn in turns {
+        let mut dice = dice(seed, turn);
+        let (writer, choice) = (dice.below(3), dice.below(20));
+        let from = (writer + 1 + dice.below(2)) % 3;
+        let [user, other] = users.get_disjoint_mut([writer, from]).unwrap();
+        let before = user.engine.doc.shown();
+        let (name, mark) =
+            (["edit", "pull", "undo", "redo", "restart"], MARKS + 10_000 * writer as u32 + 100 * turn as u32);
+        let name = name[[7, 13, 18, 19].partition_point(|end| *end <= choice)];
+        let mut is_predicted = true;
+        match name {
+            "edit" => _ = user.edit(&|editor| change::<T>(&editor, seed, turn, Some(mark))),
+            "pull" => _ = user.engine.doc.merge_from(&other.engine.doc),
+            "restart" => user.restart(u128::from(turn) + 1, 1000 + turn),
+            _ => is_predicted = user.would_turn(name == "undo") == user.turn(name == "undo"),
+        }
+        let after = user.engine.doc.shown();
+        story.push(format!("{writer} {name} ({from}): {after}"));
+        let is_blind = matches!(way(seed), Way::Observed(Calls::UndoBy) | Way::Unobserved(Calls::UndoBy));
+        ensure(is_predicted || is_blind, || "the log predicted the opposite".to_owned())?;
+        let [before, after] = [before, after].map(|value| marks_of_others(&value, writer));
+        let hidden = before.difference(&after).find(|mark| !revealed[writer].contains(mark));
+        ensure(name != "undo" || hidden.is_none(), || format!("the undo hides {hidden:?}"))?;
+        if name == "edit" || name == "redo" {
+            revealed[writer].extend(after.difference(&before));
+        }
+    }
+    let mut copy = Doc::<T>::default();
+    users
+        .iter()
+        .flat_map(|user| user.engine.sent.iter().rev())
+        .for_each(|delta| _ = copy.merge(delta.clone()));
+    let [first, others @ ..] = &mut users;
+    others.iter().for_each(|other| _ = first.engine.doc.merge_from(&other.engine.doc));
+    ensure(copy.shown() == first.engine.doc.shown(), || format!("a copy has {}", copy.shown()))
+}
+
+#[test]
+fn one_user_of_json_goes_through_two_stacks_of_snapshots() {
+    check(alone::<Json>, 16, crate::size::scaled(400));
+}
+
+#[test]
+fn one_user_of_a_handwritten_type_goes_through_two_stacks_of_snapshots() {
+    check(alone::<Wrapped>, 16, crate::size::scaled(400));
+}
+
+#[test]
+fn one_user_of_a_struct_goes_through_two_stacks_of_snapshots() {
+    check(alone::<Office>, 16, crate::size::scaled(400));
+}
+
+#[test]
+fn an_undo_of_json_hides_no_value_of_other_users() {
+    check(together::<Json>, 60, crate::size::scaled(112));
+}
+
+#[test]
+fn an_undo_of_a_handwritten_type_hides_no_value_of_other_users() {
+    check(together::<Wrapped>, 60, crate::size::scaled(112));
+}
