@@ -4,6 +4,7 @@
 
 #[cfg(feature = "exhaustive")]
 mod crowds;
+mod growth;
 mod heap;
 mod hostile;
 mod ranges;
