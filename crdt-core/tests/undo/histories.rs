@@ -151,10 +151,11 @@ fn marks_of_others(value: &Value, writer: usize) -> BTreeSet<char> {
     value.to_string().chars().filter(is_other).collect()
 }
 
-/// Three users write, undo and merge. No undo hides a value of others, unless the user's own change has made it appear.
+/// Three users write, undo and merge. No undo hides a value of others, unless one of them has removed it, or the
+/// user's own change has made it appear.
 fn together<T: Subject>(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Result<(), String> {
     let mut users = [101, 102, 103].map(|id| User::<T>::new(id, way(seed)));
-    let mut revealed: [BTreeSet<char>; 3] = Default::default();
+    let mut exempt: [BTreeSet<char>; 3] = Default::default();
     for &turn in turns {
         let mut dice = dice(seed, turn);
         let (writer, choice) = (dice.below(3), dice.below(20));
@@ -175,11 +176,16 @@ fn together<T: Subject>(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Re
         story.push(format!("{writer} {name} ({from}): {after}"));
         let is_blind = matches!(way(seed), Way::Observed(Calls::UndoBy) | Way::Unobserved(Calls::UndoBy));
         ensure(is_predicted || is_blind, || "the log predicted the opposite".to_owned())?;
+        if name != "pull" {
+            for other in (0..3).filter(|other| *other != writer) {
+                exempt[other].extend(&marks_of_others(&before, other) - &marks_of_others(&after, other));
+            }
+        }
         let [before, after] = [before, after].map(|value| marks_of_others(&value, writer));
-        let hidden = before.difference(&after).find(|mark| !revealed[writer].contains(mark));
+        let hidden = before.difference(&after).find(|mark| !exempt[writer].contains(mark));
         ensure(name != "undo" || hidden.is_none(), || format!("the undo hides {hidden:?}"))?;
         if name == "edit" || name == "redo" {
-            revealed[writer].extend(after.difference(&before));
+            exempt[writer].extend(after.difference(&before));
         }
     }
     let mut copy = Doc::<T>::default();
