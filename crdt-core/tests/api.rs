@@ -1,6 +1,7 @@
 //! The tests of the public API. They are one program, so that the generic code of each type is compiled once.
 
 mod bounds;
+mod builds;
 mod changes;
 mod conformance;
 mod derive;

@@ -42,9 +42,11 @@ fn shape(of: &Struct) -> TokenStream {
     let (krate, (tags, calls)) = (&of.krate, tags(of));
     let are_places = of.fields.iter().map(|field| field.tag.is_place);
     let names = of.fields.iter().map(|field| shown(&field.name));
+    let required = of.fields.iter().filter(|field| field.is_required).map(|field| field.tag.number);
     quote! {
         fn shape() -> #krate::codec::Shape {
             #krate::codec::Shape::of_fields(&[#((#tags, #are_places, #names, #calls::shape())),*])
+                .with_required(&[#(#required),*])
         }
     }
 }

@@ -1,16 +1,14 @@
 //! Reads and writes numbers, values and nested parts.
 
-use alloc::string::String;
 use alloc::vec::Vec;
-use core::any::TypeId;
 use core::mem;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::checked::is_plain;
 use super::value::{Value, value_len};
 use super::{DecodeError, EncodeError, Limits, Wire};
-use crate::register::Stamped;
 
 /// Collects the bytes of entries.
 #[derive(Clone, Debug, Default)]
@@ -20,18 +18,6 @@ pub struct Writer {
     is_measured: bool,
     /// Whether values are read back after they are written, as a check.
     checks: bool,
-}
-
-/// Returns whether every value of a type can be read back. The compiler computes the answer for each type.
-#[inline]
-fn is_plain<V: 'static>() -> bool {
-    let value = TypeId::of::<V>();
-    macro_rules! is_one_of {
-        ($($plain:ty),+) => {
-            $(value == TypeId::of::<$plain>() || value == TypeId::of::<Stamped<$plain>>())||+
-        };
-    }
-    is_one_of!((), bool, char, u8, u16, u32, u64, usize, i8, i16, i32, i64, isize, f32, f64, String, Vec<u8>)
 }
 
 impl Writer {
@@ -130,20 +116,6 @@ impl Writer {
         written.map_err(|error| EncodeError::refused(&error))
     }
 
-    /// Writes a value that every reader needs. Also fails if the value cannot be read back.
-    #[inline]
-    pub(super) fn own_value<V: Serialize + DeserializeOwned + 'static>(
-        &mut self,
-        value: &V,
-    ) -> Result<(), EncodeError> {
-        if !self.checks::<V>() {
-            return self.value(value);
-        }
-        let start = self.len();
-        self.value(value)?;
-        self.check(start, |input| input.value::<V>())
-    }
-
     /// Returns whether values of this type must be read back after they are written.
     #[inline]
     pub(super) fn checks<V: 'static>(&self) -> bool {
@@ -195,25 +167,42 @@ pub struct Reader<'a> {
     fresh: usize,
     /// Whether the length of the current entry is known, and no field has used that yet.
     is_measured: bool,
+    /// Whether a value that is read only in part is reported to the decoder.
+    is_strict: bool,
 }
 
 impl<'a> Reader<'a> {
     /// Creates a reader of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8], limits: &Limits) -> Self {
-        Self { rest: bytes, max_depth: limits.max_depth, fresh: usize::MAX, is_measured: false }
+        Self {
+            rest: bytes,
+            max_depth: limits.max_depth,
+            fresh: usize::MAX,
+            is_measured: false,
+            is_strict: false,
+        }
+    }
+
+    /// Says whether a value that is read only in part is reported to the decoder.
+    pub(super) fn strict(self, is_strict: bool) -> Self {
+        Self { is_strict, ..self }
+    }
+
+    pub(super) fn is_strict(&self) -> bool {
+        self.is_strict
     }
 
     /// Creates a reader with the same limits for an entry of known length. Its first `shared` bytes are those
     /// of the previous entry.
     pub(super) fn of_entry<'b, T: Wire>(&self, entry: &'b [u8], shared: usize) -> Reader<'b> {
         let fresh = entry.len() - shared;
-        Reader { rest: entry, max_depth: self.max_depth, fresh, is_measured: T::ENDS_WITH_FIELD }
+        Reader { rest: entry, fresh, is_measured: T::ENDS_WITH_FIELD, ..*self }
     }
 
     /// Creates a reader with the same limits for the rest of an entry. `is_measured` says that its first field has no length.
     pub(super) fn of_part<'b>(&self, rest: &'b [u8], is_measured: bool) -> Reader<'b> {
-        Reader { rest, max_depth: self.max_depth, fresh: usize::MAX, is_measured }
+        Reader { rest, fresh: usize::MAX, is_measured, ..*self }
     }
 
     /// Returns how many of the next bytes equal those at the same position of the previous entry. Returns 0
@@ -362,7 +351,7 @@ impl<'a> Reader<'a> {
         let len = if mem::take(&mut self.is_measured) { self.len() } else { self.count()? };
         let fresh = len - self.shared().min(len);
         let rest = self.raw(len)?;
-        Ok((tag, Self { rest, max_depth: self.max_depth, fresh, is_measured: false }))
+        Ok((tag, Self { rest, fresh, is_measured: false, ..*self }))
     }
 
     /// Reads a part that can contain parts of its own kind. Each level uses one of

@@ -7,8 +7,10 @@ use core::cell::Cell;
 use super::front::{Folder, unfold};
 use super::grouped::{Groups, Order};
 use super::head::{COMPACT, GROUPED, PLAIN, TEXTS, begin, decode_head, encode_dots, encode_head};
+use super::hidden::HiddenRecords;
 use super::shape::named;
 use super::tree::{DEEP, TREE, Tree};
+use super::unread::Found;
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, Filling, Mixed, UnreadEntries};
@@ -108,7 +110,7 @@ impl<T: Wire> Delta<T> {
     /// Writes version 1. No entry is a run.
     fn encode_plain(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = self.encode_head(PLAIN);
-        if !self.unread().is_empty() {
+        if self.entries.carrier().is_some() {
             self.try_for_each(|_, entry| entry.write(&mut out))?;
             return Ok(out.into_bytes());
         }
@@ -162,9 +164,36 @@ impl<T: Wire> Delta<T> {
             while let Some((dot, kept)) = unread.next_if(|(other, _)| *other < entry.0) {
                 each(*dot, Either::Kept(kept))?;
             }
-            each(entry.0, Either::Read(entry))?;
+            if self.originals().is_empty() {
+                each(entry.0, Either::Read(entry))?;
+            } else {
+                self.try_for_each_part(entry, &mut each)?;
+            }
         }
         unread.try_for_each(|(dot, kept)| each(*dot, Either::Kept(kept)))
+    }
+
+    /// Calls `each` for the original bytes of an entry, and for the parts of a run that have none.
+    #[cold]
+    fn try_for_each_part(
+        &self,
+        entry: &(Dot, T::Entry),
+        each: &mut impl FnMut(Dot, Either<'_, T>) -> Result<(), EncodeError>,
+    ) -> Result<(), EncodeError> {
+        let (last, mut result) = (Dot::new(entry.0.replica, runs::last_seq::<T>(entry)), Ok(()));
+        let originals = &self.originals()[self.originals().partition_point(|(dot, _)| *dot < entry.0)..];
+        if originals.first().is_none_or(|(dot, _)| *dot > last) {
+            return each(entry.0, Either::Read(entry));
+        }
+        let mut originals = originals.iter().peekable();
+        let mut seqs = (entry.0.seq..=last.seq).map(|seq| (seq, seq));
+        runs::cut::<T>(entry, &mut seqs, &mut |one| {
+            let original = originals.next_if(|(dot, _)| *dot == one.0);
+            if result.is_ok() {
+                result = each(one.0, original.map_or(Either::Read(&one), |(_, kept)| Either::Kept(kept)));
+            }
+        });
+        result
     }
 
     /// Writes the part before the entries, and reserves memory for the entries.
@@ -191,29 +220,35 @@ impl<T: Wire> Delta<T> {
     /// and memory. A key or value that this build cannot read is not an error: see
     /// [`unreadable`](Delta::unreadable).
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+        Self::decode_as(bytes, limits, true)
+    }
+
+    /// Decodes a delta. Only with `is_strict` does it keep the bytes of values that are read in part.
+    pub(super) fn decode_as(bytes: &[u8], limits: &Limits, is_strict: bool) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&TREE) {
             return Self::decode_tree(bytes, limits);
         }
         let (mut input, mut live, mut dead) =
-            (Reader::new(bytes, limits), Few::default(), CausalContext::default());
+            (Reader::new(bytes, limits).strict(is_strict), Few::default(), CausalContext::default());
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
             Ok(head) => head,
-            Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?, limits),
+            Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?.1, limits),
         };
         if version == TEXTS {
             return Doc::<T>::decode_texts(input, limits, (&live, count), &dead).map(|doc| doc.to_delta());
         }
-        let (mut entries, mut unread) = (Few::default(), Vec::new());
-        let mut into = IntoDelta::<T> { live: &live, count, entries: &mut entries, unread: &mut unread };
+        let (mut entries, mut unread) = (Few::default(), <[UnreadEntries; 2]>::default());
+        let mut into = IntoDelta::<T> { live: &live, count, entries: &mut entries, kept: &mut unread };
         decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)?;
         if version == GROUPED {
             sort::by_key(&mut entries, |(dot, _)| *dot);
-            sort::by_key(&mut unread, |(dot, _)| *dot);
+            unread.iter_mut().for_each(|kept| sort::by_key(kept, |(dot, _)| *dot));
         }
-        if unread.is_empty() {
+        let [unread, originals] = unread;
+        if unread.is_empty() && originals.is_empty() {
             Ok(Self::new(entries, dead))
         } else {
-            Ok(Self::new(entries, dead).with_unread(unread))
+            Ok(Self::new(entries, dead).with_unread(unread).with_originals(originals))
         }
     }
 }
@@ -235,19 +270,20 @@ impl<T: Wire> Either<'_, T> {
 
 /// The destination of decoded entries. Each entry comes with its position in the order of dots, and with its
 /// dot. The dot names the replica by its position in the list of ids.
-pub(super) trait Sink<T> {
+pub(super) trait Sink<T: Wire> {
     /// Reads the next entry.
     fn read(&mut self, at: (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError>;
 
-    /// Keeps the next entry, which could not be read.
-    fn keep(&mut self, at: (usize, LocalDot), kept: Kept);
+    /// Keeps the next entry, which could not be read in full.
+    fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>);
 }
 
 struct IntoDelta<'a, T: Wire> {
     live: &'a [(ReplicaId, Intervals)],
     count: usize,
     entries: &'a mut Few<(Dot, T::Entry), Box<Mixed<T>>>,
-    unread: &'a mut UnreadEntries,
+    /// The unreadable entries, and the original bytes of those that were read in part.
+    kept: &'a mut [UnreadEntries; 2],
 }
 
 impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
@@ -263,8 +299,16 @@ impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
     }
 
     #[cold]
-    fn keep(&mut self, (_, dot): (usize, LocalDot), kept: Kept) {
-        self.unread.push((Dot::new(self.live[dot.replica() as usize].0, dot.seq()), kept));
+    fn keep(&mut self, (_, dot): (usize, LocalDot), found: Found<T::Entry>) {
+        let dot = Dot::new(self.live[dot.replica() as usize].0, dot.seq());
+        match found {
+            Found::Read(entry) => self.entries.push((dot, entry)),
+            Found::InPart(entry, original) => {
+                self.entries.push((dot, entry));
+                self.kept[1].push((dot, original));
+            }
+            Found::Kept(kept) => self.kept[0].push((dot, kept)),
+        }
     }
 }
 
@@ -295,9 +339,13 @@ impl<T: Wire> Sink<T> for IntoDoc<'_, T> {
     }
 
     #[cold]
-    fn keep(&mut self, at: (usize, LocalDot), kept: Kept) {
+    fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>) {
         self.before = None;
-        self.filling.keep(at, kept);
+        match found {
+            Found::Read(entry) => self.filling.add(at, entry, None),
+            Found::InPart(entry, original) => self.filling.add(at, entry, Some(original)),
+            Found::Kept(kept) => self.filling.keep(at, kept),
+        }
     }
 }
 
@@ -307,7 +355,8 @@ impl<T: Wire> Doc<T> {
     /// If the type can contain texts or lists, the document is written in version 4 or 6 of the [format](crate::codec),
     /// with little more than a byte for each character. Otherwise, if a map has several entries under one key, it is
     /// written in version 3. These entries are then in a row, and the key is written once. In other cases, the bytes are
-    /// those of [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable).
+    /// those of [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable),
+    /// or reads only in part.
     ///
     /// The bytes do not name the type. For a file, prefer [`encode_named`](Doc::encode_named).
     ///
@@ -318,7 +367,7 @@ impl<T: Wire> Doc<T> {
         if !T::SHARES_PATHS || self.live_len() > 0 && self.has_only_texts() {
             return self.encode_old();
         }
-        if self.unreadable_len() > 0 || self.live_len() <= 1 {
+        if self.has_kept() || self.live_len() <= 1 {
             return self.to_delta().encode();
         }
         let mut tree = Tree::new();
@@ -330,7 +379,7 @@ impl<T: Wire> Doc<T> {
 
     /// Returns whether all entries are characters that version 4 writes in their order. It loads them fastest.
     fn has_only_texts(&self) -> bool {
-        T::HAS_TEXTS && self.unreadable_len() == 0 && self.all_slots(T::is_character)
+        T::HAS_TEXTS && !self.has_kept() && self.all_slots(T::is_character)
     }
 
     /// Encodes the whole document for programs of release 0.1.1, which cannot read version 6 of the
@@ -339,7 +388,7 @@ impl<T: Wire> Doc<T> {
     /// # Errors
     /// If a user's key or value cannot be serialised.
     pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.unreadable_len() > 0 {
+        if self.has_kept() {
             return self.to_delta().encode_old();
         }
         if T::HAS_TEXTS
@@ -365,7 +414,7 @@ impl<T: Wire> Doc<T> {
     /// # Errors
     /// If a user's key or value cannot be serialised.
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.unreadable_len() > 0 {
+        if self.has_kept() {
             return self.to_delta().encode_compact();
         }
         if T::SHARES_PATHS {
@@ -425,10 +474,15 @@ impl<T: Wire> Doc<T> {
             return if doc.unreadable_len() > 0 { unread::check_type(&doc).map(|()| doc) } else { Ok(doc) };
         }
         let (mut input, mut live, mut dead) =
-            (Reader::new(bytes, limits), Few::default(), CausalContext::default());
+            (Reader::new(bytes, limits).strict(true), Few::default(), CausalContext::default());
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
             Ok(head) => head,
-            Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?, limits),
+            Err(error) => {
+                let (shape, bytes) = named(error, bytes, T::shape, limits)?;
+                let mut doc = Self::decode(bytes, limits)?;
+                HiddenRecords::protect(&mut doc, shape);
+                return Ok(doc);
+            }
         };
         if version == TEXTS {
             return Self::decode_texts(input, limits, (&live, count), &dead)
@@ -466,7 +520,7 @@ pub(super) fn decode_entries<T: Wire>(
                 if version == PLAIN {
                     let start = input.rest();
                     if let Err(error) = into.read(next, input) {
-                        let (kept, len) = unread::keep::<T>(error, input.at(start), false)?;
+                        let (kept, len) = unread::recover::<T>(error, input.at(start), false)?;
                         into.keep(next, kept);
                         *input = input.at(start);
                         input.raw(len)?;
@@ -481,7 +535,7 @@ pub(super) fn decode_entries<T: Wire>(
                     Ok(()) => entry.finish()?,
                     Err(error) => {
                         let entry = input.of_entry::<T>(&bytes, shared);
-                        into.keep(next, unread::keep::<T>(error, entry, true)?.0);
+                        into.keep(next, unread::recover::<T>(error, entry, true)?.0);
                     }
                 }
             }

@@ -90,6 +90,7 @@ impl DecodeError {
     #[cold]
     pub(super) fn of_document(self) -> Self {
         match self {
+            error if error == super::tree::COPIES => error,
             Self::Truncated | Self::Malformed { .. } => Self::OtherType { reason: self.to_string() },
             error => error,
         }
@@ -135,6 +136,9 @@ impl serde::de::Error for DecodeError {
 ///
 /// The second case has two causes. `Serialize` and `Deserialize` do not match, for example because of
 /// `skip_serializing_if` without `default`. Or a value nests deeper than 64 levels.
+///
+/// A document with such a value cannot be saved until the value is replaced. [`checked_update`](super::checked_update)
+/// refuses the write instead, as a node does.
 ///
 /// ```
 /// use crdt_core::{Doc, LwwRegister, Replica};

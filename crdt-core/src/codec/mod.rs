@@ -102,7 +102,7 @@
 //! - A decoder copies the fields, keys and items on the way to each entry and piece. Such a step counts 64 bytes, and those
 //!   of its key. The sum may be 16 MiB, and 256 bytes for each byte of the input. The writer adds padding if necessary.
 //! - A build keeps the content of an unknown field as entries of version 1, one for each character. They count towards the
-//!   same sum.
+//!   same sum. A [`Doc`](crate::Doc) stores their common bytes once, so most of its characters count only an eighth.
 //!
 //! # Digests
 //! A [`Digest`](crate::Digest) has the same envelope without entries, and begins with 0xd1.
@@ -111,6 +111,14 @@
 //! The type's [`Wire`] implementation writes each entry. Keys and values are in MessagePack, and structs
 //! include their field names. Stamps have 8 bytes. A derived struct writes the tag of the field and the
 //! length of the rest, so that a build can keep unknown fields.
+//!
+//! Values are in their binary form. Serde cannot read some of these back, such as an `IpAddr` in a tagged enum. Such a
+//! value is written in its human-readable form: 0x91, 0xc9, a length of four bytes, 0x68, and then its MessagePack.
+//! Release 0.1.2 keeps it as an unreadable value.
+//!
+//! # Keys and values that are read in part
+//! A type may skip a part of a value, such as a field of a newer build. The value then shows without that part. Deltas
+//! and documents also keep the original bytes of the entry, and write these in every format.
 //!
 //! # Keys and values that cannot be read
 //! A newer build may write a value that this one cannot read, such as a new variant of an enum. The entry is
@@ -133,6 +141,7 @@
 //! different data. So use types that deserialise to the value that was serialised.
 
 mod bytes;
+mod checked;
 mod digest;
 mod envelope;
 mod error;
@@ -140,6 +149,7 @@ mod front;
 mod group;
 mod grouped;
 mod head;
+mod hidden;
 mod initial;
 mod path;
 mod pieces;
@@ -154,8 +164,10 @@ mod unread;
 mod value;
 
 pub use bytes::{Reader, Writer};
+pub use checked::checked_update;
 pub use error::{DecodeError, EncodeError, Limits};
 pub use group::Group;
+pub use hidden::HiddenRecords;
 pub use initial::InitialError;
 pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER, decode_path, encode_item, encode_path};
 pub use shape::Shape;
@@ -163,6 +175,8 @@ pub use texts::{NewText, Texts};
 pub use trace::{Step, Trace};
 pub(crate) use tree::Leaf;
 pub use tree::{Route, Scale, Tree, stem_of};
+#[cfg(feature = "derive")]
+pub(crate) use types::{decode_stamp, encode_stamp};
 pub use unread::Unreadable;
 
 use crate::view::{At, Crdt, LocalDot, Look, Order};
@@ -357,6 +371,10 @@ pub trait Wire: Crdt {
     note = "values need serde's `Serialize` and `Deserialize`, and to own what they hold"
 )]
 pub trait WireOrder<E>: Order<E> {
+    /// Whether `encode` uses [`Writer::checked_value`], so that its entries need no other check.
+    #[doc(hidden)]
+    const CHECKS_VALUES: bool = false;
+
     /// Writes an entry, with at least one byte.
     ///
     /// # Errors

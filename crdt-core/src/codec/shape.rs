@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer};
+use super::{DecodeError, EncodeError, HiddenRecords, Limits, Reader, Wire, Writer};
 use crate::doc::Doc;
 
 /// The first byte of version 5: a shape, then a document in another version.
@@ -38,6 +38,8 @@ struct Part {
     tag: u32,
     /// Whether the tag is the position of a field. The insertion of another field changes such a tag.
     is_position: bool,
+    /// Whether the struct reads empty without this field. The bytes do not have it.
+    is_required: bool,
     name: &'static str,
     shape: Shape,
 }
@@ -52,7 +54,16 @@ impl Shape {
     /// Returns the shape of a container whose values have the shape `values`.
     #[must_use]
     pub fn container(name: &'static str, values: Self) -> Self {
-        Self { name, parts: Vec::from([Part { tag: 0, is_position: false, name: "", shape: values }]) }
+        Self {
+            name,
+            parts: Vec::from([Part {
+                tag: 0,
+                is_position: false,
+                is_required: false,
+                name: "",
+                shape: values,
+            }]),
+        }
     }
 
     /// Returns the shape of a struct, for the derive macro. Each field has its tag, whether this is its position,
@@ -63,10 +74,55 @@ impl Shape {
         let parts = fields.iter().cloned().map(|(tag, is_position, name, shape)| Part {
             tag,
             is_position,
+            is_required: false,
             name,
             shape,
         });
         Self { name: STRUCT, parts: parts.collect() }
+    }
+
+    /// Marks the required fields of a struct, for the derive macro.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_required(mut self, tags: &[u32]) -> Self {
+        self.parts.iter_mut().for_each(|part| part.is_required = tags.contains(&part.tag));
+        self
+    }
+
+    /// Returns the shape to store with a document. It is that of the type, but lacks new required fields while they
+    /// [hide records](HiddenRecords). So the next load finds these records again.
+    #[must_use]
+    pub fn of<T: Wire>(doc: &Doc<T>) -> Self {
+        HiddenRecords::of(doc).map_or_else(T::shape, |hidden| hidden.shape)
+    }
+
+    /// Removes the required fields that a stored shape lacks, if they can hide a key of a map. Adds the path of each to
+    /// `found`. `path` has the names of the fields around both shapes.
+    pub(super) fn remove_new_required(
+        &mut self,
+        stored: &[u8],
+        (path, is_in_map): (&[&'static str], bool),
+        found: &mut Vec<Vec<&'static str>>,
+    ) -> Result<(), DecodeError> {
+        let (mut input, mut tags) = (Reader::new(stored, &Limits::TRUSTED), Vec::new());
+        if read_name(&mut input)? != self.name {
+            return Ok(());
+        }
+        let is_struct = self.name == STRUCT;
+        // An item of a list shows even without content.
+        let is_in_map = if is_struct { is_in_map } else { self.name != "List" };
+        for _ in 0..input.count()? {
+            let (tag, mut rest) = input.field()?;
+            rest.number().and_then(|_| read_name(&mut rest))?;
+            if let Some(part) = self.parts.iter_mut().find(|part| part.tag == tag && !tags.contains(&tag)) {
+                let path: Vec<_> = path.iter().copied().chain(is_struct.then_some(part.name)).collect();
+                part.shape.remove_new_required(rest.rest(), (&path, is_in_map), found)?;
+                tags.push(tag);
+            }
+        }
+        let is_new = |part: &mut Part| is_in_map && part.is_required && !tags.contains(&part.tag);
+        found.extend(self.parts.extract_if(.., is_new).map(|part| [path, &[part.name]].concat()));
+        Ok(())
     }
 
     /// Returns the bytes for [`check`](Shape::check).
@@ -143,6 +199,9 @@ impl<T: Wire> Doc<T> {
     /// [`decode`](Doc::decode) refuses these bytes for another type, and for a struct whose fields have moved. It can
     /// only guess this from the bytes of [`encode`](Doc::encode). Programs of the first release cannot read the result.
     ///
+    /// Texts in unknown fields stay as compact as they were in the loaded file. `encode` writes each of their characters
+    /// as an entry.
+    ///
     /// ```
     /// use crdt_core::codec::{DecodeError, Limits};
     /// use crdt_core::{Doc, MvRegister, OrSet, Replica};
@@ -163,30 +222,36 @@ impl<T: Wire> Doc<T> {
     pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = Writer::default();
         out.raw(&[NAMED]);
-        write_bytes(&T::shape().to_bytes(), &mut out);
-        out.raw(&self.encode()?);
+        write_bytes(&Shape::of(self).to_bytes(), &mut out);
+        let loaded = self.source().and_then(|source| source.tree.as_deref());
+        out.raw(&match loaded.filter(|_| self.live_len() > 1 && !self.has_kept()) {
+            Some(loaded) => self.encode_like(loaded)?,
+            None => self.encode()?,
+        });
         Ok(out.into_bytes())
     }
 }
 
-/// Handles bytes whose head was refused with `error`. If they have version 5 and this shape, returns the document in them.
+/// Handles bytes whose head was refused with `error`. If they have version 5 and this shape, returns the stored
+/// shape and the document.
 #[cold]
 pub(super) fn named<'a>(
     error: DecodeError,
     bytes: &'a [u8],
     shape: fn() -> Shape,
     limits: &Limits,
-) -> Result<&'a [u8], DecodeError> {
+) -> Result<(&'a [u8], &'a [u8]), DecodeError> {
     if error != (DecodeError::Version { found: NAMED }) {
         return Err(error);
     }
     let mut input = Reader::new(bytes, limits);
     input.raw(1)?;
     let len = input.count()?;
-    shape().check(input.raw(len)?)?;
+    let stored = input.raw(len)?;
+    shape().check(stored)?;
     match input.rest() {
         [NAMED, ..] => Err(DecodeError::Malformed { rule: "a document has one shape" }),
-        document => Ok(document),
+        document => Ok((stored, document)),
     }
 }
 

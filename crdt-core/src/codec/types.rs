@@ -30,7 +30,7 @@ where
     }
 
     fn encode_entry(element: &K, out: &mut Writer) -> Result<(), EncodeError> {
-        out.own_value(element)
+        out.checked_value(element)
     }
 
     fn encode_slot(
@@ -40,11 +40,11 @@ where
         slot: u32,
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
-        out.own_value(self.element(slot))
+        out.checked_value(self.element(slot))
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<K, DecodeError> {
-        input.value()
+        input.checked_value()
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
@@ -54,7 +54,7 @@ where
 
 impl<E: Clone + 'static, O: WireOrder<E>> Wire for Place<E, O> {
     fn encode_entry(entry: &E, out: &mut Writer) -> Result<(), EncodeError> {
-        if !out.checks::<E>() {
+        if O::CHECKS_VALUES || !out.checks::<E>() {
             return O::encode(entry, out);
         }
         let start = out.len();
@@ -72,13 +72,15 @@ impl<E: Clone + 'static, O: WireOrder<E>> Wire for Place<E, O> {
 }
 
 /// Only the value.
-impl<V: Serialize + DeserializeOwned> WireOrder<V> for Listed {
+impl<V: Serialize + DeserializeOwned + 'static> WireOrder<V> for Listed {
+    const CHECKS_VALUES: bool = true;
+
     fn encode(value: &V, out: &mut Writer) -> Result<(), EncodeError> {
-        out.value(value)
+        out.checked_value(value)
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<V, DecodeError> {
-        input.value()
+        input.checked_value()
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
@@ -108,14 +110,16 @@ fn own<V>(rule: &'static str, read: Result<V, DecodeError>) -> Result<V, DecodeE
 /// Stamped values have the same bytes in every order: the stamp, then the value.
 macro_rules! stamped_place {
     ($order:ident $(, $bound:ident)?) => {
-        impl<V: Serialize + DeserializeOwned $(+ $bound)?> WireOrder<Stamped<V>> for $order {
+        impl<V: Serialize + DeserializeOwned + 'static $(+ $bound)?> WireOrder<Stamped<V>> for $order {
+            const CHECKS_VALUES: bool = true;
+
             fn encode(entry: &Stamped<V>, out: &mut Writer) -> Result<(), EncodeError> {
                 encode_stamp(entry.stamp, out);
-                out.value(&entry.value)
+                out.checked_value(&entry.value)
             }
 
             fn decode(input: &mut Reader<'_>) -> Result<Stamped<V>, DecodeError> {
-                Ok(Stamped { stamp: decode_stamp(input)?, value: input.value()? })
+                Ok(Stamped { stamp: decode_stamp(input)?, value: input.checked_value()? })
             }
 
             fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
@@ -245,11 +249,11 @@ where
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<Self::Entry, DecodeError> {
-        let key = input.value()?;
+        let key = input.checked_value()?;
         let stamp = decode_stamp(input)?;
         let value = match input.number()? {
             0 => None,
-            1 => Some(input.value()?),
+            1 => Some(input.checked_value()?),
             _ => return Err(WRITE),
         };
         Ok((key, Stamped { stamp, value }))
@@ -273,10 +277,10 @@ fn encode_write<K: Serialize + DeserializeOwned + 'static, V: Serialize + Deseri
     written: &Stamped<Option<V>>,
     out: &mut Writer,
 ) -> Result<(), EncodeError> {
-    out.own_value(key)?;
+    out.checked_value(key)?;
     encode_stamp(written.stamp, out);
     out.number(u8::from(written.value.is_some()));
-    written.value.as_ref().map_or(Ok(()), |value| out.own_value(value))
+    written.value.as_ref().map_or(Ok(()), |value| out.checked_value(value))
 }
 
 /// The key, then the entry of the value.
@@ -294,7 +298,7 @@ where
     }
 
     fn encode_entry((key, entry): &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
-        out.own_value(key)?;
+        out.checked_value(key)?;
         V::encode_entry(entry, out)
     }
 
@@ -306,12 +310,12 @@ where
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
         let (key, value, at) = self.value(at, slot);
-        out.own_value(key)?;
+        out.checked_value(key)?;
         value.encode_slot(at, dot, inner, out)
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<Self::Entry, DecodeError> {
-        Ok((input.value()?, V::decode_entry(input)?))
+        Ok((input.checked_value()?, V::decode_entry(input)?))
     }
 
     fn encode_part((key, entry): &Self::Entry, to: &mut Tree) -> Result<(), EncodeError> {
@@ -339,7 +343,7 @@ where
                 input.raw(len)?;
                 (slot, Some(before))
             }
-            _ => (self.slot(input.value_of(len)?), None),
+            _ => (self.slot(input.checked_value_of(len)?), None),
         };
         let take_in = |value: &mut V, at: &mut At<'_>| value.decode_slot(at, dot, before, input);
         Ok((slot, self.change(slot, at, take_in)?))
@@ -351,7 +355,7 @@ where
     }
 
     fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
-        match entry.value() {
+        match entry.checked_value() {
             Ok(key) => self.mark_under(key, at, |value, at| value.mark(at, dot, entry, is_in)),
             Err(_) => at.mark(dot, is_in),
         }
@@ -375,7 +379,7 @@ where
         text: &mut NewText<'_, '_>,
         each: &mut dyn FnMut(Self::Slot),
     ) -> bool {
-        let Some(key) = text.key() else { return false };
+        let Some(key) = text.key_by(Reader::checked_value) else { return false };
         self.change_under(key, at, |slot, value, at| {
             value.put_text(at, text, &mut |inner| each((slot, inner)))
         })
@@ -453,10 +457,10 @@ fn decode_tally(input: &mut Reader<'_>) -> Result<Tally, DecodeError> {
     Ok(Tally { count: input.number()?, plus: input.wide()?, minus: input.wide()? })
 }
 
-fn encode_stamp(stamp: Stamp, out: &mut Writer) {
+pub(crate) fn encode_stamp(stamp: Stamp, out: &mut Writer) {
     out.raw(&stamp.to_bits().to_be_bytes());
 }
 
-fn decode_stamp(input: &mut Reader<'_>) -> Result<Stamp, DecodeError> {
+pub(crate) fn decode_stamp(input: &mut Reader<'_>) -> Result<Stamp, DecodeError> {
     Ok(Stamp::from_bits(u64::from_be_bytes(input.array()?)))
 }

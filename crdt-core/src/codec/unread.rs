@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::any::Any;
 use core::fmt;
 
+use super::checked::IN_PART;
 use super::{DecodeError, EncodeError, Limits, Reader, Step, Trace, Wire, Writer};
 use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
@@ -13,7 +14,7 @@ use crate::sort;
 use crate::view::{At, Kept, LocalDot};
 
 /// The limits for entries that have already passed the limits of their reader.
-const KEPT: Limits = Limits { max_depth: usize::MAX, ..Limits::TRUSTED };
+pub(super) const KEPT: Limits = Limits { max_depth: usize::MAX, ..Limits::TRUSTED };
 
 /// A live entry with a key or value that this build cannot read: its path and the reason.
 ///
@@ -125,11 +126,38 @@ pub(super) fn check_type<T: Wire>(doc: &Doc<T>) -> Result<(), DecodeError> {
     }
 }
 
-/// Keeps an unreadable entry if the key or value is the only problem, and returns its length in bytes.
+/// An entry as a decoder finds it.
+pub(super) enum Found<E> {
+    Read(E),
+    /// The type has skipped a part of a key or value. The entry comes with its original bytes.
+    InPart(E, Kept),
+    Kept(Kept),
+}
+
+/// Reads an entry again after an error, if its key or value is the only problem, and returns its length in bytes.
 /// Otherwise returns `error`, or the error that it finds. `is_whole` says that `entry` contains only this
 /// entry.
 #[cold]
-pub(super) fn keep<T: Wire>(
+pub(super) fn recover<T: Wire>(
+    error: DecodeError,
+    entry: Reader<'_>,
+    is_whole: bool,
+) -> Result<(Found<T::Entry>, usize), DecodeError> {
+    let (entry, len) = (entry.clone().strict(false), entry.len());
+    let mut rest = entry.clone();
+    let read = if error == IN_PART { T::decode_entry(&mut rest).ok() } else { None };
+    match (read.filter(|_| !is_whole || rest.is_empty()), keep::<T>(error, entry, is_whole)) {
+        (None, kept) => kept.map(|(kept, len)| (Found::Kept(kept), len)),
+        (Some(read), Ok((kept, kept_len))) if kept_len == len - rest.len() => {
+            Ok((Found::InPart(read, kept), kept_len))
+        }
+        // A handwritten type that cannot trace its entries.
+        (Some(read), _) => Ok((Found::Read(read), len - rest.len())),
+    }
+}
+
+/// Returns the bytes of such an entry, and their length in the input.
+fn keep<T: Wire>(
     error: DecodeError,
     mut entry: Reader<'_>,
     is_whole: bool,

@@ -137,7 +137,7 @@ fn any_value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
 }
 
 /// Returns the size of the first value without its parts, and the number of parts that follow.
-fn head(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
+pub(super) fn head(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
     let marker = *bytes.first().ok_or(DecodeError::Truncated)?;
     let sized = |width: usize| -> Result<u64, DecodeError> {
         let size = bytes.get(1..=width).ok_or(DecodeError::Truncated)?;

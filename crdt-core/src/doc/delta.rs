@@ -123,9 +123,11 @@ impl<T: Crdt> Delta<T> {
         if other.size() > self.size() {
             mem::swap(self, &mut other);
         }
-        let (mut unread, theirs) = (self.take_unread(), other.take_unread());
-        if !unread.is_empty() || !theirs.is_empty() {
-            unread = Self::join_unread((unread, &self.dead), (theirs, &other.dead));
+        let mut kept = self.take_kept();
+        for (ours, theirs) in kept.iter_mut().zip(other.take_kept()) {
+            if !ours.is_empty() || !theirs.is_empty() {
+                *ours = Self::join_unread((mem::take(ours), &self.dead), (theirs, &other.dead));
+            }
         }
         let first_touched = self.first_touched_by(&other);
         let mut entries = mem::take(&mut self.entries).into_vec();
@@ -141,7 +143,7 @@ impl<T: Crdt> Delta<T> {
         tail.into_iter().for_each(|entry| append::<T>(&mut entries, entry));
         (self.entries, self.singles) = (entries.into(), OnceBox::new());
         self.dead.union_with(&other.dead);
-        self.put_unread(unread);
+        self.put_kept(kept);
     }
 
     fn size(&self) -> usize {

@@ -18,6 +18,8 @@ impl<T: Crdt> Doc<T> {
     /// cannot warn about this, because a closure may return any type. Use [`try_update`](Doc::try_update) to get that
     /// value, and to discard the changes on an error. If the closure panics, the document is unchanged.
     ///
+    /// It takes any value, even one that serde cannot read back. `codec::checked_update` refuses such a value at once.
+    ///
     /// ```
     /// use crdt_core::{Doc, OrSet, Replica, ReplicaId};
     ///
@@ -259,6 +261,7 @@ impl<T: Crdt> Doc<T> {
         let mut scratch = T::Scratch::default();
         let seen = (observed.map(|observed| &observed.context), self.unread.latest());
         let mut tx = Tx::new::<T>(&self.ids, place, me, (last, next), seen);
+        tx.keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         let is_made = edit(T::edit(Some(&self.root), &scratch, &tx));
         if T::HAS_RIGHTS || T::GAINS_RIGHTS {
             T::rights_drawn(&scratch, drawn);

@@ -1,6 +1,7 @@
 //! Builds a whole document from entries in any order.
 
 use alloc::vec::Vec;
+use core::convert::Infallible;
 use core::ops::Range;
 
 use super::{Doc, ROOT};
@@ -55,6 +56,15 @@ impl<'a, T: Crdt> Filling<'a, T> {
         }
         self.slots[number] = Some(slot);
         Ok(slot)
+    }
+
+    /// Adds a decoded entry, with its original bytes if it was read only in part.
+    #[cold]
+    pub(crate) fn add(&mut self, at: (usize, LocalDot), entry: T::Entry, original: Option<Kept>) {
+        let Ok(_) = self.insert_entry::<Infallible>(at, |root, at, dot| Ok(root.take_in(at, dot, entry)));
+        if let Some(original) = original {
+            self.doc.source_mut().originals.insert(at.1, original);
+        }
     }
 
     /// Keeps the unreadable entry of the dot with this number.

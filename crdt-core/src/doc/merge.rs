@@ -158,6 +158,9 @@ impl<T: Crdt> Doc<T> {
         for (dot, kept) in other.unread_of(&live) {
             changed |= self.join_unread(dot, kept);
         }
+        if let Some(source) = other.source() {
+            self.join_source(other, source, &live);
+        }
         let mut copies = Vec::new();
         for (there, number, dots) in live {
             let Some(replica) = other.index.replica(there) else { continue };
@@ -194,13 +197,15 @@ impl<T: Crdt> Doc<T> {
         if !self.unread.is_empty() {
             dead = delta.dead.clone();
         }
-        let (mut unread, mut entries) = (delta.take_unread(), Vec::new());
-        unread.retain(|(dot, _)| !seen.contains(*dot));
+        let (mut kept, mut entries) = (delta.take_kept(), Vec::new());
+        kept.iter_mut().for_each(|kept| kept.retain(|(dot, _)| !seen.contains(*dot)));
         for entry in delta.entries {
             let seqs = seen.get(entry.0.replica);
             runs::cut_out::<T>(entry, seqs, &mut |part| entries.push(part));
         }
-        Delta::new(entries, dead).with_unread(unread)
+        let mut news = Delta::new(entries, dead);
+        news.put_kept(kept);
+        news
     }
 
     /// Returns the smallest delta that brings a state with this digest up to date with the document.
@@ -340,7 +345,7 @@ impl<T: Crdt> Doc<T> {
             let Some(replica) = self.index.replica(place) else { continue };
             self.copy_entries((place, replica), number, dots, &mut entries);
         }
-        Delta::new(entries, dead).with_unread(unread)
+        self.with_originals(Delta::new(entries, dead).with_unread(unread))
     }
 
     /// Appends copies of the readable live entries among some dots of one block.
@@ -402,6 +407,9 @@ impl<T: Crdt> Doc<T> {
     /// Marks dots as seen and removes the live ones.
     fn remove_dots(&mut self, place: u32, first: u64, mut last: u64) -> bool {
         let mut changed = self.index.see(place, first, last);
+        if let Some(source) = &mut self.unread.source {
+            source.remove(place, first, last);
+        }
         while let Some(seq) = self.last_live(place, first, last) {
             changed = true;
             let from = self.remove_last(place, first, seq);

@@ -17,6 +17,7 @@ mod offered;
 #[cfg(feature = "derive")]
 mod progress;
 mod repack;
+mod source;
 mod todo;
 mod unread;
 mod walk;
@@ -147,10 +148,10 @@ impl<T: Crdt> Doc<T> {
         in_table.or_else(|| self.index.ended().get(replica))
     }
 
-    /// Returns the entries of the fields that the root does not know.
+    /// Returns the receipts of guests, which are in a field that the root does not know.
     #[cfg(feature = "codec")]
     pub(crate) fn opaque_entries(&self) -> impl Iterator<Item = (Dot, &crate::view::Opaque)> + '_ {
-        self.unknown.entries(ROOT).map(|(dot, entry)| (self.ids.dot(dot), entry))
+        self.unknown.receipts(ROOT).map(|(dot, entry)| (self.ids.dot(dot), entry))
     }
 
     /// Returns whether this replica has written something that the document has not seen. The write went into
@@ -240,7 +241,7 @@ impl<T: Crdt> Doc<T> {
                 self.copy_entries((place, replica), base / BLOCK, dots, &mut entries);
             }
         }
-        Delta::new(entries, CausalContext::default())
+        self.with_originals(Delta::new(entries, CausalContext::default()))
     }
 
     /// Returns the replica ids of the document.

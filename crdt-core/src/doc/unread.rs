@@ -5,6 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;
 
+use super::source::Source;
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Stamp};
 use crate::dot::Dot;
@@ -18,15 +19,18 @@ pub(super) struct Unread {
     entries: BTreeMap<LocalDot, Kept>,
     /// The largest stamp of any entry since the map was last empty.
     latest: Option<Stamp>,
+    pub(super) source: Option<Box<Source>>,
 }
 
 /// The unreadable entries of a delta, ascending by dot.
 pub(crate) type UnreadEntries = Vec<(Dot, Kept)>;
 
-/// The entries of a delta with unreadable ones. Such deltas are rare, and the others pay nothing.
+/// The entries of a delta with unreadable ones, or with some that were read in part. Such deltas are rare, and the others pay nothing.
 pub(crate) struct Mixed<T: Crdt> {
     read: Vec<(Dot, T::Entry)>,
     unread: UnreadEntries,
+    /// The bytes of those entries of `read` whose key or value was read only in part.
+    originals: UnreadEntries,
 }
 
 impl<T: Crdt> Carrier<(Dot, T::Entry)> for Box<Mixed<T>> {
@@ -45,7 +49,7 @@ impl<T: Crdt> Carrier<(Dot, T::Entry)> for Box<Mixed<T>> {
 
 impl<T: Crdt> Clone for Mixed<T> {
     fn clone(&self) -> Self {
-        Self { read: self.read.clone(), unread: self.unread.clone() }
+        Self { read: self.read.clone(), unread: self.unread.clone(), originals: self.originals.clone() }
     }
 }
 
@@ -84,6 +88,7 @@ impl Unread {
         for (dot, kept) in mem::take(&mut self.entries) {
             self.entries.insert(moved(dot), kept);
         }
+        self.source.iter_mut().for_each(|source| source.move_dots(moved));
     }
 
     fn insert(&mut self, dot: LocalDot, kept: Kept) {
@@ -102,7 +107,8 @@ impl Unread {
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
     pub(super) fn heap_bytes(&self) -> usize {
         let nodes = 2 * self.entries.len() * size_of::<(LocalDot, Kept)>();
-        nodes + self.entries.values().map(|kept| kept.bytes.len()).sum::<usize>()
+        let source = self.source.as_ref().map_or(0, |source| source.heap_bytes());
+        nodes + source + self.entries.values().map(|kept| kept.bytes.len()).sum::<usize>()
     }
 }
 
@@ -134,11 +140,13 @@ impl<T: Crdt> Doc<T> {
         true
     }
 
-    /// Moves the unreadable entries of a delta into the document. The others stay in the delta.
+    /// Moves the unreadable entries of a delta into the document, and the original bytes of the others. These entries
+    /// stay in the delta.
     #[cold]
     pub(super) fn join_unread_of(&mut self, delta: &mut Delta<T>) -> bool {
-        let unread = delta.take_unread().into_iter();
-        unread.fold(false, |changed, (dot, kept)| self.join_unread(dot, kept) | changed)
+        let [unread, originals] = delta.take_kept();
+        originals.into_iter().for_each(|(dot, original)| self.join_original(dot, original));
+        unread.into_iter().fold(false, |changed, (dot, kept)| self.join_unread(dot, kept) | changed)
     }
 
     /// Keeps an unreadable entry. The caller adds its dot to the index.
@@ -195,32 +203,52 @@ impl<T: Crdt> Delta<T> {
         self.entries.carrier().map_or(&[], |mixed| &mixed.unread)
     }
 
+    /// Returns the bytes of the entries whose key or value was read only in part, ascending by dot.
+    #[cfg(feature = "codec")]
+    #[inline]
+    pub(crate) fn originals(&self) -> &[(Dot, Kept)] {
+        self.entries.carrier().map_or(&[], |mixed| &mixed.originals)
+    }
+
     /// Returns the same delta with these unreadable entries, ascending by dot.
     #[inline]
     pub(crate) fn with_unread(mut self, unread: UnreadEntries) -> Self {
-        self.put_unread(unread);
+        if !unread.is_empty() {
+            let [_, originals] = self.take_kept();
+            self.put_kept([unread, originals]);
+        }
         self
     }
 
-    /// Adds unreadable entries, ascending by dot, to a delta that has none.
+    /// Returns the same delta with these original bytes, ascending by dot. Each dot must have an entry.
     #[inline]
-    pub(super) fn put_unread(&mut self, unread: UnreadEntries) {
-        if !unread.is_empty() {
+    pub(crate) fn with_originals(mut self, originals: UnreadEntries) -> Self {
+        if !originals.is_empty() {
+            let [unread, _] = self.take_kept();
+            self.put_kept([unread, originals]);
+        }
+        self
+    }
+
+    /// Adds unreadable entries and original bytes, ascending by dot, to a delta that has none.
+    #[inline]
+    pub(super) fn put_kept(&mut self, [unread, originals]: [UnreadEntries; 2]) {
+        if !unread.is_empty() || !originals.is_empty() {
             let read = mem::take(&mut self.entries).into_vec();
-            self.entries = Few::Carried(Box::new(Mixed { read, unread }));
+            self.entries = Few::Carried(Box::new(Mixed { read, unread, originals }));
         }
     }
 
-    /// Removes and returns the unreadable entries.
+    /// Removes and returns the unreadable entries and the original bytes.
     #[inline]
-    pub(super) fn take_unread(&mut self) -> UnreadEntries {
-        let Some(mixed) = self.entries.take_carrier() else { return Vec::new() };
-        let Mixed { read, unread } = *mixed;
+    pub(super) fn take_kept(&mut self) -> [UnreadEntries; 2] {
+        let Some(mixed) = self.entries.take_carrier() else { return Default::default() };
+        let Mixed { read, unread, originals } = *mixed;
         self.entries = read.into();
-        unread
+        [unread, originals]
     }
 
-    /// Merges the unreadable entries of two deltas. Each comes with the dead dots of its delta.
+    /// Merges the unreadable entries, or the original bytes, of two deltas. Each comes with the dead dots of its delta.
     #[cold]
     pub(super) fn join_unread(
         one: (UnreadEntries, &CausalContext),

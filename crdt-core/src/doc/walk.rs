@@ -107,6 +107,8 @@ struct UnreadPart {
     todo: Todo,
     /// The entries that died.
     kept: UnreadEntries,
+    /// The original bytes of the kept entries that were read in part.
+    originals: BTreeMap<Dot, Kept>,
 }
 
 /// The entries of one path. Usually there is only one.
@@ -140,7 +142,7 @@ impl<T: Crdt> Doc<T> {
         Walk {
             showing: Part { todo, kept: VecDeque::new() },
             hiding: Part { todo: Todo::default(), kept: VecDeque::new() },
-            unread: UnreadPart { todo: unread, kept: Vec::new() },
+            unread: UnreadPart { todo: unread, kept: Vec::new(), originals: BTreeMap::new() },
             in_runs: false,
             kept: 0,
             keep_at_most,
@@ -253,11 +255,15 @@ impl<T: Crdt> Walk<T> {
             return Some(chunk);
         }
         let (mut entries, mut looked_at, mut weight) = (Vec::new(), 0, 0usize);
+        let mut originals = Vec::new();
         while looked_at < max_entries.max(1) && weight < max_weight.max(1) {
             let Some((group, goes)) = self.next_group(doc) else { break };
             looked_at += group.len().max(1);
             if goes {
                 weight += group.iter().map(|(_, entry)| weigh(entry)).sum::<usize>();
+                if doc.source().is_some() {
+                    weight += self.unread.take_originals(doc, &group, &mut originals);
+                }
                 entries.extend(group);
             } else {
                 group.iter().for_each(|(dot, _)| self.hiding.todo.insert(*dot));
@@ -267,7 +273,8 @@ impl<T: Crdt> Walk<T> {
             return self.next_dead(max_entries.max(1));
         }
         sort(&mut entries);
-        Some(Delta::new(entries, CausalContext::default()))
+        sort::by_key(&mut originals, |(dot, _)| *dot);
+        Some(Delta::new(entries, CausalContext::default()).with_originals(originals))
     }
 
     /// Returns up to `max_entries` unreadable entries. It stops when they reach `max_weight` bytes.
@@ -298,6 +305,7 @@ impl<T: Crdt> Walk<T> {
             return;
         };
         self.kept += group.len();
+        self.unread.originals.extend(doc.originals_among(&group));
         let part = if self.shows(doc, &group) { &mut self.showing } else { &mut self.hiding };
         part.kept.push_back(group);
     }
@@ -377,6 +385,23 @@ impl Dead {
 }
 
 impl UnreadPart {
+    /// Appends the original bytes of these entries, live or kept, and returns their total length.
+    #[cold]
+    fn take_originals<T: Crdt>(
+        &mut self,
+        doc: &Doc<T>,
+        group: &[(Dot, T::Entry)],
+        to: &mut UnreadEntries,
+    ) -> usize {
+        self.originals.extend(doc.originals_among(group));
+        let start = to.len();
+        for entry in group {
+            let dots = (entry.0.seq..=runs::last_seq::<T>(entry)).map(|seq| Dot::new(entry.0.replica, seq));
+            to.extend(dots.filter_map(|dot| self.originals.remove_entry(&dot)));
+        }
+        to[start..].iter().map(|(_, kept)| kept.bytes.len()).sum()
+    }
+
     fn take_first<T: Crdt>(&mut self, doc: &Doc<T>) -> Option<(Dot, Kept)> {
         let dot = self.todo.first()?;
         self.todo.remove(dot);

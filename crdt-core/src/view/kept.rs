@@ -14,7 +14,7 @@ pub(crate) type Mark = fn(&mut dyn Any, &mut At<'_>, LocalDot, &[u8], bool);
 /// An entry with a key or value that this build cannot read, as its original bytes.
 ///
 /// The document stores it outside the view. It is merged, sent and included in fingerprints like any other
-/// entry. The view knows only the dot.
+/// entry. The view knows only the dot. An entry that was read only in part is in the view, and has its bytes here too.
 #[derive(Clone)]
 pub(crate) struct Kept {
     /// The entry in version 1 of the format.

@@ -30,6 +30,8 @@ pub struct Tx<'a> {
     unread: Stamp,
     /// Whether the writer has written something that the document has not seen.
     is_behind: bool,
+    /// Whether leftovers may be records from before a required field.
+    pub(crate) keeps_leftovers: bool,
     superseded: RefCell<Few<(u32, Intervals)>>,
     /// The request that the edit runs, if it has a key.
     #[cfg(feature = "derive")]
@@ -75,6 +77,7 @@ impl<'a> Tx<'a> {
             observed,
             unread,
             is_behind,
+            keeps_leftovers: false,
             superseded,
             #[cfg(feature = "derive")]
             run: Cell::new(None),

@@ -2,8 +2,10 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use super::{Ids, LocalDot};
+use crate::few::push_tight;
 
 /// An entry of a field from a newer build: its tag and its original bytes.
 ///
@@ -22,7 +24,91 @@ pub struct Opaque {
 /// A struct has no memory for them, so its holder stores them. The document does it for the root. A map does
 /// it for its values, each under the slot number of its key. So a map that removes a key can remove them too.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Unknown(BTreeMap<(u32, LocalDot), Opaque>);
+pub(crate) struct Unknown(BTreeMap<(u32, LocalDot), Block>);
+
+/// The value of `guest::LEDGER_TAG`. Its entries are always stored whole.
+const LEDGER_TAG: u32 = 267_218_517;
+/// The length of the longest character in UTF-8.
+const TAIL: usize = 4;
+
+/// The entries of one holder among 256 dots.
+///
+/// The characters of a text repeat their whole path. So entries that differ only in their last bytes share the others.
+#[derive(Clone, Default, Debug)]
+struct Block {
+    /// Ascending by dot.
+    entries: Vec<Entry>,
+    /// Whole entries, each with the number of entries that use it. At 0, its place is free.
+    models: Vec<(Opaque, u16)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    /// The last byte of its dot's number.
+    low: u8,
+    model: u8,
+    /// Replaces the last bytes of the model.
+    tail: [u8; TAIL],
+}
+
+/// Returns the first dot of a dot's block, and the difference to it.
+fn block_of(dot: LocalDot) -> (LocalDot, u8) {
+    (LocalDot::new(dot.replica(), dot.seq() & !0xff), dot.seq() as u8)
+}
+
+impl Block {
+    fn find(&self, low: u8) -> Result<usize, usize> {
+        self.entries.binary_search_by_key(&low, |entry| entry.low)
+    }
+
+    fn insert(&mut self, low: u8, new: Opaque) {
+        self.remove(low);
+        let (head, mut tail) = (new.bytes.len().saturating_sub(TAIL), [0; TAIL]);
+        tail[..new.bytes.len() - head].copy_from_slice(&new.bytes[head..]);
+        let fits = |old: &Opaque| {
+            (old.tag, old.bytes.len()) == (new.tag, new.bytes.len()) && old.bytes[..head] == new.bytes[..head]
+        };
+        // A piece of a text needs one model for each length of a character.
+        let mut recent = (0..self.models.len()).rev().take(TAIL);
+        let shared = recent.find(|at| new.tag != LEDGER_TAG && fits(&self.models[*at].0));
+        let model = shared.unwrap_or_else(|| {
+            // So a block never has more models than dots.
+            let has_free = self.entries.len() < self.models.len();
+            let free = has_free.then(|| self.models.iter().position(|(_, uses)| *uses == 0)).flatten();
+            match free {
+                Some(free) => self.models[free].0 = new,
+                None => push_tight(&mut self.models, (new, 0)),
+            }
+            free.unwrap_or(self.models.len() - 1)
+        });
+        self.models[model].1 += 1;
+        let (Ok(at) | Err(at)) = self.find(low);
+        self.entries.insert(at, Entry { low, model: model as u8, tail });
+    }
+
+    fn remove(&mut self, low: u8) {
+        let Ok(at) = self.find(low) else { return };
+        let (model, uses) = &mut self.models[usize::from(self.entries.remove(at).model)];
+        *uses -= 1;
+        if *uses == 0 {
+            model.bytes = Box::default();
+        }
+    }
+
+    fn get(&self, low: u8) -> Option<Opaque> {
+        let Entry { model, tail, .. } = self.entries[self.find(low).ok()?];
+        let mut entry = self.models[usize::from(model)].0.clone();
+        let head = entry.bytes.len().saturating_sub(TAIL);
+        entry.bytes[head..].iter_mut().zip(tail).for_each(|(byte, own)| *byte = own);
+        Some(entry)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let lists = self.entries.capacity() * size_of::<Entry>()
+            + self.models.capacity() * size_of::<(Opaque, u16)>();
+        lists + self.models.iter().map(|(model, _)| model.bytes.len()).sum::<usize>()
+    }
+}
 
 impl Unknown {
     /// Returns whether there are entries for the value at `holder`.
@@ -32,20 +118,31 @@ impl Unknown {
 
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let nodes = 2 * self.0.len() * size_of::<((u32, LocalDot), Opaque)>();
-        nodes + self.0.values().map(|entry| entry.bytes.len()).sum::<usize>()
+        let nodes = 2 * self.0.len() * size_of::<((u32, LocalDot), Block)>();
+        nodes + self.0.values().map(Block::heap_bytes).sum::<usize>()
     }
 
     /// Returns the dots of the entries for the value at `holder`.
     pub(crate) fn dots(&self, holder: u32) -> impl Iterator<Item = LocalDot> + '_ {
-        self.entries(holder).map(|(dot, _)| dot)
+        self.models(holder).map(|(dot, _)| dot)
     }
 
-    /// Returns the entries for the value at `holder`.
-    pub(crate) fn entries(&self, holder: u32) -> impl Iterator<Item = (LocalDot, &Opaque)> + '_ {
+    /// Returns the receipts of guests among the entries for the value at `holder`.
+    #[cfg(feature = "codec")]
+    pub(crate) fn receipts(&self, holder: u32) -> impl Iterator<Item = (LocalDot, &Opaque)> + '_ {
+        self.models(holder).filter(|(_, model)| model.tag == LEDGER_TAG)
+    }
+
+    /// Returns the dot and the model of each entry for the value at `holder`.
+    fn models(&self, holder: u32) -> impl Iterator<Item = (LocalDot, &Opaque)> + '_ {
         let first = (holder, LocalDot::new(0, 0));
         let last = (holder, LocalDot::new(u32::MAX, u64::MAX));
-        self.0.range(first..=last).map(|(&(_, dot), entry)| (dot, entry))
+        self.0.range(first..=last).flat_map(|(&(_, base), block)| {
+            block.entries.iter().map(move |entry| {
+                let dot = LocalDot::new(base.replica(), base.seq() + u64::from(entry.low));
+                (dot, &block.models[usize::from(entry.model)].0)
+            })
+        })
     }
 }
 
@@ -73,7 +170,8 @@ impl<'a> At<'a> {
 
     /// Keeps an entry of an unknown field.
     pub fn keep(&mut self, dot: LocalDot, entry: Opaque) {
-        self.unknown.0.insert((self.holder, dot), entry);
+        let (base, low) = block_of(dot);
+        self.unknown.0.entry((self.holder, base)).or_default().insert(low, entry);
     }
 
     /// Adds or removes a marker for an entry that the view cannot hold. The marker counts as an entry of the
@@ -89,7 +187,12 @@ impl<'a> At<'a> {
 
     /// Drops an entry of an unknown field.
     pub fn release(&mut self, dot: LocalDot) {
-        self.unknown.0.remove(&(self.holder, dot));
+        let (base, low) = block_of(dot);
+        let Some(block) = self.unknown.0.get_mut(&(self.holder, base)) else { return };
+        block.remove(low);
+        if block.entries.is_empty() {
+            self.unknown.0.remove(&(self.holder, base));
+        }
     }
 }
 
@@ -114,6 +217,11 @@ impl Look<'_> {
     /// If there is no such entry. Then a slot was used after the removal of its entry.
     #[must_use]
     pub fn kept(&self, dot: LocalDot) -> Opaque {
-        self.unknown.0.get(&(self.holder, dot)).cloned().expect("a live slot has its entry")
+        let (base, low) = block_of(dot);
+        self.unknown
+            .0
+            .get(&(self.holder, base))
+            .and_then(|block| block.get(low))
+            .expect("a live slot has its entry")
     }
 }

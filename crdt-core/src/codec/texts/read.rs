@@ -32,7 +32,7 @@ impl fmt::Debug for NewText<'_, '_> {
     }
 }
 
-impl NewText<'_, '_> {
+impl<'a> NewText<'a, '_> {
     /// Returns the tag of the field that contains the text. Returns `None` if it is not in a struct.
     pub fn field(&mut self) -> Option<u32> {
         let step = self.step()?;
@@ -42,13 +42,21 @@ impl NewText<'_, '_> {
     /// Returns the key under which the text is. Returns `None` if it is not in a map, or if this build cannot read
     /// the key.
     pub fn key<K: DeserializeOwned>(&mut self) -> Option<K> {
+        self.key_by(Reader::value)
+    }
+
+    /// Does the same with this function for the key.
+    pub(in crate::codec) fn key_by<K>(
+        &mut self,
+        read: impl FnOnce(&mut Reader<'a>) -> Result<K, DecodeError>,
+    ) -> Option<K> {
         let step = self.step()?;
         if step & 1 == FIELD {
             return None;
         }
         let key = self.path.raw(usize::try_from(step >> 1).ok()?).ok()?;
         let mut key = self.path.at(key);
-        let value = key.value().ok()?;
+        let value = read(&mut key).ok()?;
         key.finish().ok()?;
         Some(value)
     }

@@ -56,7 +56,7 @@ impl<'a> Texts<'a> {
         inner: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let mut bytes = Writer::checked();
-        bytes.own_value(key)?;
+        bytes.checked_value(key)?;
         let mut step = Writer::with_capacity(bytes.len() + 2);
         step.number(bytes.len() as u64 * 2 + KEY);
         step.raw(bytes.bytes());

@@ -6,8 +6,10 @@ mod read;
 mod route;
 mod scale;
 mod stem;
+mod unknown;
 mod write;
 
+pub(super) use route::COPIES;
 pub(crate) use route::Leaf;
 pub use route::Route;
 pub use scale::Scale;
@@ -42,6 +44,9 @@ const STEP_BYTES: u64 = 64;
 /// The copies may take this much, and the next amount for each byte of the input.
 const FREE_BYTES: u64 = 16 << 20;
 const BYTES_PER_BYTE: u64 = 256;
+
+/// In a document, the characters of an unknown text share their bytes. After this many of a piece, as many count as one.
+const SHARERS: u64 = 8;
 
 /// Returns how many bytes of copies a decoder makes for an input of this length.
 pub(super) fn allowance(input: usize) -> u64 {

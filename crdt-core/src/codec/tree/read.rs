@@ -5,8 +5,8 @@ use core::mem;
 
 use super::route::{COPIES, Hop, Leaf, Route};
 use super::{
-    ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, LONG_NAME, PLACES, SHORT_KEY, STEP_BYTES, TEXT, allowance, malformed,
-    stem,
+    ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, LONG_NAME, PLACES, SHARERS, SHORT_KEY, STEP_BYTES, TEXT, allowance,
+    malformed, stem,
 };
 use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::codec::front::unfold;
@@ -14,34 +14,35 @@ use crate::codec::head::{decode_ids, decode_runs};
 use crate::codec::pieces::{
     Level, Writers, decode_key, decode_link, decode_text, decode_way, from_zigzag, piece_of,
 };
+use crate::codec::unread::Found;
 use crate::codec::{DecodeError, Limits, Reader, Wire, unread};
 use crate::doc::{Delta, Doc, sort_entries};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sequence::{Path, ROOT, SEGMENT, Step};
 use crate::sort;
+use crate::view::Characters;
 use crate::view::runs::bytes_of;
-use crate::view::{Characters, Kept};
-
-/// An entry that this build can read, or not.
-enum Found<E> {
-    Read(E),
-    Kept(Kept),
-}
 
 impl<T: Wire> Delta<T> {
     /// Decodes version 6.
     pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
-        let (mut entries, mut unread) = (Few::default(), Vec::new());
-        let dead = read::<T>(bytes, limits, &mut |dot, found| match found {
+        let (mut entries, mut unread, mut originals) = (Few::default(), Vec::new(), Vec::new());
+        let (dead, _) = read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| match found {
             Found::Read(entry) => entries.push((dot, entry)),
+            Found::InPart(entry, original) => {
+                entries.push((dot, entry));
+                originals.push((dot, original));
+            }
             Found::Kept(kept) => unread.push((dot, kept)),
         })?;
         if !entries.is_sorted_by_key(|(dot, _)| *dot) {
             sort_entries(&mut entries);
         }
-        sort::by_key(&mut unread, |(dot, _)| *dot);
-        Ok(Self::new(entries, dead).with_unread(unread))
+        for kept in [&mut unread, &mut originals] {
+            sort::by_key(kept, |(dot, _)| *dot);
+        }
+        Ok(Self::new(entries, dead).with_unread(unread).with_originals(originals))
     }
 
     /// Returns the error that [`decode`](Delta::decode) would return. It keeps no entry of version 6.
@@ -51,9 +52,9 @@ impl<T: Wire> Delta<T> {
     #[doc(hidden)]
     pub fn check(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
         if T::SHARES_PATHS && bytes.first() == Some(&super::TREE) {
-            return read::<T>(bytes, limits, &mut |_, _| ()).map(drop);
+            return read::<T>(bytes, limits, Purpose::Check, &mut |_, _| ()).map(drop);
         }
-        Self::decode(bytes, limits).map(drop)
+        Self::decode_as(bytes, limits, false).map(drop)
     }
 }
 
@@ -61,12 +62,28 @@ impl<T: Wire> Doc<T> {
     /// Decodes version 6. Each entry goes into the view at once, so that only one copy of a route exists at a time.
     pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut doc = Self::default();
-        let dead = read::<T>(bytes, limits, &mut |dot, found| match found {
-            Found::Read(entry) => _ = doc.join_owned((dot, entry)),
-            Found::Kept(kept) => _ = doc.join_unread(dot, kept),
-        })?;
+        let (dead, has_unknown_texts) =
+            read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| doc.join_found(dot, found))?;
         doc.see(&dead);
+        if has_unknown_texts {
+            doc.source_mut().tree = Some(bytes.into());
+        }
         Ok(doc)
+    }
+
+    fn join_found(&mut self, dot: Dot, found: Found<T::Entry>) {
+        let entry = match found {
+            Found::Read(entry) => entry,
+            Found::InPart(entry, original) => {
+                self.join_original(dot, original);
+                entry
+            }
+            Found::Kept(kept) => {
+                self.join_unread(dot, kept);
+                return;
+            }
+        };
+        self.join_owned((dot, entry));
     }
 
     /// Merges a delta of version 6 without keeping a copy of its entries. Passes their stamps to `each`.
@@ -80,45 +97,55 @@ impl<T: Wire> Doc<T> {
         limits: &Limits,
         each: &mut dyn FnMut(Stamp),
     ) -> Result<(), DecodeError> {
-        let dead = read::<T>(bytes, limits, &mut |dot, found| match found {
-            Found::Read(entry) => {
-                T::stamp(&entry).into_iter().for_each(&mut *each);
-                self.join_owned((dot, entry));
-            }
-            Found::Kept(kept) => {
-                kept.stamp.into_iter().for_each(&mut *each);
-                self.join_unread(dot, kept);
-            }
+        let (dead, _) = read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| {
+            let stamp = match &found {
+                Found::Read(entry) | Found::InPart(entry, _) => T::stamp(entry),
+                Found::Kept(kept) => kept.stamp,
+            };
+            stamp.into_iter().for_each(&mut *each);
+            self.join_found(dot, found);
         })?;
         self.join_dead(&dead);
         Ok(())
     }
 }
 
-/// Passes each entry to `each`. Returns the dots that are gone.
+/// The use of the decoded entries.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Check,
+    Delta,
+    Document,
+}
+
+/// Passes each entry to `each`. Returns the dots that are gone, and whether a text is in an unknown field.
 fn read<T: Wire>(
     bytes: &[u8],
     limits: &Limits,
+    purpose: Purpose,
     each: &mut dyn FnMut(Dot, Found<T::Entry>),
-) -> Result<CausalContext, DecodeError> {
-    Parser::parse(bytes, limits, &mut |route| {
+) -> Result<(CausalContext, bool), DecodeError> {
+    let mut has_unknown_texts = false;
+    let dead = Parser::parse(bytes, limits, purpose, &mut |route| {
         let (steps, input) = (route.steps, route.input.clone());
         let found = match T::decode_part(route) {
             Ok(entry) => Found::Read(entry),
             Err(error @ DecodeError::Value { .. }) => {
                 (route.steps, route.has_field) = (steps, false);
                 let whole = route.spell()?;
-                Found::Kept(unread::keep::<T>(error, input.of_part(&whole, T::ENDS_WITH_FIELD), true)?.0)
+                unread::recover::<T>(error, input.of_part(&whole, T::ENDS_WITH_FIELD), true)?.0
             }
             Err(error) => return Err(error),
         };
+        has_unknown_texts |= route.is_unknown_character;
         each(route.dot, found);
         Ok(())
-    })
+    })?;
+    Ok((dead, has_unknown_texts))
 }
 
 /// Reads the parts. It knows no type, so it is compiled once.
-struct Parser<'a, 'b> {
+pub(super) struct Parser<'a, 'b> {
     input: Reader<'a>,
     writers: Writers,
     /// Empty once a sequence has used it.
@@ -133,21 +160,23 @@ struct Parser<'a, 'b> {
     /// How many bytes the decoder may still copy, and how many entries and pieces it may read.
     room: u64,
     entries: usize,
+    purpose: Purpose,
     /// The dots of the entries, for each replica.
     live: Vec<Intervals>,
     each: &'b mut dyn FnMut(&mut Route<'_>) -> Result<(), DecodeError>,
 }
 
 impl<'a, 'b> Parser<'a, 'b> {
-    fn parse(
+    pub(super) fn parse(
         bytes: &'a [u8],
         limits: &Limits,
+        purpose: Purpose,
         each: &'b mut dyn FnMut(&mut Route<'_>) -> Result<(), DecodeError>,
     ) -> Result<CausalContext, DecodeError> {
         if bytes.len() > limits.max_bytes {
             return Err(DecodeError::TooLarge { limit: "max_bytes" });
         }
-        let mut input = Reader::new(bytes, limits);
+        let mut input = Reader::new(bytes, limits).strict(purpose != Purpose::Check);
         input.raw(1)?;
         let stem = stem::decode(&mut input)?;
         let ids: Vec<_> =
@@ -168,6 +197,7 @@ impl<'a, 'b> Parser<'a, 'b> {
             route_bytes: 0,
             room,
             entries,
+            purpose,
             live,
             each,
         };
@@ -307,14 +337,16 @@ impl<'a, 'b> Parser<'a, 'b> {
         self.live[place].insert_range(seq, last);
         self.room = self.room.checked_sub(self.route_bytes).ok_or(COPIES)?;
         let id = self.writers.ids[place];
-        if self.offer(Dot::new(id, seq), leaf)? {
+        if self.offer(Dot::new(id, seq), leaf, false)? {
             return Ok(());
         }
         if let Leaf::Characters(path, is_back, characters) = leaf {
-            for (seq, one) in (seq..).zip(characters.as_str(&mut [0; 4]).chars()) {
+            for (at, one) in (0..).zip(characters.as_str(&mut [0; 4]).chars()) {
+                let leaf = Leaf::Characters(path.clone(), *is_back, Characters::one(one));
                 self.offer(
-                    Dot::new(id, seq),
-                    &Leaf::Characters(path.clone(), *is_back, Characters::one(one)),
+                    Dot::new(id, seq + at),
+                    &leaf,
+                    self.purpose == Purpose::Document && at >= SHARERS,
                 )?;
             }
         }
@@ -322,10 +354,20 @@ impl<'a, 'b> Parser<'a, 'b> {
     }
 
     /// Returns false if the type needs single characters.
-    fn offer(&mut self, dot: Dot, leaf: &Leaf<'_>) -> Result<bool, DecodeError> {
+    fn offer(&mut self, dot: Dot, leaf: &Leaf<'_>, is_shared: bool) -> Result<bool, DecodeError> {
         self.entries = self.entries.checked_sub(1).ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
         let (steps, input, room) = (&*self.route, self.input.clone(), self.room);
-        let mut route = Route { steps, leaf, dot, input, has_field: false, room, needs_singles: false };
+        let mut route = Route {
+            steps,
+            leaf,
+            dot,
+            input,
+            has_field: false,
+            room,
+            needs_singles: false,
+            is_shared,
+            is_unknown_character: false,
+        };
         let read = (self.each)(&mut route);
         self.room = route.room;
         if route.needs_singles { Ok(false) } else { read.map(|()| true) }

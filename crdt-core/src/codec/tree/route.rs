@@ -3,9 +3,10 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::STEP_BYTES;
+use super::{SHARERS, STEP_BYTES};
 use crate::clock::Stamp;
 use crate::codec::path::{CONTENT, INSERTION, MOVE, encode_item, encode_path};
 use crate::codec::{DecodeError, Reader, Wire, Writer};
@@ -26,6 +27,10 @@ pub struct Route<'a> {
     pub(super) room: u64,
     /// Whether the route ended at a type that reads no runs of characters.
     pub(super) needs_singles: bool,
+    /// Whether a character in an unknown field will share its bytes with earlier ones.
+    pub(super) is_shared: bool,
+    /// Whether the entry was such a character, shared or not.
+    pub(super) is_unknown_character: bool,
 }
 
 /// A step of a route.
@@ -61,11 +66,13 @@ impl<'a> Route<'a> {
     }
 
     /// Enters the value of a key, if that is the next step.
-    pub(crate) fn key<K: DeserializeOwned>(&mut self) -> Result<Option<K>, DecodeError> {
+    pub(crate) fn key<K: Serialize + DeserializeOwned + 'static>(
+        &mut self,
+    ) -> Result<Option<K>, DecodeError> {
         let [Hop::Key(key), rest @ ..] = self.steps else { return Ok(None) };
         self.steps = rest;
         let mut input = self.input.of_part(key, false);
-        let key = input.value()?;
+        let key = input.checked_value()?;
         input.finish().map(|()| Some(key))
     }
 
@@ -106,6 +113,10 @@ impl<'a> Route<'a> {
         };
         let mut input = self.input.of_part(bytes, T::ENDS_WITH_FIELD && !self.has_field);
         let entry = T::decode_entry(&mut input)?;
+        self.is_unknown_character = matches!(self.leaf, Leaf::Characters(..)) && T::opaque(&entry).is_some();
+        if self.is_unknown_character && self.is_shared {
+            self.room += (bytes.len() as u64 + STEP_BYTES) / SHARERS * (SHARERS - 1);
+        }
         input.finish().map(|()| entry)
     }
 
@@ -160,6 +171,6 @@ impl<'a> Route<'a> {
 }
 
 /// The error of an input that needs too many copies.
-pub(super) const COPIES: DecodeError = DecodeError::Malformed {
+pub(in crate::codec) const COPIES: DecodeError = DecodeError::Malformed {
     rule: "entries under long keys or unknown fields take at most 256 times their bytes, unless the limits are `TRUSTED`",
 };

@@ -11,7 +11,9 @@ use serde::ser::{Serialize, Serializer};
 
 use crate::clock::Stamp;
 #[cfg(feature = "codec")]
-use crate::codec::{DecodeError, EncodeError, Reader, Trace, Wire, WireOrder, Writer};
+use crate::codec::{
+    DecodeError, EncodeError, Reader, Trace, Wire, WireOrder, Writer, decode_stamp, encode_stamp,
+};
 use crate::json::{Kind, Number, Value};
 use crate::register::{Latest, Stamped};
 use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, take_back_through, view_through};
@@ -179,11 +181,13 @@ impl Order<Stamped<Atom>> for StockFirst {
 #[cfg(feature = "codec")]
 impl WireOrder<Stamped<Atom>> for StockFirst {
     fn encode(entry: &Stamped<Atom>, out: &mut Writer) -> Result<(), EncodeError> {
-        Latest::encode(entry, out)
+        encode_stamp(entry.stamp, out);
+        out.value(&entry.value)
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Stamped<Atom>, DecodeError> {
-        Latest::decode(input)
+        // An atom skips nothing, so it needs no check.
+        Ok(Stamped { stamp: decode_stamp(input)?, value: input.value()? })
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {

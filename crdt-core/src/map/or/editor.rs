@@ -27,6 +27,16 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         V::edit(self.base_value(key), self.scratch.get_or_default(key), self.tx)
     }
 
+    /// Returns the editor for the value of a key, if the key is in the map with the changes so far.
+    #[must_use]
+    pub fn get<Q>(&self, key: &Q) -> Option<V::Editor<'a>>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+    {
+        self.contains_key(key).then(|| self.entry(key))
+    }
+
     /// Returns whether the key is in the map, with the changes so far.
     #[must_use]
     pub fn contains_key<Q>(&self, key: &Q) -> bool
@@ -163,11 +173,16 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
     }
 
     /// Removes the [leftovers](OrMap::leftovers) that this replica has seen.
+    ///
+    /// It removes none if the document was loaded with records that a new required field hides: see `codec::HiddenRecords`.
     pub fn drop_leftovers(&self)
     where
         K: Clone,
         V: Reset,
     {
+        if self.tx.keeps_leftovers {
+            return;
+        }
         for (key, _) in self.base.into_iter().flat_map(OrMap::leftovers) {
             if !self.contains_key(key) {
                 V::reset(&self.entry(key));

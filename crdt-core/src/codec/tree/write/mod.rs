@@ -151,13 +151,26 @@ impl Tree {
         key: &K,
     ) -> Result<(), EncodeError> {
         let start = self.bytes.len();
-        self.bytes.own_value(key)?;
+        self.bytes.checked_value(key)?;
+        self.enter_key(start);
+        Ok(())
+    }
+
+    /// Enters the value of a key that is encoded already.
+    pub(super) fn raw_key(&mut self, key: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.raw(key);
+        self.enter_key(start);
+    }
+
+    /// Enters the value of the key in the bytes from `start` on.
+    #[inline]
+    fn enter_key(&mut self, start: usize) {
         self.route_bytes += (self.bytes.len() - start) as u64;
         if !self.enter(Label::Key(start..self.bytes.len())) {
             self.bytes.truncate(start);
         }
         self.key_bytes += self.bytes.len() - start;
-        Ok(())
     }
 
     /// Enters an item of a list.

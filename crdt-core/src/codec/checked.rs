@@ -1,0 +1,183 @@
+//! Keys and values that must come back from their bytes as they were.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::any::TypeId;
+use core::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::value::{head, value_len};
+use super::{DecodeError, EncodeError, Reader, Wire, Writer};
+use crate::doc::{Delta, Doc};
+use crate::register::Stamped;
+use crate::replica::Replica;
+use crate::sort;
+
+/// Tells a decoder that the type has skipped a part of a value. The decoder then keeps the bytes of the entry.
+pub(super) const IN_PART: DecodeError = DecodeError::Value { reason: String::new() };
+
+/// A value in its human-readable form begins with an array of one extension. Its length and its type follow.
+///
+/// Older builds keep it as an unreadable value. Without the extension, they would read it and then fail to write it.
+const READABLE: [u8; 2] = [0x91, 0xc9];
+const READABLE_TYPE: u8 = b'h';
+
+/// Returns whether every value of a type can be read back. The compiler computes the answer for each type.
+#[inline]
+pub(super) fn is_plain<V: 'static>() -> bool {
+    let value = TypeId::of::<V>();
+    macro_rules! is_one_of {
+        ($($plain:ty),+) => {
+            $(value == TypeId::of::<$plain>() || value == TypeId::of::<Stamped<$plain>>())||+
+        };
+    }
+    is_one_of!((), bool, char, u8, u16, u32, u64, usize, i8, i16, i32, i64, isize, f32, f64, String, Vec<u8>)
+}
+
+/// Works like [`Doc::update`], but refuses an edit that could not be saved or sent afterwards.
+///
+/// # Errors
+/// If the edit writes a key or value that has no bytes: see [`EncodeError`]. The document is then unchanged.
+pub fn checked_update<T: Wire, R>(
+    doc: &mut Doc<T>,
+    me: &mut Replica,
+    edit: impl FnOnce(T::Editor<'_>) -> R,
+) -> Result<Delta<T>, EncodeError> {
+    let (mut edit, mut delta, mut result) = (Some(edit), Delta::default(), Ok(()));
+    let edit = &mut |editor: T::Editor<'_>| edit.take().map(|edit| edit(editor)).is_some();
+    doc.stage_if(me, None, &mut delta, &mut |_, _| {}, edit, &mut |delta| {
+        result = delta.encode().map(drop);
+        result.is_ok()
+    });
+    doc.merge(delta.clone());
+    result.map(|()| delta)
+}
+
+impl Writer {
+    /// Writes a user's value as the types of this crate do. [`Reader::checked_value`] reads it.
+    ///
+    /// # Errors
+    /// If the value cannot be serialised, or cannot be read back. Drop the written bytes then.
+    #[inline]
+    pub fn checked_value<V: Serialize + DeserializeOwned + 'static>(
+        &mut self,
+        value: &V,
+    ) -> Result<(), EncodeError> {
+        if !self.checks::<V>() {
+            return self.value(value);
+        }
+        let start = self.len();
+        self.value(value)?;
+        let Err(error) = self.check(start, |input| input.value::<V>()) else { return Ok(()) };
+        // Serde reads the content of tagged, untagged and flattened types as human-readable in every format.
+        self.truncate(start);
+        let bytes = readable(value).ok_or_else(|| error.clone())?;
+        self.raw(&bytes);
+        self.check(start, |input| input.checked_value::<V>()).map_err(|_| error)
+    }
+}
+
+impl Reader<'_> {
+    /// Reads a value that [`Writer::checked_value`] wrote. If `V` skips a part of it, such as a field of a newer build,
+    /// the document keeps the bytes of the entry, and writes these again.
+    ///
+    /// # Errors
+    /// As [`value`](Reader::value). Return each error to the decoder, which may then read the entry once more.
+    #[inline]
+    pub fn checked_value<V: Serialize + DeserializeOwned + 'static>(&mut self) -> Result<V, DecodeError> {
+        let len = self.value_len()?;
+        self.checked_value_of(len)
+    }
+
+    /// Reads such a value [of this length](Reader::value_len).
+    #[inline]
+    pub(super) fn checked_value_of<V: Serialize + DeserializeOwned + 'static>(
+        &mut self,
+        len: usize,
+    ) -> Result<V, DecodeError> {
+        if is_plain::<V>() {
+            return self.value_of(len);
+        }
+        let bytes = self.rest().get(..len).unwrap_or_default();
+        let value = match self.value_of::<V>(len) {
+            Ok(value) => value,
+            Err(error) => return self.readable_value(bytes).unwrap_or(Err(error)),
+        };
+        if !self.is_strict() {
+            return Ok(value);
+        }
+        let mut again = Writer::with_capacity(len);
+        if again.value(&value).is_ok() && contains(again.bytes(), bytes) { Ok(value) } else { Err(IN_PART) }
+    }
+
+    /// Reads a value in its human-readable form. Returns `None` if the bytes have another form.
+    #[cold]
+    fn readable_value<V: Serialize + DeserializeOwned>(
+        &self,
+        bytes: &[u8],
+    ) -> Option<Result<V, DecodeError>> {
+        let content =
+            readable_content(bytes).filter(|content| self.at(content).value_len() == Ok(content.len()))?;
+        let mut reader = rmp_serde::Deserializer::from_read_ref(content).with_human_readable();
+        let value = V::deserialize(&mut reader).map_err(|error| DecodeError::value(&error));
+        let is_whole = |value: &V| {
+            readable(value)
+                .is_some_and(|again| readable_content(&again).is_some_and(|it| contains(it, content)))
+        };
+        Some(
+            value.and_then(
+                |value| if !self.is_strict() || is_whole(&value) { Ok(value) } else { Err(IN_PART) },
+            ),
+        )
+    }
+}
+
+/// Returns the bytes of a value in its human-readable form.
+#[cold]
+fn readable<V: Serialize>(value: &V) -> Option<Vec<u8>> {
+    let mut content = Vec::new();
+    value
+        .serialize(&mut rmp_serde::Serializer::new(&mut content).with_struct_map().with_human_readable())
+        .ok()?;
+    let len = u32::try_from(content.len()).ok()?.to_be_bytes();
+    Some([&READABLE[..], &len, &[READABLE_TYPE], &content].concat())
+}
+
+fn readable_content(bytes: &[u8]) -> Option<&[u8]> {
+    let [_, _, _, _, READABLE_TYPE, content @ ..] = bytes.strip_prefix(&READABLE)? else { return None };
+    Some(content)
+}
+
+/// Returns whether a value has all parts of another one. It may have more fields, and another order, as a `HashMap` has.
+fn contains(value: &[u8], other: &[u8]) -> bool {
+    if value == other {
+        return true;
+    }
+    let [parts, wanted] = [value, other].map(|mut bytes| {
+        let mut parts = Vec::new();
+        add_parts(&mut bytes, 0, &mut parts);
+        sort::ascending(&mut parts);
+        parts
+    });
+    let mut parts = parts.into_iter();
+    wanted.into_iter().all(|wanted| parts.any(|part| part == wanted))
+}
+
+/// Skips a value whose depth was checked. Adds a hash for it and for each part, which includes the keys on its `path`.
+fn add_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> {
+    let hash = |bytes: &[u8]| FixedState::default().hash_one((path, bytes));
+    let (len, items) = head(bytes).ok()?;
+    let own = bytes.split_off(..len)?;
+    let (is_map, is_array) =
+        (matches!(own[0], 0x80..=0x8f | 0xde | 0xdf), matches!(own[0], 0x90..=0x9f | 0xdc | 0xdd));
+    let own = hash(if is_map || is_array { &[] } else { own });
+    parts.push(own);
+    for _ in 0..items >> u8::from(is_map) {
+        let path = if is_map { hash(bytes.split_off(..value_len(bytes, usize::MAX).ok()?)?) } else { own };
+        add_parts(bytes, path, parts)?;
+    }
+    Some(())
+}

@@ -1,0 +1,122 @@
+//! Stored records that a new required field hides.
+
+use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::unread::KEPT;
+use super::{Reader, Shape, Step, Trace, Wire, Writer};
+use crate::clock::CausalContext;
+use crate::doc::Doc;
+
+/// Records that do not show, because they were stored before their struct got a
+/// [required field](derive@crate::Crdt#required-fields).
+///
+/// They look like the [leftovers](crate::OrMap::leftovers) of removed records. Only the stored [`Shape`] tells them apart, so
+/// save files with [`Doc::encode_named`]. After a load that finds such records, maps drop no leftovers until the next load.
+/// Write the field to bring a record back, or `remove` its key. `Display` writes one line for a log.
+///
+/// ```
+/// use crdt_core::codec::{HiddenRecords, Limits};
+/// use crdt_core::{Crdt, Doc, LwwRegister, OrMap, Replica, Text};
+///
+/// #[derive(Crdt)]
+/// struct OldCard {
+///     title: Text,
+/// }
+/// #[derive(Crdt)]
+/// struct Card {
+///     title: Text,
+///     #[crdt(required)]
+///     author: LwwRegister<String>,
+/// }
+///
+/// let (mut me, mut old) = (Replica::random(), Doc::<OrMap<u32, OldCard>>::default());
+/// let _ = old.update(&mut me, |cards| cards.entry(&1).title.push_str("Dig"));
+/// let mut cards = Doc::<OrMap<u32, Card>>::decode(&old.encode_named()?, &Limits::default())?;
+/// assert_eq!(HiddenRecords::of(&cards).map(|hidden| hidden.records), Some(1));
+///
+/// let keys: Vec<u32> = cards.leftovers().map(|(key, _)| *key).collect();
+/// let _ = cards.update(&mut me, |cards| keys.iter().for_each(|key| cards.entry(key).author.set("?".into())));
+/// assert!(cards[&1].title == "Dig" && HiddenRecords::of(&cards).is_none());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HiddenRecords {
+    /// The number of records. It includes the leftovers of their struct.
+    pub records: usize,
+    /// The new required fields, such as `cards.author`.
+    pub fields: Vec<String>,
+    /// The shape of the type without these fields.
+    pub(super) shape: Shape,
+}
+
+impl HiddenRecords {
+    /// Returns the records that are still hidden. It is free if the load found none. Otherwise it reads all entries.
+    #[must_use]
+    pub fn of<T: Wire>(doc: &Doc<T>) -> Option<Self> {
+        Self::find(doc, doc.source()?.shape.as_deref()?)
+    }
+
+    /// Looks for such records after a load, and protects them. `stored` are the [bytes](Shape::to_bytes) of the shape
+    /// that was stored with the data. [`Doc::decode`] calls it for the bytes of [`Doc::encode_named`].
+    ///
+    /// It reads entries only if the type has a new required field.
+    pub fn protect<T: Wire>(doc: &mut Doc<T>, stored: &[u8]) -> Option<Self> {
+        let hidden = Self::find(doc, stored)?;
+        doc.source_mut().shape = Some(hidden.shape.to_bytes().into());
+        Some(hidden)
+    }
+
+    #[cold]
+    fn find<T: Wire>(doc: &Doc<T>, stored: &[u8]) -> Option<Self> {
+        let (mut shape, mut fields) = (T::shape(), Vec::new());
+        shape.remove_new_required(stored, (&[], false), &mut fields).ok().filter(|()| !fields.is_empty())?;
+        let (mut tombstones, mut records) = (Vec::new(), BTreeSet::new());
+        T::tombstones(doc, &mut |dots| tombstones.extend(dots.iter().map(|dot| doc.ids().dot(*dot))));
+        let tombstones: CausalContext = tombstones.into_iter().collect();
+        let Ok(()) = doc.try_for_each_run::<core::convert::Infallible>(|(dot, entry)| {
+            if T::standing(Some(doc), entry, *dot).is_cut && !tombstones.contains(*dot) {
+                let path = path_of::<T>(entry);
+                records.extend(fields.iter().find_map(|field| record(&path, field)));
+            }
+            Ok(())
+        });
+        let fields = fields.iter().map(|field| field.join(".")).collect();
+        (!records.is_empty()).then_some(Self { records: records.len(), fields, shape })
+    }
+}
+
+impl fmt::Display for HiddenRecords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} stored records do not show, because they lack the new required field `{}`; write it for each key of \
+             `leftovers`, or remove `#[crdt(required)]` until all records have it",
+            self.records,
+            self.fields.join("` or `")
+        )
+    }
+}
+
+/// Returns the fields and keys that lead to an entry.
+fn path_of<T: Wire>(entry: &T::Entry) -> Vec<Step> {
+    let (mut bytes, mut trace) = (Writer::default(), Trace::default());
+    // After an error, the path is only shorter.
+    let _ = T::encode_entry(entry, &mut bytes);
+    let _ = T::trace(&mut Reader::new(bytes.bytes(), &KEPT), &mut trace);
+    trace.path
+}
+
+/// Returns the beginning of a path that leads to the struct with this field, if the path passes that struct.
+fn record(path: &[Step], field: &[&str]) -> Option<Vec<String>> {
+    let (_, outer) = field.split_last()?;
+    let mut names = path.iter().enumerate().filter_map(|(at, step)| match step {
+        Step::Field { name, .. } => Some((at, name)),
+        Step::Key(_) => None,
+    });
+    let is_inside = outer.iter().all(|outer| names.next().is_some_and(|(_, name)| name == outer));
+    let end = names.next().map_or(path.len(), |(at, _)| at);
+    is_inside.then(|| path[..end].iter().map(ToString::to_string).collect())
+}

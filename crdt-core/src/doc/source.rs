@@ -1,0 +1,111 @@
+//! The parts of decoded bytes that the entries of a document cannot give back.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::mem;
+
+use super::unread::UnreadEntries;
+use super::{Delta, Doc};
+use crate::clock::{BLOCK, Bits};
+use crate::dot::Dot;
+use crate::view::{Crdt, Kept, LocalDot, runs};
+
+/// Data from builds with other types. Most documents have none.
+#[derive(Clone, Default)]
+pub(crate) struct Source {
+    /// The bytes of the live entries whose key or value was read only in part. Encoders write these (I2).
+    pub(super) originals: BTreeMap<LocalDot, Kept>,
+    /// The shape of the loaded data, if a required field that it lacks hides records.
+    pub(crate) shape: Option<Box<[u8]>>,
+    /// The loaded bytes, if they have texts in unknown fields. Only they tell where these texts are.
+    pub(crate) tree: Option<Box<[u8]>>,
+}
+
+impl Source {
+    /// Gives each entry the dot that `moved` returns.
+    pub(super) fn move_dots(&mut self, moved: &dyn Fn(LocalDot) -> LocalDot) {
+        for (dot, kept) in mem::take(&mut self.originals) {
+            self.originals.insert(moved(dot), kept);
+        }
+    }
+
+    /// Drops the bytes of some dots of one replica.
+    #[cold]
+    pub(super) fn remove(&mut self, place: u32, first: u64, last: u64) {
+        let range = LocalDot::new(place, first)..=LocalDot::new(place, last);
+        while let Some((&dot, _)) = self.originals.range(range.clone()).next() {
+            self.originals.remove(&dot);
+        }
+    }
+
+    /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
+    pub(super) fn heap_bytes(&self) -> usize {
+        let originals =
+            self.originals.values().map(|kept| 2 * size_of::<(LocalDot, Kept)>() + kept.bytes.len());
+        originals.chain([&self.shape, &self.tree].into_iter().flatten().map(|bytes| bytes.len())).sum()
+    }
+}
+
+impl<T: Crdt> Doc<T> {
+    pub(crate) fn source(&self) -> Option<&Source> {
+        self.unread.source.as_deref()
+    }
+
+    pub(crate) fn source_mut(&mut self) -> &mut Source {
+        self.unread.source.get_or_insert_default()
+    }
+
+    /// Returns whether an encoder must write some entries as their original bytes.
+    #[cfg(feature = "codec")]
+    pub(crate) fn has_kept(&self) -> bool {
+        !self.unread.is_empty() || self.source().is_some_and(|source| !source.originals.is_empty())
+    }
+
+    /// Keeps the original bytes of an entry, unless its dot has been seen. Add the entry next.
+    #[cold]
+    pub(crate) fn join_original(&mut self, dot: Dot, original: Kept) {
+        if !self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq)) {
+            let dot = LocalDot::new(self.place(dot.replica), dot.seq);
+            self.source_mut().originals.insert(dot, original);
+        }
+    }
+
+    /// Prepares the merge of some dots of another document. Each item has a position in its id table, the number of a
+    /// block, and dots in that block.
+    #[cold]
+    pub(super) fn join_source(&mut self, other: &Self, source: &Source, live: &[(u32, u64, Bits)]) {
+        for &(place, number, dots) in live {
+            let base = number * BLOCK;
+            let block =
+                source.originals.range(LocalDot::new(place, base)..=LocalDot::new(place, base + (BLOCK - 1)));
+            for (dot, kept) in block.filter(|(dot, _)| dots.contains(dot.seq() - base)) {
+                self.join_original(other.ids.dot(*dot), kept.clone());
+            }
+        }
+        if let Some(shape) = &source.shape {
+            self.source_mut().shape.get_or_insert_with(|| shape.clone());
+        }
+    }
+
+    /// Returns copies of the original bytes of some live entries, in their order.
+    pub(super) fn originals_among(&self, entries: &[(Dot, T::Entry)]) -> UnreadEntries {
+        let Some(source) = self.source() else { return Vec::new() };
+        let ranges = entries.iter().filter_map(|entry| {
+            let place = self.ids.place(entry.0.replica)?;
+            Some(LocalDot::new(place, entry.0.seq)..=LocalDot::new(place, runs::last_seq::<T>(entry)))
+        });
+        let found = ranges.flat_map(|range| source.originals.range(range));
+        found.map(|(dot, kept)| (self.ids.dot(*dot), kept.clone())).collect()
+    }
+
+    /// Adds the original bytes to a delta of live entries.
+    #[inline]
+    pub(super) fn with_originals(&self, delta: Delta<T>) -> Delta<T> {
+        if self.source().is_none() {
+            return delta;
+        }
+        let originals = self.originals_among(&delta.entries);
+        delta.with_originals(originals)
+    }
+}
