@@ -119,6 +119,7 @@ pub mod codec;
 mod counter;
 mod doc;
 mod dot;
+mod equal;
 mod few;
 mod flag;
 #[cfg(feature = "codec")]
@@ -169,7 +170,8 @@ pub mod view;
 /// ```
 ///
 /// The macro implements `Crdt`, `Default` and, with the feature `codec`, `Wire`. So do not derive `Default`
-/// yourself. You can derive `Debug` and other traits. The macro also defines these types:
+/// yourself. You can derive `Debug`, `PartialEq`, `Serialize` and other traits, but not `Deserialize`: convert from and
+/// to plain structs with [`SetFrom`] and [`json::to_serde`]. The macro also defines these types:
 ///
 /// - `ShopEditor` is the argument of an update's closure. It has an editor for each field, and takes a
 ///   whole plain struct through [`SetFrom`].
@@ -225,8 +227,8 @@ pub mod view;
 /// of a register. An old build keeps a value that it cannot read, such as a new variant of an enum, and forwards
 /// it. Reads skip such a value, and `Doc::unreadable` lists it. The module `codec` has the rules.
 ///
-/// A new field *inside* a value is different. An old build can read the value without the field, and it sends its
-/// state without the field. So first add the field with `#[serde(default)]` on every node, and write it later.
+/// Give a new field *inside* a value `#[serde(default)]`. An old build shows the value without the field, and keeps and
+/// forwards its original bytes.
 ///
 /// # Required fields
 /// If one replica removes a struct from a map or a list while another one edits it, the edit stays. The struct then shows with
@@ -234,7 +236,8 @@ pub mod view;
 ///
 /// A struct reads empty while a required field is empty. [`OrMap`] then hides its key, and [`List`] hides a removed item. Their
 /// method `leftovers` returns the hidden edits, and their editors can `drop_leftovers`. The attribute does not change the
-/// bytes, so builds without it show the fragment.
+/// bytes, so builds without it show the fragment. Require a new field only after all records have it: see
+/// `codec::HiddenRecords`.
 ///
 /// ```
 /// # use crdt_core::{Crdt, Doc, EwFlag, LwwRegister, OrMap, Replica};

@@ -2,6 +2,7 @@
 //!
 //! Equal states have equal output, so sets and maps are sorted by key. There is no `Deserialize`, because a
 //! value without its dots cannot be merged. To store and load data, use the bytes of the document.
+//! `json::to_serde` and `SetFrom` convert to and from plain types.
 
 use serde::{Serialize, Serializer};
 

@@ -10,6 +10,7 @@ mod json;
 mod kit;
 mod layering;
 mod named;
+mod plain_types;
 mod required;
 mod set_from;
 mod size;

@@ -3,6 +3,7 @@
 mod expand;
 mod parse;
 mod runs;
+mod serde_name;
 mod set_from;
 mod undo;
 mod vet;

@@ -11,6 +11,8 @@ use syn::{
     Visibility, parse_quote,
 };
 
+use crate::serde_name::serde_name;
+
 /// A struct that can be a replicated type.
 pub(crate) struct Struct {
     pub(crate) name: Ident,
@@ -32,6 +34,8 @@ pub(crate) struct Member {
     pub(crate) is_required: bool,
     /// The field's variant in the entry and the slot. It is the field's name in camel case.
     pub(crate) variant: Ident,
+    /// The name under which serde writes the field.
+    pub(crate) serde_name: String,
 }
 
 /// The tag of a field, and its position in the source.
@@ -53,11 +57,14 @@ impl TryFrom<DeriveInput> for Struct {
             return Err(Error::new(lifetime.span(), "a replicated type owns its data and borrows nothing"));
         }
         let krate = krate(&attrs)?;
-        let fields = fields.into_iter().zip(1..).map(|(field, place)| member(field, place));
+        let fields = fields.into_iter().zip(1..).map(|(field, place)| member(field, place, &attrs));
         let mut fields = fields.collect::<Result<Vec<_>, _>>()?;
         check_tags(&fields)?;
         fields.iter().try_for_each(|field| check_end(&name, &field.ty))?;
         name_variants(&mut fields);
+        if generics.params.is_empty() {
+            fields.iter_mut().for_each(|field| check_once(&mut field.ty, &krate));
+        }
         Ok(Self { name, vis, generics, krate, fields, is_tuple })
     }
 }
@@ -88,6 +95,22 @@ fn check_end(name: &Ident, ty: &Type) -> Result<(), Error> {
     Err(Error::new(itself, message))
 }
 
+/// Lets the compiler report a plain field once, and not in each generated item. It ignores a type whose constant has an
+/// error. A replicated type that only has such a name stays the same type.
+fn check_once(ty: &mut Type, krate: &Path) {
+    const PLAIN: &str = "bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 isize f32 f64 String Option Box Vec \
+                         VecDeque HashMap HashSet BTreeMap BTreeSet";
+    let is_plain = match &*ty {
+        Type::Path(ty) => {
+            ty.path.segments.last().is_some_and(|last| PLAIN.split(' ').any(|name| last.ident == name))
+        }
+        ty => matches!(ty, Type::Array(_) | Type::Reference(_) | Type::Tuple(_)),
+    };
+    if is_plain {
+        *ty = parse_quote!(<#ty as #krate::view::Checked<{ #krate::view::is_crdt::<#ty>() }>>::Type);
+    }
+}
+
 /// Finds the name in a type. The last part of a path does not count, because it can be another type.
 fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
     let mut is_path = false;
@@ -116,7 +139,7 @@ fn krate(attributes: &[Attribute]) -> Result<Path, Error> {
     Ok(krate.unwrap_or_else(|| parse_quote!(::crdt_core)))
 }
 
-fn member(field: Field, place: u32) -> Result<Member, Error> {
+fn member(field: Field, place: u32, outer: &[Attribute]) -> Result<Member, Error> {
     let span = field.ident.as_ref().map_or_else(|| field.ty.span(), Ident::span);
     let name = match field.ident {
         Some(name) => syn::Member::Named(name),
@@ -134,7 +157,16 @@ fn member(field: Field, place: u32) -> Result<Member, Error> {
     })?;
     let tag = tag.unwrap_or(Tag { number: place, span, is_place: true });
     let variant = format_ident!("Field{}", place);
-    Ok(Member { name, vis: field.vis, ty: field.ty, tag, is_required: required.is_some(), variant })
+    let serde_name = serde_name(&shown(&name), &field.attrs, outer);
+    Ok(Member {
+        name,
+        vis: field.vis,
+        ty: field.ty,
+        tag,
+        is_required: required.is_some(),
+        variant,
+        serde_name,
+    })
 }
 
 /// Names the variants after the fields. If two names become equal, such as `line_1` and `line1`, the second

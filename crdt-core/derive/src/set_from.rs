@@ -13,13 +13,16 @@ pub(crate) fn set_from(of: &Struct) -> TokenStream {
     let (impls, types, bounds) = generics.split_for_impl();
     let ([.., editor], (fields, ..)) = (names(of), parts(of));
     let texts: Vec<_> = fields.iter().map(|field| shown(field)).collect();
+    let aliases = of.fields.iter().map(|field| &field.serde_name);
+    let both = quote!([[#(#texts),*], [#(#aliases),*]]);
+    let types_of_fields = of.fields.iter().map(|field| &field.ty);
     let values: Vec<_> = (0..fields.len()).map(|at| format_ident!("__value{at}")).collect();
     let (value, error) = (quote!(#krate::json::Value), quote!(#krate::json::Error));
     quote! {
         #[automatically_derived]
         impl #impls #krate::json::SetFrom for #editor #types #bounds {
             fn set_value(&self, value: &#value) -> ::core::result::Result<(), #error> {
-                let [#(#values),*] = value.__to_fields([#(#texts),*], #is_tuple)?;
+                let [#(#values),*] = value.__to_fields(#both, #is_tuple)?;
                 #(if let ::core::option::Option::Some(value) = #values {
                     #krate::json::SetFrom::set_value(&self.#fields, value).map_err(|error| error.below(#texts))?;
                 })*
@@ -29,6 +32,12 @@ pub(crate) fn set_from(of: &Struct) -> TokenStream {
             fn to_value(&self) -> ::core::result::Result<#value, #error> {
                 let values = [#(#krate::json::SetFrom::to_value(&self.#fields)?),*];
                 ::core::result::Result::Ok(#value::__from_fields([#(#texts),*], #is_tuple, values))
+            }
+
+            fn __rename(value: &mut #value) {
+                value.__rename_fields(#both, #is_tuple, [#(
+                    <<#types_of_fields as #krate::view::Crdt>::Editor<'crdt> as #krate::json::SetFrom>::__rename
+                ),*]);
             }
         }
     }

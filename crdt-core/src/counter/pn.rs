@@ -78,6 +78,11 @@ impl PnCounterEditor<'_> {
         self.runs.step(0, amount);
     }
 
+    /// Adds a positive `amount`, or subtracts a negative one. Zero changes and sends nothing.
+    pub fn add_signed(&self, amount: i64) {
+        if amount < 0 { self.sub(amount.unsigned_abs()) } else { self.add(amount.unsigned_abs()) }
+    }
+
     /// Returns the sum, including the changes of this update.
     #[must_use]
     pub fn value(&self) -> i128 {

@@ -37,6 +37,7 @@ pub use offers::size::{Growth, Length, SizeMeter};
 pub use offers::writes::{Content, Path, Step, Write};
 #[doc(hidden)]
 pub use path::{escape_key, index as step_index, steps as pointer_steps, unescape_step};
+pub use value::de::to_serde;
 pub use value::{Number, Value};
 
 use crate::list::List;

@@ -7,9 +7,10 @@ pub use lww::{LwwMap, LwwMapEditor};
 pub use or::{OrMap, OrMapEditor};
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::hash::Hash;
-use core::ops::Index;
+use core::ops::{Index, RangeBounds};
 
 use crate::view::Crdt;
 
@@ -51,3 +52,25 @@ macro_rules! index {
 }
 
 index!([K, V] LwwMap; [K, V: Crdt] OrMap);
+
+/// Implements `map.range(a..b)`.
+macro_rules! range {
+    ($([$($params:tt)*] $map:ident);+) => {$(
+        impl<$($params)*> $map<K, V> {
+            /// Returns the keys in a range and their values, in the order of the keys.
+            ///
+            /// The map is not ordered, so this looks at every key.
+            #[must_use]
+            pub fn range<Q: Ord + ?Sized>(&self, range: impl RangeBounds<Q>) -> Vec<(&K, &V)>
+            where
+                K: Ord + Borrow<Q>,
+            {
+                let mut pairs: Vec<_> = self.iter().filter(|(key, _)| range.contains::<Q>((*key).borrow())).collect();
+                pairs.sort_unstable_by_key(|(key, _)| *key);
+                pairs
+            }
+        }
+    )+};
+}
+
+range!([K, V] LwwMap; [K, V: Crdt] OrMap);

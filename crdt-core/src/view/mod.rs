@@ -106,7 +106,8 @@ use crate::dot::{Dot, ReplicaId};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a replicated type",
     label = "not a replicated type",
-    note = "a plain value goes into an `LwwRegister`, as `LwwRegister<{Self}>`",
+    note = "a plain value goes into a register, such as `LwwRegister<String>` or `LwwRegister<Option<u32>>`",
+    note = "a replicated type needs no `Option` or `Box` around it: it is empty until its first write",
     note = "a struct of replicated fields becomes one by `#[derive(Crdt)]`"
 )]
 pub trait Crdt: Default + 'static {
@@ -376,6 +377,24 @@ pub trait Crdt: Default + 'static {
 /// Returns whether a value has rights that not all values of its type have.
 pub(crate) fn has_gained_rights<V: Crdt>(value: &V) -> bool {
     V::GAINS_RIGHTS && value.has_rights()
+}
+
+/// Names a type only if [`is_crdt`] compiles for it. The derive macro uses it to report a plain field once.
+#[doc(hidden)]
+pub trait Checked<const IS_CRDT: bool> {
+    /// The type itself.
+    type Type;
+}
+
+impl<T> Checked<true> for T {
+    type Type = T;
+}
+
+/// Compiles only for a replicated type.
+#[doc(hidden)]
+#[must_use]
+pub const fn is_crdt<T: Crdt>() -> bool {
+    true
 }
 
 /// A type that supports observed removals. Maps need this to remove a key.

@@ -32,8 +32,9 @@ use crate::view::Reset;
 ///
 /// | type | plain value | effect |
 /// |---|---|---|
-/// | struct | struct or map with the Rust names of the fields | missing fields stay; an unknown field is an error |
+/// | struct | struct or map with the names of the fields, in Rust or in serde | missing fields stay; an unknown field is an error |
 /// | register | its value | `None` clears it |
+/// | `MvRegister` | also a list of its values, as serde writes it | a list with several values must be the present one |
 /// | flag | `bool` | |
 /// | `Text` | string | replaces the words that differ |
 /// | `List` | sequence | matches items as [`JsonEditor::set`] does |
@@ -85,6 +86,12 @@ pub trait SetFrom {
     /// # Errors
     /// If JSON has no form for a part: see [`Value::from_serde`].
     fn to_value(&self) -> Result<Value, Error>;
+
+    /// Gives the fields in a value the names that [`to_value`](SetFrom::to_value) uses.
+    #[doc(hidden)]
+    fn __rename(value: &mut Value) {
+        let _ = value;
+    }
 }
 
 impl TextEditor<'_> {
@@ -127,8 +134,7 @@ set_from! {
         |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
     [V: Plain + Ranked] RankedRegisterEditor<'_, V>: |register| register.get(),
         |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
-    [V: Plain] MvRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?,
-        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+    [V: Plain] MvRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?, |value| set_values(register, value)?;
     [V: Plain] ResolvedRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?,
         |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
     [V: Plain + Ord] MaxEditor<'_, V>: |most| most.get(), |value| require(most.raise(value.to_serde()?), "a `Max` cannot fall")?;
@@ -213,6 +219,12 @@ where
     fn to_value(&self) -> Result<Value, Error> {
         map_of(self.iter(), |value| value.to_value())
     }
+
+    fn __rename(value: &mut Value) {
+        if let Value::Map(map) = value {
+            map.values_mut().for_each(<V::Editor<'a>>::__rename);
+        }
+    }
 }
 
 impl<'a, V: Reset> SetFrom for ListEditor<'a, V>
@@ -222,7 +234,9 @@ where
     fn set_value(&self, value: &Value) -> Result<(), Error> {
         let new = value.as_list().ok_or_else(|| Error::mismatch("a `List` needs a sequence"))?;
         let old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
-        for (at, (stays, value)) in items::arrange(self, &old, new).into_iter().zip(new).enumerate() {
+        let mut renamed = new.to_vec();
+        renamed.iter_mut().for_each(<V::Editor<'a>>::__rename);
+        for (at, (stays, value)) in items::arrange(self, &old, &renamed).into_iter().zip(new).enumerate() {
             let item = if stays { self.entry(at) } else { self.insert(at) };
             item.set_value(value).map_err(|error| error.below(at))?;
         }
@@ -232,20 +246,30 @@ where
     fn to_value(&self) -> Result<Value, Error> {
         self.iter().map(|item| item.to_value()).collect::<Result<_, _>>().map(Value::List)
     }
+
+    fn __rename(value: &mut Value) {
+        if let Value::List(items) = value {
+            items.iter_mut().for_each(<V::Editor<'a>>::__rename);
+        }
+    }
 }
 
 /// The parts of [`SetFrom`] that the code of `#[derive(Crdt)]` calls. `names` are those of the fields, or else their numbers.
+/// `aliases` are their names in serde.
 #[doc(hidden)]
 impl Value {
     /// Returns the value for each field.
     pub fn __to_fields<const N: usize>(
         &self,
-        names: [&str; N],
+        [names, aliases]: [[&str; N]; 2],
         is_tuple: bool,
     ) -> Result<[Option<&Self>; N], Error> {
         match self {
             _ if is_tuple && N == 1 => Ok([Some(self); N]),
             Self::List(items) if is_tuple && items.len() == N => Ok(core::array::from_fn(|at| items.get(at))),
+            Self::Map(map) if !is_tuple && uses_aliases(map, &names, &aliases) => {
+                Ok(aliases.map(|name| map.get(name)))
+            }
             Self::Map(map) if !is_tuple => match map.keys().find(|key| !names.contains(&key.as_str())) {
                 Some(key) => {
                     Err(Error::mismatch(format_args!("unknown field `{key}`, expected one of {names:?}")))
@@ -253,6 +277,29 @@ impl Value {
                 None => Ok(names.map(|name| map.get(name))),
             },
             _ => Err(Error::mismatch(format_args!("expected a struct with the fields {names:?}"))),
+        }
+    }
+
+    /// Gives the fields their names in Rust, and calls the function of each one for its value.
+    pub fn __rename_fields<const N: usize>(
+        &mut self,
+        [names, aliases]: [[&str; N]; 2],
+        is_tuple: bool,
+        each: [fn(&mut Self); N],
+    ) {
+        match self {
+            _ if is_tuple && N == 1 => each.into_iter().for_each(|rename| rename(self)),
+            Self::List(items) => items.iter_mut().zip(each).for_each(|(item, rename)| rename(item)),
+            Self::Map(map) => {
+                let old = if uses_aliases(map, &names, &aliases) { aliases } else { names };
+                for ((name, value), rename) in names.into_iter().zip(old.map(|old| map.remove(old))).zip(each)
+                {
+                    if let Some(value) = value {
+                        rename(map.entry(name.into()).or_insert(value));
+                    }
+                }
+            }
+            _ => {}
         }
     }
 
@@ -265,6 +312,30 @@ impl Value {
             (false, _) => Self::Map(names.into_iter().map(String::from).zip(values).collect()),
         }
     }
+}
+
+/// Returns whether a map has the names that serde gives the fields, and not those in Rust.
+fn uses_aliases(map: &BTreeMap<String, Value>, names: &[&str], aliases: &[&str]) -> bool {
+    let uses = |names: &[&str]| map.keys().all(|key| names.contains(&key.as_str()));
+    !uses(names) && uses(aliases)
+}
+
+/// Writes one value into a register. If the value does not fit, it may be the list of values that serde writes.
+fn set_values<V: Plain>(register: &MvRegisterEditor<'_, V>, value: &Value) -> Result<(), Error> {
+    if let Some(new) = value.as_list().filter(|new| !new.is_empty())
+        && let Ok(Value::List(old)) = Value::from_serde(&register.to_vec())
+        && new.iter().all(|value| old.contains(value))
+        && old.iter().all(|value| new.contains(value))
+    {
+        return Ok(());
+    }
+    let new = match (value.to_serde::<Option<V>>(), value.as_list()) {
+        (Err(_), Some([])) => None,
+        (Err(error), Some([only])) => Some(only.to_serde().map_err(|_| error)?),
+        (new, _) => new?,
+    };
+    new.map_or_else(|| register.clear(), |new| register.set(new));
+    Ok(())
 }
 
 fn require(condition: bool, cause: &str) -> Result<(), Error> {

@@ -3,19 +3,55 @@
 use core::fmt;
 
 use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
-use serde::de::{self, Deserialize, Deserializer, IntoDeserializer, Visitor};
-use serde::forward_to_deserialize_any;
+use serde::de::{self, Deserialize, DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
+use serde::{Serialize, forward_to_deserialize_any};
 
 use crate::json::{Error, Value};
 
 impl Value {
     /// Converts the value into any type that serde can read.
     ///
+    /// If replicas write different variants of an enum concurrently, their maps merge. The first declared variant is read
+    /// then, and the next `set_from` removes the others. Serde offers no such choice for the content of tagged and untagged
+    /// enums. [Declare](crate::json::Kinds) their places as [whole values](crate::json::Kind::Value).
+    ///
     /// # Errors
     /// If the value does not fit the type. The error names the place.
     pub fn to_serde<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
         T::deserialize(Part { value: self, step: Step::Root })
     }
+}
+
+/// Converts the visible content of a replicated type into a plain type. It is the inverse of
+/// [`set_from`](crate::SetFrom::set_from). For a whole document, pass `&*doc`, because a `Doc` serialises as its bytes.
+///
+/// ```
+/// use crdt_core::{Crdt, Doc, EwFlag, Replica, Text, json};
+///
+/// #[derive(Crdt, serde::Serialize)]
+/// struct Task {
+///     title: Text,
+///     done: EwFlag,
+/// }
+///
+/// #[derive(serde::Deserialize)]
+/// struct Form {
+///     title: String,
+///     done: bool,
+/// }
+///
+/// let mut task = Doc::<Task>::default();
+/// let _ = task.update(&mut Replica::random(), |task| task.title.push_str("Buy milk"));
+/// let form: Form = json::to_serde(&*task)?;
+/// assert!(form.title == "Buy milk" && !form.done);
+/// # Ok::<(), json::Error>(())
+/// ```
+///
+/// # Errors
+/// If [JSON has no form](Value::from_serde) for a part, or if the content does not fit the type. The error names the place.
+#[doc(alias("hydrate", "deserialize"))]
+pub fn to_serde<T: DeserializeOwned>(value: &(impl Serialize + ?Sized)) -> Result<T, Error> {
+    Value::from_serde(value)?.to_serde()
 }
 
 impl de::Error for Error {
@@ -95,12 +131,18 @@ impl<'a> Deserializer<'a> for Part<'a> {
     fn deserialize_enum<V: Visitor<'a>>(
         self,
         _: &'static str,
-        _: &'static [&'static str],
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
         self.read(|part| match part.value {
             Value::String(variant) => visitor.visit_enum(BorrowedStrDeserializer::new(variant)),
             Value::Map(map) if map.len() == 1 => visitor.visit_enum(MapAccessDeserializer::new(part.pairs())),
+            // Concurrent writes of different variants merge into one map.
+            Value::Map(map) if !map.is_empty() && map.keys().all(|key| variants.contains(&key.as_str())) => {
+                let first = variants.iter().find_map(|variant| map.get_key_value(*variant));
+                let pair = first.map(|(key, value)| (Key(key), Part { value, step: Step::Key(key) }));
+                visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(pair.into_iter())))
+            }
             _ => Err(Error::mismatch(
                 "expected the name of a variant, or a map with that name as its only key",
             )),

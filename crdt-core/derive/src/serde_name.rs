@@ -1,0 +1,46 @@
+//! The names that serde gives the fields of a struct.
+
+use syn::punctuated::Punctuated;
+use syn::{Attribute, Expr, ExprLit, Lit, Meta, MetaList, Token};
+
+/// Returns the name under which serde writes a field. `outer` are the attributes of the struct.
+pub(crate) fn serde_name(name: &str, own: &[Attribute], outer: &[Attribute]) -> String {
+    if let Some(name) = option(own, "rename") {
+        return name;
+    }
+    let capital = |word: &str| {
+        let mut word = word.to_owned();
+        word.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+        word
+    };
+    match option(outer, "rename_all").as_deref() {
+        Some("UPPERCASE" | "SCREAMING_SNAKE_CASE") => name.to_ascii_uppercase(),
+        Some("kebab-case") => name.replace('_', "-"),
+        Some("SCREAMING-KEBAB-CASE") => name.to_ascii_uppercase().replace('_', "-"),
+        Some("PascalCase") => name.split('_').map(capital).collect(),
+        Some("camelCase") => {
+            let mut name: String = name.split('_').map(capital).collect();
+            name.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
+            name
+        }
+        _ => name.to_owned(),
+    }
+}
+
+/// Returns the text of `#[serde(key = "…")]` or `#[serde(key(serialize = "…"))]`. Serde reports malformed attributes.
+fn option(attributes: &[Attribute], key: &str) -> Option<String> {
+    let of_serde = attributes.iter().filter(|attribute| attribute.path().is_ident("serde"));
+    of_serde.filter_map(|attribute| attribute.meta.require_list().ok()).find_map(|list| text_in(list, key))
+}
+
+fn text_in(list: &MetaList, key: &str) -> Option<String> {
+    let options = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
+    match options.into_iter().find(|option| option.path().is_ident(key))? {
+        Meta::NameValue(pair) => match pair.value {
+            Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) => Some(text.value()),
+            _ => None,
+        },
+        Meta::List(list) => text_in(&list, "serialize"),
+        Meta::Path(_) => None,
+    }
+}

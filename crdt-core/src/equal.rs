@@ -1,0 +1,59 @@
+//! Equality of the types, so that a struct of them can derive `PartialEq`.
+//!
+//! Values are equal if they show the same, whoever wrote it. Documents compare their dots instead.
+
+use core::hash::Hash;
+
+use crate::counter::{BoundedCounter, GCounter, PnCounter};
+use crate::flag::{DwFlag, EwFlag};
+#[cfg(feature = "derive")]
+use crate::json::Json;
+use crate::list::List;
+use crate::map::{LwwMap, OrMap};
+use crate::register::{LwwRegister, Max, Min, MvRegister, RankedRegister, Resolve, ResolvedRegister};
+use crate::set::{GSet, OrSet, RwSet};
+use crate::view::Crdt;
+
+macro_rules! equal {
+    ($([$($params:tt)*] $crdt:ty: |$one:ident, $other:ident| $is_equal:expr;)+) => {$(
+        /// Compares what both show, whoever wrote it.
+        impl<$($params)*> PartialEq for $crdt {
+            fn eq(&self, $other: &Self) -> bool {
+                let $one = self;
+                $is_equal
+            }
+        }
+    )+};
+}
+
+equal! {
+    [] GCounter: |one, other| one.value() == other.value();
+    [] PnCounter: |one, other| one.value() == other.value();
+    [] BoundedCounter: |one, other| one.value() == other.value();
+    [] EwFlag: |one, other| one.is_enabled() == other.is_enabled();
+    [] DwFlag: |one, other| one.is_enabled() == other.is_enabled();
+    [V: PartialEq] LwwRegister<V>: |one, other| one.get() == other.get();
+    [V: PartialEq] RankedRegister<V>: |one, other| one.get() == other.get();
+    [V: PartialEq + Clone, R: Resolve<V>] ResolvedRegister<V, R>: |one, other| one.get() == other.get();
+    [V: Ord] Max<V>: |one, other| one.get() == other.get();
+    [V: Ord] Min<V>: |one, other| one.get() == other.get();
+    [V: PartialEq] MvRegister<V>: |one, other| {
+        let (one, other) = (one.values(), other.values());
+        one.len() == other.len() && one.iter().all(|value| other.contains(value))
+    };
+    [K: Hash + Eq] GSet<K>: |one, other| one.len() == other.len() && one.iter().all(|it| other.contains(it));
+    [K: Hash + Eq] OrSet<K>: |one, other| one.len() == other.len() && one.iter().all(|it| other.contains(it));
+    [K: Hash + Eq] RwSet<K>: |one, other| one.len() == other.len() && one.iter().all(|it| other.contains(it));
+    [K: Hash + Eq, V: PartialEq] LwwMap<K, V>: |one, other| {
+        one.len() == other.len() && one.iter().all(|(key, value)| other.get(key) == Some(value))
+    };
+    [K: Hash + Eq, V: Crdt + PartialEq] OrMap<K, V>: |one, other| {
+        one.len() == other.len() && one.iter().all(|(key, value)| other.get(key) == Some(value))
+    };
+    [V: PartialEq] List<V>: |one, other| one.iter().eq(other.iter());
+}
+
+#[cfg(feature = "derive")]
+equal! {
+    [] Json: |one, other| one.value() == other.value();
+}
