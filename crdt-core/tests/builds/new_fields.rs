@@ -67,7 +67,7 @@ fn an_older_build_keeps_the_texts_of_a_new_field_in_little_room() {
     let _ = cards.update(&mut me, |cards| {
         for key in 0..3 {
             cards.entry(&key).author.set(key);
-            let page = cards.entry(&key).pages.entry(&"k".repeat(1000));
+            let page = cards.entry(&key).pages.entry(&"k".repeat(1300));
             page.push_str(&"aé€😀".repeat(3000));
             (0..3).for_each(|_| page.insert(5, "x"));
         }
@@ -80,7 +80,7 @@ fn an_older_build_keeps_the_texts_of_a_new_field_in_little_room() {
         cards.entry(&1).title.set(1);
     })));
     old.merge(carry(&cards.update(&mut me, |cards| {
-        let page = cards.entry(&2).pages.entry(&"k".repeat(1000));
+        let page = cards.entry(&2).pages.entry(&"k".repeat(1300));
         page.replace(100..200, "new");
     })));
     let saved = old.encode_named().unwrap();
