@@ -204,7 +204,6 @@ impl<T: Crdt> Delta<T> {
     }
 
     /// Returns the bytes of the entries whose key or value was read only in part, ascending by dot.
-    #[cfg(feature = "codec")]
     #[inline]
     pub(crate) fn originals(&self) -> &[(Dot, Kept)] {
         self.entries.carrier().map_or(&[], |mixed| &mixed.originals)

@@ -137,7 +137,9 @@ impl<T: Crdt> UndoStep<T> {
     /// Returns whether this build knows the fields of all entries, and can read them.
     pub(super) fn is_readable(&self) -> bool {
         [&self.added, &self.removed].into_iter().all(|delta| {
-            delta.unreadable_len() == 0 && dots_where(delta, None, |standing| standing.is_unknown).is_empty()
+            delta.unreadable_len() == 0
+                && delta.originals().is_empty()
+                && dots_where(delta, None, |standing| standing.is_unknown).is_empty()
         })
     }
 
@@ -158,10 +160,11 @@ impl<T: Crdt> UndoStep<T> {
     /// Gives list items their new ids. A later step can still use an old id, if a concurrent edit keeps that item.
     pub(super) fn rename(&mut self, items: &Renames) {
         for delta in [&mut self.added, &mut self.removed] {
-            let unread = delta.unread().to_vec();
+            let (unread, originals) = (delta.unread().to_vec(), delta.originals().to_vec());
             let mut entries = mem::take(delta).entries.into_vec();
             entries.iter_mut().for_each(|(dot, entry)| T::rename_items(entry, *dot, items));
-            *delta = Delta::new(entries, CausalContext::default()).with_unread(unread);
+            *delta =
+                Delta::new(entries, CausalContext::default()).with_unread(unread).with_originals(originals);
         }
     }
 
@@ -287,11 +290,12 @@ fn view_of<T: Crdt>(mut entries: Vec<(Dot, T::Entry)>) -> Doc<T> {
 
 /// Returns the entries whose dots are not among these.
 fn without<T: Crdt>(delta: Delta<T>, dots: &CausalContext) -> Delta<T> {
-    let unread = delta.unread().iter().filter(|(dot, _)| !dots.contains(*dot)).cloned().collect();
+    let [unread, originals] = [delta.unread(), delta.originals()]
+        .map(|kept| kept.iter().filter(|(dot, _)| !dots.contains(*dot)).cloned().collect());
     let mut left = Vec::new();
     for entry in delta.entries {
         let seqs = dots.get(entry.0.replica);
         runs::cut_out::<T>(entry, seqs, &mut |part| left.push(part));
     }
-    Delta::new(left, CausalContext::default()).with_unread(unread)
+    Delta::new(left, CausalContext::default()).with_unread(unread).with_originals(originals)
 }
