@@ -88,13 +88,18 @@ impl<T: Wire> Typed<T> {
         delta.encode_old_within(is_measured, max_bytes)
     }
 
-    fn decode(&self, bytes: &[u8], limits: &Limits) -> Result<Delta<T>, DecodeError> {
+    fn check_version(&self, bytes: &[u8]) -> Result<(), DecodeError> {
         match bytes.first() {
             Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS && !is_tree(bytes) => {
                 Err(DecodeError::Version { found })
             }
-            _ => Delta::decode(bytes, limits),
+            _ => Ok(()),
         }
+    }
+
+    fn decode(&self, bytes: &[u8], limits: &Limits) -> Result<Delta<T>, DecodeError> {
+        self.check_version(bytes)?;
+        Delta::decode(bytes, limits)
     }
 
     pub(crate) fn doc(&self) -> &Doc<T> {
@@ -264,7 +269,8 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        if is_tree(bytes) { Delta::<T>::check(bytes, limits) } else { self.decode(bytes, limits).map(drop) }
+        self.check_version(bytes)?;
+        Delta::<T>::check(bytes, limits)
     }
 
     fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>> {
