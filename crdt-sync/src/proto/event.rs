@@ -92,6 +92,8 @@ pub enum Event {
         /// The number of such entries since the last event.
         entries: u64,
     },
+    /// Records in the store do not show, because they lack a new required field. The node keeps them.
+    HiddenRecords(crdt_core::codec::HiddenRecords),
     /// A timestamp is ahead of this node's wall clock by more than
     /// [`Config::max_drift`](super::Config::max_drift). The node merges the entry but does not advance its
     /// own clock. One of the clocks is wrong, possibly that of this node.

@@ -25,6 +25,8 @@ pub struct Status {
     pub log_bytes: usize,
     /// Live entries with a key or value that this build cannot read. An upgrade of the program makes them visible.
     pub unreadable: usize,
+    /// Stored records that a [new required field](crdt_core::codec::HiddenRecords) hid when the node loaded the document.
+    pub hidden_records: usize,
     /// Whether the state may include parts of updates that are not in the version vector. This is so during a
     /// state transfer and after an interrupted one.
     pub partial: bool,

@@ -1,7 +1,7 @@
 //! A program opens a file with another type than the one that wrote it.
 
 use crdt_core::codec::Wire;
-use crdt_core::{Crdt, LwwRegister, Max, Min, OrSet};
+use crdt_core::{Crdt, LwwRegister, Max, Min, OrMap, OrSet};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
@@ -54,6 +54,31 @@ async fn a_node_refuses_a_file_whose_fields_have_moved_and_names_the_remedy() {
     assert!(node.shutdown().await);
     let rolled_back = start::<Price>("moved.redb").await.unwrap();
     assert_eq!(rolled_back.read(|price| price.gross.get().copied()), Ok(Some(119)));
+}
+
+#[derive(Crdt)]
+struct PriceWithCurrency {
+    gross: LwwRegister<u64>,
+    #[crdt(required)]
+    currency: LwwRegister<String>,
+}
+
+#[tokio::test]
+async fn a_node_reports_and_keeps_the_records_that_a_new_required_field_hides() {
+    let node = start::<OrMap<u32, Price>>("required.redb").await.unwrap();
+    node.update(|prices| (0..3).for_each(|id| prices.entry(&id).gross.set(100 + u64::from(id)))).unwrap();
+    assert!(node.shutdown().await);
+
+    for id in 0..3 {
+        let node = start::<OrMap<u32, PriceWithCurrency>>("required.redb").await.unwrap();
+        assert_eq!(node.status().unwrap().engine.hidden_records, 3 - id as usize);
+        node.update(|prices| _ = prices.drop_leftovers()).unwrap();
+        node.update(|prices| prices.entry(&id).currency.set("EUR".into())).unwrap();
+        assert_eq!(node.read(|prices| prices[&id].gross.get().copied()), Ok(Some(100 + u64::from(id))));
+        assert!(node.shutdown().await);
+    }
+    let node = start::<OrMap<u32, PriceWithCurrency>>("required.redb").await.unwrap();
+    assert_eq!((node.status().unwrap().engine.hidden_records, node.read(|prices| prices.len())), (0, Ok(3)));
 }
 
 async fn host() -> Host {

@@ -10,7 +10,7 @@ mod typed;
 pub(super) mod untyped;
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Shape, Unreadable};
+use crdt_core::codec::{DecodeError, EncodeError, HiddenRecords, Limits, Shape, Unreadable};
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
 use crdt_core::{Delta, Doc, Dot, Json, Past, Replica, ReplicaId, Span};
@@ -32,6 +32,16 @@ use super::rights::CounterPath;
 /// The document has no information about update ids, peers or time.
 pub(crate) trait Document {
     fn shape(&self) -> Shape;
+
+    /// Returns the shape without new required fields that still hide records.
+    fn shape_to_store(&self) -> Shape {
+        self.shape()
+    }
+
+    /// Finds and protects the loaded records that lack a new required field.
+    fn protect_hidden(&mut self, _stored_shape: &[u8]) -> Option<HiddenRecords> {
+        None
+    }
 
     /// Returns whether the document writes version 6 of the format, and accepts it from peers.
     fn is_compact(&self) -> bool;

@@ -5,7 +5,9 @@ use std::mem;
 use std::sync::Weak;
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer};
+use crdt_core::codec::{
+    DecodeError, EncodeError, HiddenRecords, Limits, Reader, Scale, Shape, Unreadable, Wire, Writer,
+};
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
 use crdt_core::{Delta, Doc, Dot, Journal, Json, Observed, Past, Replica, ReplicaId, Span, Walk};
@@ -168,6 +170,14 @@ impl<T: Wire> Typed<T> {
 impl<T: Wire> Document for Typed<T> {
     fn shape(&self) -> Shape {
         T::shape()
+    }
+
+    fn shape_to_store(&self) -> Shape {
+        if CAN_BE_MEMBER { Shape::of(&self.doc) } else { T::shape() }
+    }
+
+    fn protect_hidden(&mut self, stored_shape: &[u8]) -> Option<HiddenRecords> {
+        if CAN_BE_MEMBER { HiddenRecords::protect(&mut self.doc, stored_shape) } else { None }
     }
 
     fn is_compact(&self) -> bool {

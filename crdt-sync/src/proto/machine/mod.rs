@@ -85,6 +85,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     awaits_listing: bool,
     /// Whether the application has changed the document since this start.
     has_edited: bool,
+    /// The number of records that a new required field hid when the document was loaded.
+    hidden_records: usize,
     exchange: Exchange,
     rights: Rights,
     members: Members,
@@ -216,6 +218,7 @@ impl<D> Machine<D> {
             asks_to_save: false,
             awaits_listing: false,
             has_edited: false,
+            hidden_records: 0,
             rights: Rights::default(),
             members,
             roster,

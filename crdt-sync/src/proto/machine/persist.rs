@@ -7,6 +7,7 @@ use crdt_core::clock::CausalContext;
 use super::{Content, Machine};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
 use crate::proto::error::RecoverError;
+use crate::proto::event::Event;
 use crate::proto::log::Position;
 use crate::proto::persist::snapshot::Saved;
 use crate::proto::persist::{Batch, Disk, Record, Snapshot, Stored};
@@ -67,7 +68,12 @@ impl Machine {
         if self.content == Content::Untyped {
             return Ok(());
         }
-        doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })
+        doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })?;
+        if let Some(hidden) = self.state.doc_mut().protect_hidden(stored) {
+            self.hidden_records = hidden.records;
+            self.tell(Event::HiddenRecords(hidden));
+        }
+        Ok(())
     }
 
     /// Lets the store record the type of the document. Only an edit of the application does this. So a program that opens
@@ -75,7 +81,7 @@ impl Machine {
     #[cold]
     pub(super) fn keep_shape(&mut self) {
         if self.disk.is_some() && self.roster.is_kept() {
-            self.roster.keep_shape(&self.state.doc().shape().to_bytes());
+            self.roster.keep_shape(&self.state.doc().shape_to_store().to_bytes());
         }
     }
 

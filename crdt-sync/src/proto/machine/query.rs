@@ -183,6 +183,7 @@ impl Machine {
             log_len: self.state.log().len(),
             log_bytes: self.state.log().bytes(),
             unreadable: self.state.doc().unreadable_len(),
+            hidden_records: self.hidden_records,
             partial: self.state.is_partial(),
             store_cloned: self.is_cloned() || self.rights.is_double,
             stranded_rights: self.rights.stranded.rights,
