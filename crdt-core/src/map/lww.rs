@@ -37,7 +37,7 @@ use crate::view::{At, Change, Crdt, Ids, Keyed, LocalDot, Look, Reset, Tx};
 /// laptop.merge(theme);
 /// assert_eq!(laptop.sorted(), [(&"language", &"ja"), (&"theme", &"dark")]);
 ///
-/// phone.merge(laptop.update(&mut b, |settings| settings.remove("theme")));
+/// phone.merge(laptop.update(&mut b, |settings| settings.remove(&"theme")));
 /// assert_eq!(phone.get("theme").copied().unwrap_or("light"), "light", "the default is back");
 /// ```
 #[doc(alias("last-write-wins map", "dictionary"))]
