@@ -281,7 +281,9 @@ impl Loaded {
             Event::Unreadable { path, reason, entries, .. } => {
                 tracing::warn!(document, ?path, ?reason, entries, "value not readable by this build");
             }
-            Event::HiddenRecords(hidden) => tracing::warn!(document, "{hidden}"),
+            Event::HiddenRecords(hidden) => {
+                tracing::warn!(document, %hidden, "records hidden by a new field")
+            }
             Event::Conflict { update, dot } => self.conflicts.found(*update, *dot),
             Event::WalkStarted { peer, role } => {
                 tracing::info!(document, link = peer.0, ?role, "state transfer started");
