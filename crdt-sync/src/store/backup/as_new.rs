@@ -92,7 +92,9 @@ fn select(
             return Ok(Some(Entry::Members(disown_roster(roster).map_err(bad)?)));
         }
         Entry::Piece(_) | Entry::Record(_) => *is_taken,
-        Entry::Members(_) | Entry::Start { .. } => false,
+        Entry::Members(_) => false,
+        // The host finds the documents with stock by these rows. They give it no rights.
+        Entry::Start { document, .. } => is_chosen(document, prefixes),
         // The other rows have the age of the store, its placements, and old deadlines that could end newer documents.
         Entry::Tombstone((key, _)) => keys.contains(key),
     };

@@ -35,7 +35,7 @@ const MAX_IDS: usize = 256;
 const MAX_VERSION: u64 = 1 << 48;
 
 /// A line with this name says that the roster came from a backup without its cluster. No member can have the name.
-const RESTORED: &str = "(restored as new)";
+const RESTORED: &str = "(restored-as-new)";
 
 /// The sender wants the hash of the receiver.
 const ASKS: u8 = 1;
