@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::wait::within;
 use super::{keepers, persist, stock};
@@ -49,7 +49,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         let report =
             DrainReport { stock_documents, stock_units, ..report(hub, &mut drain, flushed, has_tombstones) };
         if report.only_here > 0 || !flushed {
-            name_silent(hub, begun);
+            name_silent(hub).await;
         }
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
@@ -61,10 +61,11 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
     })
 }
 
-/// Logs the members that have sent nothing since the stop began.
-fn name_silent(hub: &Hub, begun: Instant) {
-    let mut members = hub.read(Machine::others);
-    members.retain(|name| hub.links().live.get(name).is_none_or(|link| link.heard() < begun));
+/// Logs the members that have no link, or do not answer on it.
+async fn name_silent(hub: &Hub) {
+    let (mut members, silent) =
+        (hub.read(Machine::others), stock::silent_peers(hub, MIN_SHUTDOWN_TIME).await);
+    members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {
         tracing::warn!(node = %hub.name, ?members, "members did not answer during the stop");
     }

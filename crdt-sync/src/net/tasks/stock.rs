@@ -110,7 +110,7 @@ pub(super) async fn hand_over(hub: &Arc<Hub>, limit: Duration) -> (usize, u64) {
 }
 
 /// Returns the linked peers that do not answer. The link to a host that has crashed lasts for some seconds.
-async fn silent_peers(hub: &Hub, limit: Duration) -> Vec<String> {
+pub(super) async fn silent_peers(hub: &Hub, limit: Duration) -> Vec<String> {
     let mut probes = JoinSet::new();
     for link in hub.links().live.values().cloned() {
         probes.spawn(async move {

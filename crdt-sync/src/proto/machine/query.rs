@@ -270,9 +270,19 @@ impl Machine {
     /// Asks one member, or each connected one, once for its version vector. `asked` has the numbers of the questions. Returns
     /// whether all have answered, and this node has their updates.
     pub(crate) fn catch_up(&mut self, only: Option<&str>, asked: &mut BTreeMap<PeerId, u64>) -> bool {
-        let is_asked = |peer: &Peer| peer.is_member() && only.is_none_or(|name| peer.name == name);
-        let mut has_all = !self.state.is_partial() && (only.is_none() || self.peers.values().any(is_asked));
-        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| is_asked(peer)) {
+        let is_asked = |peer: &Peer| only.is_none_or(|name| peer.name == name);
+        let is_linked = only.is_none() || self.peers.values().any(|peer| peer.is_member() && is_asked(peer));
+        self.catch_up_with(is_asked, asked) && is_linked
+    }
+
+    /// Does the same for some of the connected members.
+    pub(super) fn catch_up_with(
+        &mut self,
+        is_asked: impl Fn(&Peer) -> bool,
+        asked: &mut BTreeMap<PeerId, u64>,
+    ) -> bool {
+        let mut has_all = !self.state.is_partial();
+        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_member() && is_asked(peer)) {
             if !peer.is_live() {
                 has_all = false;
                 continue;

@@ -122,7 +122,8 @@ impl Machine {
             return linked.iter().all(|name| has_answered(name)) && !self.peers.values().any(takes);
         }
         // A peer can have sent units before it got the announcement.
-        if !self.catch_up(None, &mut handover.asked) {
+        let may_answer = |peer: &Peer| !peer.share.is_withheld || linked.contains(&peer.name);
+        if !self.catch_up_with(may_answer, &mut handover.asked) {
             return false;
         }
         let token = self.store_handover(handover, now);
