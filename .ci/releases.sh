@@ -88,6 +88,10 @@ run_callers() {
     done
     # The first of these takes a minute, and the step `network` has it. The others read only the pages of the release.
     local skipped=(real_network every_use_case every_link)
+    if [[ "$1" == 0.1.0 ]]; then
+        # It compares the wording of an error, which 0.1.1 has changed.
+        skipped+=(what_makes_no_sense_gets_one_line_and_a_status)
+    fi
     if [[ "$1" == 0.1.1 ]]; then
         # It expects an error for a certificate that exists. The changelog of 0.1.2 lists that error as a corrected fault.
         skipped+=(certificates_are_private_and_never_overwritten)
