@@ -71,3 +71,18 @@ async fn a_state_transfer_names_the_elements_that_were_removed_meanwhile() {
     drop(b);
     assert_eq!(next(&mut watch).await, None);
 }
+
+#[tokio::test]
+async fn a_watch_ends_with_the_shutdown_of_its_named_document() {
+    let host = crate::net::documents::host(&Ca::generate("test").unwrap(), "a", &[]).await;
+    let parts = host.open::<Set>("parts").await.unwrap();
+    let mut watch = parts.watch();
+    assert_eq!(next(&mut watch).await.unwrap(), "");
+    assert_eq!(tokio::join!(next(&mut watch), parts.shutdown()).0, None);
+    assert_eq!(watch.try_next(signed), Err(NodeError::Stopped));
+
+    let parts = host.open::<Set>("parts").await.unwrap();
+    let mut again = parts.watch();
+    add(&parts, "pump");
+    assert_eq!((again.try_next(signed), again.try_next(signed)), (Ok(Some("+pump".into())), Ok(None)));
+}

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use crdt_core::{Changes, Doc};
 use parking_lot::RwLockWriteGuard;
+use tokio::sync::watch;
 
 use super::node::Node;
 use super::subscription::Subscription;
@@ -23,6 +24,7 @@ use crate::proto::Watcher;
 pub struct Watch<T: Replicated> {
     document: Weak<Document<T>>,
     subscription: Subscription<T>,
+    is_shut_down: watch::Receiver<bool>,
     watcher: Watcher,
     has_reported: bool,
 }
@@ -63,7 +65,8 @@ impl<T: Replicated> Node<T> {
     #[must_use]
     pub fn watch(&self) -> Watch<T> {
         let (document, subscription) = (Arc::downgrade(self.typed()), self.subscribe());
-        Watch { document, subscription, watcher: Watcher::default(), has_reported: false }
+        let is_shut_down = self.loaded().is_shut_down.subscribe();
+        Watch { document, subscription, is_shut_down, watcher: Watcher::default(), has_reported: false }
     }
 }
 
@@ -72,7 +75,7 @@ impl<T: Replicated> Watch<T> {
     /// down or dropped, or its document was deleted.
     ///
     /// `see` runs like the closure of [`Node::read`], so keep it short, and do not call the node in it. Safe to cancel: the next
-    /// call reports the changes.
+    /// call reports the changes. If `see` panics, its report is lost, so build your copy again with a new watch.
     pub async fn next<R>(&mut self, see: impl FnOnce(&Doc<T>, &Changes<T>) -> R) -> Option<R> {
         let mut see = Some(see);
         loop {
@@ -81,8 +84,10 @@ impl<T: Replicated> Watch<T> {
             {
                 return result;
             }
-            if !self.subscription.changed().await {
-                return None;
+            tokio::select! {
+                biased;
+                is_running = self.subscription.changed() => is_running.then_some(())?,
+                ended = self.is_shut_down.wait_for(|is_shut_down| *is_shut_down) => drop(ended.ok()?),
             }
         }
     }
@@ -101,7 +106,7 @@ impl<T: Replicated> Watch<T> {
         let _inside = Inside::enter(&document.loaded)?;
         document.loaded.check_present()?;
         // A change can come before the end, but not after it.
-        let has_ended = self.subscription.has_ended();
+        let has_ended = self.subscription.has_ended() || *self.is_shut_down.borrow();
         let mut engine = document.loaded.write_lock(&document.engine);
         let journal = engine.take_watched(&self.watcher);
         let engine = RwLockWriteGuard::downgrade(engine);

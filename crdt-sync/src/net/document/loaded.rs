@@ -85,6 +85,8 @@ pub(in crate::net) struct Loaded {
     grants: Mutex<BTreeMap<String, bool>>,
     /// Whether the document was shut down and not opened since.
     pub(in crate::net) is_closed: AtomicBool,
+    /// Whether the shutdown of this document alone has ended.
+    pub(in crate::net) is_shut_down: watch::Sender<bool>,
     /// Whether the document was deleted. It is set under the lock of the engine.
     deleted: watch::Sender<bool>,
     /// Whether the host checks the document against a new deletion. No substream begins meanwhile.
@@ -138,6 +140,7 @@ impl Loaded {
             was_used: AtomicBool::new(false),
             grants: Mutex::default(),
             is_closed: AtomicBool::new(false),
+            is_shut_down: watch::Sender::new(false),
             deleted: watch::Sender::new(false),
             is_suspended: AtomicBool::new(false),
             sinks: Mutex::default(),

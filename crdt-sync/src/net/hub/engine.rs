@@ -34,6 +34,7 @@ impl Loaded {
     /// Accepts writes again.
     pub(in crate::net) fn reopen(&self, hub: &Hub) {
         if self.is_closed.swap(false, Ordering::AcqRel) {
+            self.is_shut_down.send_replace(false);
             self.input(hub, |engine, now| engine.stay(now));
         }
     }

@@ -177,6 +177,7 @@ impl Loaded {
                 }
             };
             let flushed = within(hub.net.drain_timeout, flush).await.is_some();
+            self.is_shut_down.send_replace(self.is_closed.load(Ordering::Acquire));
             flushed && self.read(|engine| is_stored(engine) || is_received(engine))
         })
     }
