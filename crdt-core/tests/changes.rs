@@ -167,3 +167,16 @@ fn a_key_that_came_and_went_is_no_change() {
     assert_eq!((changes.added(), changes.removed()), (&[][..], &[(Dot::new(me.id(), 1), 1)][..]));
     assert!(changes.is_complete() && Journal::default().changes(&doc).is_empty());
 }
+
+#[test]
+fn a_json_is_incomplete_when_it_begins_to_hide_fragments() {
+    let (mut me, mut there, mut here) = (Replica::random(), Doc::<Json>::new(), Doc::<Json>::new());
+    let deltas = [("/x", 1), ("/k/a", 1), ("/k/a", 2)]
+        .map(|(path, value)| there.try_update(&mut me, |json| json.at(path)?.set(value)).unwrap().1);
+    let mut merge = |at: usize| {
+        let mut journal = Journal::default();
+        journal.merge(&mut here, deltas[at].clone());
+        (here.get("k").is_some(), journal.changes(&here).json(|_, entry| Some(entry)).is_complete())
+    };
+    assert_eq!([merge(2), merge(0), merge(1)], [(true, true), (false, false), (true, true)]);
+}

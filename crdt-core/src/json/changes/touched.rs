@@ -7,6 +7,7 @@ use core::fmt;
 
 use crate::doc::{Doc, Journal};
 use crate::dot::Dot;
+use crate::json::node::notes::MARKER;
 use crate::json::{Json, JsonEntry, Value};
 use crate::text::{Text, TextChange, TextEntry};
 
@@ -24,6 +25,7 @@ pub struct Touched {
     /// The characters of its text, and whether they were added.
     pub(in crate::json) characters: Vec<(Dot, TextEntry, bool)>,
     pub(in crate::json) is_placed: bool,
+    has_marker: bool,
     /// Its index in a list and its value before a merge, if it showed. Only patches need them.
     pub(in crate::json) before: Option<(usize, Before)>,
 }
@@ -86,8 +88,16 @@ impl Touched {
                 }
             }
             JsonEntry::Text(entry) => self.characters.push((dot, entry.clone(), is_added)),
+            JsonEntry::Notes((MARKER, _)) => self.has_marker = true,
             _ => {}
         }
+    }
+
+    /// Returns `false` if this document has begun or ceased to [hide fragments](Json::hides_fragments), as with its first write.
+    /// Values can then come or go that no entry names, so read the whole place.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        !self.has_marker
     }
 
     /// Returns the touched keys, in their order. A key may be gone.
