@@ -133,8 +133,9 @@ pub(super) fn take_back_rights(editor: &BoundedCounterEditor<'_>, change: &Chang
     let amount = |amount: u128| u64::try_from(amount).unwrap_or(u64::MAX);
     if used >= made {
         editor.add(amount(used - made));
-    } else {
-        let sold = editor.sub(amount((made - used).min(editor.rights())));
+    } else if editor.sub(amount((made - used).min(editor.value()))).is_err() {
+        // The failed sale tells a node which rights to ask for.
+        let sold = editor.sub(amount(editor.rights()));
         debug_assert!(sold.is_ok(), "the replica has the rights");
     }
 }

@@ -39,6 +39,7 @@ const STEPS: usize = 100;
 /// | counter changed | adds the opposite | removed the counter: nothing happens |
 /// | stock of a `BoundedCounter` sold | adds it again | |
 /// | stock of a `BoundedCounter` added | takes away the rest that this replica has the rights for | |
+/// | stock of a `Json` added | the same; a node fails instead, until it has got the rights for the whole rest | |
 ///
 /// A [`GCounter`](crate::GCounter), [`GSet`](crate::GSet), [`Max`](crate::Max) and [`Min`](crate::Min) do not
 /// change. Their writers skip a write that would change nothing, so an undo could take back the work of a

@@ -318,6 +318,13 @@ pub enum UpdateError {
     /// The peers that have the document let this node read it only. They would not accept the update.
     #[error("this node may only read the document; nothing was written")]
     ReadOnly,
+    /// An undo or redo would take units from the stock of a [`Json`](crdt_core::Json) that other nodes hold. This node has
+    /// asked for them, so try again.
+    #[error("{units} units of the stock are on other nodes, try again; nothing was written")]
+    UnitsElsewhere {
+        /// The units that this node lacks.
+        units: u64,
+    },
 }
 
 /// The reason why a fallible write failed. The document has not changed.

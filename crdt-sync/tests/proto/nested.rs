@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use crdt_core::json::{Kind, Kinds, Request};
-use crdt_core::{Crdt, Json, JsonEditor, List, LwwRegister, OrMap, OrSet};
+use crdt_core::{Crdt, Json, JsonEditor, List, LwwRegister, OrMap, OrSet, UndoLog};
+use crdt_sync::proto::UpdateError;
 use crdt_sync::sim::{Cluster, SimConfig};
+
+use crate::proto::lab::{Lab, config};
 
 #[derive(Crdt)]
 struct Catalogue {
@@ -41,4 +44,28 @@ fn a_stock_deep_in_a_struct_is_released_and_sells_on_other_nodes() {
         assert_eq!(sale.unwrap().value.is_ok(), is_sold, "{units} on {node}");
         cluster.run_for(20 * STEP);
     }
+}
+
+#[test]
+fn an_undo_of_a_delivery_waits_for_the_units_that_have_spread() {
+    let (mut lab, mut log, mut config) = (Lab::<Json>::new(&[], &config()), UndoLog::new(), config());
+    for name in ["a", "b", "c"] {
+        name.clone_into(&mut config.name);
+        lab.start(name, &config);
+    }
+    [("a", "b"), ("a", "c"), ("b", "c")].into_iter().for_each(|(one, other)| lab.link(one, other));
+    let (kinds, now) = (Kinds::default().with("/units", Kind::Stock).unwrap(), lab.now);
+    let add = |json: JsonEditor<'_>, units: i64| json.with_kinds(&kinds).at("/units")?.add(units);
+    lab.engine("a").update(now, |json| add(json, 3)).unwrap().value.unwrap();
+    lab.engine("a").update_undoable(now, &mut log, |json| add(json, 87)).unwrap().value.unwrap();
+    lab.run_for(Duration::from_secs(10));
+
+    let now = lab.now;
+    assert_eq!(lab.engine("a").undo(now, &mut log), Err(UpdateError::UnitsElsewhere { units: 57 }));
+    assert_eq!(lab.engine("a").doc().get("units").unwrap().value(), 90.into());
+    lab.run_for(Duration::from_secs(2));
+    let now = lab.now;
+    assert!(lab.engine("a").undo(now, &mut log).unwrap().is_some());
+    lab.settle();
+    assert_eq!(lab.engine("c").doc().get("units").unwrap().value(), 3.into());
 }

@@ -46,7 +46,8 @@ impl<T: Replicated> Node<T> {
     /// to take back.
     ///
     /// # Errors
-    /// As [`update`](Node::update). The change can then be undone later.
+    /// As [`update`](Node::update), and [`UnitsElsewhere`](crate::proto::UpdateError::UnitsElsewhere). The change can then be
+    /// undone later.
     pub fn undo(&self, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, NodeError> {
         self.write(|engine, now| engine.undo(now, log))?.map_err(NodeError::Update)
     }

@@ -345,7 +345,7 @@ impl Machine {
 
 /// This value marks a counter whose rights an edit transferred. Other values say how many rights were
 /// missing.
-const TRANSFER: u64 = u64::MAX;
+pub(super) const TRANSFER: u64 = u64::MAX;
 /// One look adds up the rights of at most this many members, because each sum reads the whole counter.
 const SUMMED: usize = 32;
 /// One look starts visits to at most this many members.

@@ -7,6 +7,7 @@ use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId, UndoLog,
 use rand::Rng;
 
 use super::Machine;
+use super::rights::TRANSFER;
 use crate::proto::checked::GuestKey;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
@@ -128,6 +129,14 @@ impl<T: Wire> Machine<Typed<T>> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
         let drawn = doc.edit(writer, observed, edit, accepts);
+        if restores && T::GAINS_RIGHTS && self.any().moves_rights() {
+            // The units of a `Json` stock spread by themselves, so an undo would take back only the share of this node.
+            let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
+            if let Some(units) = lacking.max().filter(|units| *units > 0) {
+                self.any_mut().drew(drawn, now);
+                return Err(UpdateError::UnitsElsewhere { units });
+            }
+        }
         self.any_mut().finish_edit(drawn, restores, now)
     }
 }
