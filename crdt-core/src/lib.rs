@@ -234,7 +234,7 @@ pub mod view;
 /// If one replica removes a struct from a map or a list while another one edits it, the edit stays. The struct then shows with
 /// only that data. `#[crdt(required)]` prevents this. Put it on a field that is written once, when the struct is created.
 ///
-/// A struct reads empty while a required field is empty. [`OrMap`] then hides its key, and [`List`] hides a removed item. Their
+/// While a required field is empty, [`OrMap`] hides the key of the struct, and [`List`] hides it if the item was removed. Their
 /// method `leftovers` returns the hidden edits, and their editors can `drop_leftovers`. The attribute does not change the
 /// bytes, so builds without it show the fragment. Require a new field only after all records have it: see
 /// `codec::HiddenRecords`.

@@ -43,6 +43,9 @@ use crate::view::Reset;
 /// | `GCounter`, `GSet`, `Max`, `Min` | as above | a step back is an error |
 /// | `BoundedCounter` | integer | another number is an error; use `add` and `sub` |
 ///
+/// In a `Json`, the fields of a tagged or untagged enum merge one by one. Two concurrent variants can then give a mixture that
+/// is neither. So [declare](crate::json::Kinds) such a place as a [whole value](crate::json::Kind::Value).
+///
 /// ```
 /// use crdt_core::{Crdt, Doc, EwFlag, List, Replica, SetFrom, Text};
 ///

@@ -25,6 +25,9 @@ impl Value {
 /// Converts the visible content of a replicated type into a plain type. It is the inverse of
 /// [`set_from`](crate::SetFrom::set_from). For a whole document, pass `&*doc`, because a `Doc` serialises as its bytes.
 ///
+/// An `MvRegister` gives the list of its values, and sets need elements with `Ord`. For enums in a `Json`, see
+/// [`Value::to_serde`].
+///
 /// ```
 /// use crdt_core::{Crdt, Doc, EwFlag, Replica, Text, json};
 ///
