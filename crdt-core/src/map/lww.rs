@@ -462,16 +462,20 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         for key in cells.keys() {
             let there = self.base.map(|base| &base.cells);
             let room = cells.clear_key(self.tx, key, there, |cell| cell.dot);
-            let latest = || {
-                let others = there?.chain_of(key).filter(|(_, cell)| !self.tx.is_superseded(cell.dot));
-                others.map(|(_, cell)| cell.written.stamp).max()
-            };
-            let back = cells.removed_at(key).filter(|cell| room.admits(Some(cell.written.stamp), latest));
+            let others = there.into_iter().flat_map(|there| there.chain_of(key));
+            let others = others.filter(|(_, cell)| !self.tx.is_superseded(cell.dot));
+            let latest = others.map(|(_, cell)| cell.written.stamp).max();
             // The winner gets the largest dot, so that they keep their order.
-            for Cell { dot: old, written } in back.collect::<Vec<_>>().into_iter().rev() {
-                let dot = self.tx.mint();
-                change.renew(self.tx, *old, dot.seq());
-                self.scratch.borrow_mut().add_winner(key.clone(), Cell { dot, written: written.clone() });
+            for Cell { dot: old, written } in cells.removed_at(key).collect::<Vec<_>>().into_iter().rev() {
+                let mut written = written.clone();
+                if room.is_tie(Some(written.stamp), latest) {
+                    written.stamp = written.stamp.next();
+                }
+                if room.admits(Some(written.stamp), latest) {
+                    let dot = self.tx.mint();
+                    change.renew(self.tx, *old, dot.seq());
+                    self.scratch.borrow_mut().add_winner(key.clone(), Cell { dot, written });
+                }
             }
         }
     }

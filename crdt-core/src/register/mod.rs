@@ -49,6 +49,10 @@ impl<V> Order<Stamped<V>> for Latest {
     fn stamp(entry: &Stamped<V>) -> Option<Stamp> {
         Some(entry.stamp)
     }
+
+    fn break_tie(entry: &mut Stamped<V>) {
+        entry.stamp = entry.stamp.next();
+    }
 }
 
 impl<V> Order<V> for Listed {

@@ -107,11 +107,18 @@ pub(crate) enum Room {
 }
 
 impl Room {
-    /// Returns whether an entry with this stamp comes back. `latest` returns the largest stamp of the others.
+    /// Returns whether an entry with this stamp comes back. `latest` is the largest stamp of the others.
     ///
     /// A writer with a smaller stamp has not seen the entry, and so has not replaced it.
-    pub(crate) fn admits(self, stamp: Option<Stamp>, latest: impl FnOnce() -> Option<Stamp>) -> bool {
-        self == Self::Free || (self == Self::Shared && stamp > latest())
+    pub(crate) fn admits(self, stamp: Option<Stamp>, latest: Option<Stamp>) -> bool {
+        self == Self::Free || (self == Self::Shared && stamp > latest)
+    }
+
+    /// Returns whether the entry needs the next stamp, so that a concurrent value does not show in its place.
+    ///
+    /// Writers without a clock often have equal stamps. With a clock, an equal one is a copy from the undo of another user.
+    pub(crate) fn is_tie(self, stamp: Option<Stamp>, latest: Option<Stamp>) -> bool {
+        self == Self::Shared && stamp == latest && stamp.is_some_and(|stamp| stamp.millis() == 0)
     }
 }
 

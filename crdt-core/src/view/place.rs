@@ -26,6 +26,12 @@ pub trait Order<E>: 'static {
         let _ = entry;
         None
     }
+
+    /// Lets an entry that an undo brings back win against one with the same timestamp, if the order allows that.
+    #[doc(hidden)]
+    fn break_tie(entry: &mut E) {
+        let _ = entry;
+    }
 }
 
 /// The live entries of one slot without a key. Registers and flags are built on it.
@@ -244,13 +250,18 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
     fn take_back(&self, change: &Change<'_, Place<E, O>>) {
         let added = change.added().into_iter().flat_map(Place::dots);
         let room = change.clear(self.tx, added, self.base.into_iter().flat_map(Place::dots));
-        let latest = || self.fold_seen(None, |latest, (_, entry)| O::stamp(entry).max(latest));
+        let latest = self.fold_seen(None, |latest, (_, entry)| O::stamp(entry).max(latest));
         let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
         // The first one gets the largest dot, so that they keep their order.
-        for (old, entry) in removed.filter(|(_, entry)| room.admits(O::stamp(entry), latest)) {
-            let new = self.tx.mint();
-            change.renew(self.tx, *old, new.seq());
-            self.scratch.entries.borrow_mut().insert(0, (new, entry.clone()));
+        for (old, mut entry) in removed.cloned() {
+            if room.is_tie(O::stamp(&entry), latest) {
+                O::break_tie(&mut entry);
+            }
+            if room.admits(O::stamp(&entry), latest) {
+                let new = self.tx.mint();
+                change.renew(self.tx, old, new.seq());
+                self.scratch.entries.borrow_mut().insert(0, (new, entry));
+            }
         }
     }
 }

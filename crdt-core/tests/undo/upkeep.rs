@@ -143,3 +143,23 @@ fn an_older_build_tells_that_it_cannot_bring_back_an_unreadable_value() {
     let _ = new.update(&mut replica(1), |sizes| (sizes.entry(&1).set(1000), sizes.entry(&2).set(1)));
     assert_eq!(undone_by_the_newer_build::<LwwRegister<u8>, _>(new)[&1].get(), Some(&1000));
 }
+
+#[test]
+fn an_undo_shows_the_own_value_and_not_a_concurrent_one_with_the_same_stamp() {
+    #[derive(Crdt)]
+    struct Both {
+        one: LwwRegister<u8>,
+        many: LwwMap<u8, u8>,
+    }
+    let write = |both: BothEditor<'_>, value| (both.one.set(value), both.many.insert(0, value));
+    for (ann, bob) in [(1, 2), (2, 1)] {
+        let (mut ann, mut doc, mut log) = (replica(ann), Doc::<Both>::new(), UndoLog::new());
+        let late = Doc::<Both>::new().update(&mut replica(bob), |both| write(both, 9));
+        let _ = [1, 2].map(|value| log.update(&mut doc, &mut ann, |both| write(both, value)));
+        doc.merge(late);
+        for value in [1, 9] {
+            let _ = log.undo(&mut doc, &mut ann).unwrap();
+            assert_eq!((doc.one.get(), doc.many.get(&0)), (Some(&value), Some(&value)));
+        }
+    }
+}
