@@ -165,7 +165,12 @@ impl Survey {
     /// Returns whether each member has announced the rules of version 0.1.3, and can be linked for an agreement.
     pub(crate) fn all_keep_promises(&self) -> bool {
         let keeps = |member: &Member| {
-            let traits = member.link.as_ref().and_then(Linked::traits).unwrap_or(member.traits);
+            // A new link looks like one of version 0.1.2 until the peer's standing arrives.
+            let link = member
+                .link
+                .as_ref()
+                .filter(|link| link.is_compared || link.standing.is_some() || !link.may_be_host);
+            let traits = link.and_then(Linked::traits).unwrap_or(member.traits);
             traits.has(Traits::PROMISES) && !traits.has(Traits::FIXED_PEERS)
         };
         (self.few_links || !self.is_sparse) && self.unreached.is_empty() && self.members.values().all(keeps)
