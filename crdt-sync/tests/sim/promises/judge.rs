@@ -64,6 +64,9 @@ impl World {
 
     fn obstacle(&mut self) -> Option<String> {
         for host in 0..self.all {
+            if self.stopping.contains_key(&host) {
+                return Some(format!("host {host} is stopping"));
+            }
             if !self.hosts.is_ready(host) || !(0..host).all(|other| self.hosts.is_linked(host, other)) {
                 return Some(format!("host {host} is not ready, or lacks a link"));
             }

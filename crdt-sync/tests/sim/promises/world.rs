@@ -36,7 +36,7 @@ pub(super) struct World {
     /// By their number: the waits for the keepers, with the runs that must arrive and those that must go.
     pub(super) waits: BTreeMap<u64, Vec<(Name, Runs, Runs)>>,
     /// The data of each stopping host, and the hosts whose stop has found all of it elsewhere.
-    stopping: BTreeMap<usize, Vec<Share>>,
+    pub(super) stopping: BTreeMap<usize, Vec<Share>>,
     pub(super) drained: BTreeSet<usize>,
     /// For a host with another disk, the runs that all other holders had. It needs them to be ready.
     owed: BTreeMap<usize, Vec<(Name, Runs)>>,
