@@ -118,3 +118,11 @@ fn random_histories_keep_all_promises() {
         assert!(idle.is_empty(), "the histories have too few of {idle:?}");
     }
 }
+
+/// These histories repeat a request in the first milliseconds of a link.
+#[test]
+fn a_repeat_counts_once_while_a_link_is_being_set_up() {
+    for seed in [3885, 5997, 6356] {
+        assert_eq!(report(&Plan::random(seed)), None);
+    }
+}
