@@ -72,7 +72,7 @@ async fn a_node_reports_and_keeps_the_records_that_a_new_required_field_hides() 
     for id in 0..3 {
         let node = start::<OrMap<u32, PriceWithCurrency>>("required.redb").await.unwrap();
         assert_eq!(node.status().unwrap().engine.hidden_records, 3 - id as usize);
-        node.update(|prices| _ = prices.drop_leftovers()).unwrap();
+        node.update(|prices| prices.drop_leftovers()).unwrap();
         node.update(|prices| prices.entry(&id).currency.set("EUR".into())).unwrap();
         assert_eq!(node.read(|prices| prices[&id].gross.get().copied()), Ok(Some(100 + u64::from(id))));
         assert!(node.shutdown().await);
