@@ -12,6 +12,7 @@ use crate::doc::{Delta, Doc, Journal, sort_entries};
 use crate::dot::Dot;
 #[cfg(feature = "derive")]
 use crate::json::{JsonEntry, Touched};
+#[cfg(feature = "derive")]
 use crate::text::{Text, TextChange, TextEntry};
 use crate::view::Crdt;
 
@@ -115,6 +116,7 @@ impl<T: Crdt> Changes<T> {
 
     /// Returns the changes of one text, in the order in which an editor component applies them. `now` is that text in the
     /// document, or an empty one if its place is gone. `pick` selects its entries.
+    #[cfg(feature = "derive")]
     pub fn text<'a>(
         &'a self,
         now: &Text,

@@ -2,7 +2,7 @@
 //!
 //! A run is a shortcut (I43). Only the containers of this crate pass one on, so other types see single characters.
 
-#[cfg(feature = "derive")]
+#[cfg(any(feature = "codec", feature = "derive"))]
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -63,7 +63,7 @@ impl Characters {
         if let Content::One(character) = self.0 { Some(character) } else { None }
     }
 
-    #[cfg(feature = "derive")]
+    #[cfg(any(feature = "codec", feature = "derive"))]
     pub(crate) fn text(&self) -> Cow<'_, str> {
         match &self.0 {
             Content::One(character) => Cow::Owned((*character).into()),
