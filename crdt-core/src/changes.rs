@@ -26,7 +26,7 @@ use crate::view::Crdt;
 /// | `OrMap`, `LwwMap`, `RwSet` | a pair of the key and the rest |
 /// | `OrSet`, `GSet` | the element |
 /// | `List` | a [`ListEntry`](crate::ListEntry), with the id of its item |
-/// | `Text`, `Json` | an argument for [`text`](Changes::text) or `json` |
+/// | `Text`, `Json` | an argument for `text` or `json`, which need the feature `derive` |
 /// | counters, registers, flags | only the payload |
 ///
 /// Each place with a new value has an entry here, also after a removal. A named place can have the same value as before, for

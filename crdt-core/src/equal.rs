@@ -1,6 +1,6 @@
 //! Equality of the types, so that a struct of them can derive `PartialEq`.
 //!
-//! Values are equal if they show the same, whoever wrote it. Documents compare their dots instead.
+//! Two values are equal if their visible content is equal. Its writers do not matter. Documents compare their dots instead.
 
 use core::hash::Hash;
 
@@ -16,7 +16,7 @@ use crate::view::Crdt;
 
 macro_rules! equal {
     ($([$($params:tt)*] $crdt:ty: |$one:ident, $other:ident| $is_equal:expr;)+) => {$(
-        /// Compares what both show, whoever wrote it.
+        /// Compares the visible content, and ignores its writers.
         impl<$($params)*> PartialEq for $crdt {
             fn eq(&self, $other: &Self) -> bool {
                 let $one = self;

@@ -45,7 +45,7 @@ pub struct Request {
 impl Request {
     /// Describes a request. `key` is unique for each intent of a user, and `content` describes the changes.
     ///
-    /// Equal JSON is one request, whatever the spaces, the escapes and the order of the keys were in its text.
+    /// Equal JSON values are the same request. Spaces, escapes and the order of keys do not matter.
     #[must_use]
     pub fn new(key: &[u8], content: &Value) -> Self {
         Self { hashes: [content.stable_hash(); 2], holds_units: true, ..Self::of_bytes(key, &[]) }
@@ -246,7 +246,7 @@ impl Json {
         }
     }
 
-    /// Returns what the first run of a request has given to [`keep_answer`](JsonEditor::keep_answer).
+    /// Returns the answer that the first run of a request has stored with [`keep_answer`](JsonEditor::keep_answer).
     #[doc(hidden)]
     #[must_use]
     pub fn answer(&self, request: &Request) -> Option<u128> {
@@ -284,7 +284,7 @@ struct Run {
 type Inserted<'a> = BTreeMap<Vec<Step<'a>>, (String, CausalContext)>;
 
 impl Doc<Json> {
-    /// Returns a delta that removes what the later runs of [requests](JsonEditor::run_once) should not have written. Merge and
+    /// Returns a delta that removes the surplus writes of repeated [requests](JsonEditor::run_once). Merge and
     /// send it like any other delta. It repairs about `most` places, so call it until it is empty. Nodes do that themselves.
     ///
     /// It removes a value of a later run that hides another value, and characters that an earlier run has inserted too. Any

@@ -43,7 +43,7 @@ impl Doc<Json> {
     /// Returns the places that the merges of a journal have changed.
     ///
     /// A change can also show content that was hidden below another kind. So compare the [size](Json::size) of each touched
-    /// container with that of your copy, and read it anew if they differ.
+    /// container with the size of your copy. If they differ, read the container again.
     ///
     /// ```
     /// use crdt_core::{Doc, Journal, Json, Replica};

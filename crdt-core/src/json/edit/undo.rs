@@ -89,7 +89,8 @@ fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
     is_converted.then_some(&old.value)
 }
 
-/// If others have written into a text that was this string, removes only what the change typed, and returns true.
+/// Handles a change that made this string a text. If others have edited the text, it removes only the characters that the
+/// change typed, and returns true.
 fn take_back_typed(node: &JsonEditor<'_>, change: &Change<'_, Json>, plain: &str) -> bool {
     let added = change.added().and_then(Json::as_text);
     let Some(added) = added.filter(|_| node.kind() == Some(Kind::Text)) else { return false };
