@@ -142,7 +142,8 @@ pub(in crate::net) async fn merge(hub: &Arc<Hub>, link: &Link, theirs: &Report) 
     let name = theirs.name.clone().or_else(|| hub.documents.name_of(&key));
     let is_allowed = key != HEAD && hub.may_delete(&link.name, name.as_deref());
     if is_allowed {
-        apply(hub, key, name.as_deref(), |ours| ours.absorb(&theirs.record)).await;
+        let purged_ms = hub.tombstones.lock().purged_ms();
+        apply(hub, key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms)).await;
     }
     drop(loading);
     deletion::received(&mut hub.port(link), theirs, is_allowed);

@@ -79,14 +79,34 @@ impl Tombstone {
     }
 
     /// Merges the record of a peer. After two concurrent deletions, the deadlines of both next documents count.
-    pub(crate) fn absorb(&mut self, other: &Self) {
+    ///
+    /// All members have stored the deletions up to `purged_ms`. So if one side lacks such a deletion, it has purged it, and
+    /// its deadline and its later deletions belong to later documents.
+    pub(crate) fn absorb(&mut self, other: &Self, purged_ms: u64) {
+        let mut other = other.clone();
+        self.follow_purged(&other, purged_ms);
+        other.follow_purged(self, purged_ms);
         let ours = self.expiry.clone();
-        self.merge(other);
+        self.merge(&other);
         for lost in ours.iter().chain(&other.expiry) {
             let is_current = !self.is_beyond(lost.after);
             if let Some(kept) = self.expiry.as_mut().filter(|kept| is_current && lost.after < kept.after) {
                 kept.merge(&Expiry { after: kept.after, ..lost.clone() });
             }
+        }
+    }
+
+    fn follow_purged(&mut self, other: &Self, purged_ms: u64) {
+        let purged = other.latest_until(purged_ms);
+        if purged == 0 || self.deletions.contains_key(&purged) {
+            return;
+        }
+        if self.floor > 0 && self.latest() > purged {
+            self.floor = self.floor.max(next(purged));
+        }
+        let later = self.deletions.range_mut(purged..).map(|(_, deletion)| &mut deletion.after);
+        for after in later.chain(self.expiry.as_mut().map(|expiry| &mut expiry.after)) {
+            *after = purged.max(*after);
         }
     }
 
@@ -116,7 +136,12 @@ impl Tombstone {
 
     /// Returns the latest stamp, or 0 if the name was never deleted.
     pub(crate) fn latest(&self) -> u64 {
-        self.deletions.last_key_value().map_or(0, |(stamp, _)| *stamp)
+        self.latest_until(NEVER)
+    }
+
+    /// Returns the latest stamp up to this time, or 0.
+    pub(super) fn latest_until(&self, time_ms: u64) -> u64 {
+        self.deletions.range(..=time_ms).next_back().map_or(0, |(stamp, _)| *stamp)
     }
 
     #[cfg(feature = "sim")]

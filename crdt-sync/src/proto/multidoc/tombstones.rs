@@ -212,7 +212,8 @@ impl Tombstones {
         }
         self.replace(key, &old, &record);
         let has_deletion = record.deletions_hash() != old.deletions_hash();
-        let known = if old.latest() == 0 { self.times.purged_ms } else { old.latest() };
+        // The host has known the deletions that it has purged.
+        let known = old.latest().max(record.latest_until(self.times.purged_ms));
         Some(Change { record, has_deletion, known })
     }
 
@@ -411,6 +412,10 @@ impl Tombstones {
 
     pub(super) fn keep(&self) -> Duration {
         Duration::from_millis(self.keep_ms)
+    }
+
+    pub(crate) fn purged_ms(&self) -> u64 {
+        self.times.purged_ms
     }
 
     pub(crate) fn horizon(&self) -> Horizon {

@@ -192,7 +192,9 @@ impl<T: Wire> LinkPort<'_, T> {
         let may_write = !self.host.settings.readers.contains(&self.to);
         if may_write {
             let name = theirs.name.clone().or_else(|| self.name_of(&theirs.key));
-            self.host.edit_tombstone(theirs.key, name.as_deref(), |ours| ours.absorb(&theirs.record));
+            let purged_ms = self.host.tombstones.purged_ms();
+            self.host
+                .edit_tombstone(theirs.key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms));
         }
         deletion::received(self, theirs, may_write);
     }

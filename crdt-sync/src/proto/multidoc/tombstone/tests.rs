@@ -114,3 +114,22 @@ fn a_record_beyond_its_limits_is_refused() {
     assert_eq!(Tombstone::decode(&[0, 17]), Err(FrameError::Value));
     assert_eq!(Tombstone::decode(&[0, 1, 5, 0, 0x81, 0x02]), Err(FrameError::Value));
 }
+
+#[test]
+fn changes_after_a_purge_follow_the_purged_deletion_in_both_directions() {
+    let absorbed = |ours: &Tombstone, theirs: &Tombstone| {
+        let (mut here, mut there) = (ours.clone(), theirs.clone());
+        here.absorb(theirs, 10);
+        there.absorb(ours, 10);
+        assert_eq!(here, there);
+        here
+    };
+    let (mut kept, mut purged) = (deleted([1], 10), Tombstone::default());
+    purged.expire(900, 50);
+    assert_eq!(absorbed(&kept, &purged).deadline(), Some(900));
+
+    kept.expire(900, 50);
+    let both = absorbed(&kept, &deleted([2], 60));
+    assert_eq!(both.deadline(), None, "the deadline belongs to the deleted document");
+    assert!(both.compare(10).is_gt());
+}
