@@ -168,7 +168,8 @@ pub(crate) fn connect(engine: &mut Machine, peer: PeerId, name: &str, ours: Term
 
 /// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.
 pub(crate) fn close_idle(port: &mut impl Port, name: &str, state: u64) -> bool {
-    let was_open = port.mux(|mux| mux.close(name, CloseReason::Idle(state)));
+    // A peer that has not answered yet is slow, and may lack the whole document.
+    let was_open = port.mux(|mux| mux.engine(name).is_some() && mux.close(name, CloseReason::Idle(state)));
     if was_open {
         watch_from(port, name, state);
     }
@@ -486,7 +487,12 @@ fn handle_close<'a, H: Port>(
             // The peer offers the document again. Deferred documents of this host need the timer.
             return Action::Resume;
         }
-        port.backlog(|backlog| backlog.forget(&key, now));
+        if matches!(reason, CloseReason::Idle(_)) && port.backlog(|backlog| backlog.is_missing(&key)) {
+            // Version 0.1.2 closes a substream that a slow host has not answered yet.
+            port.mux(|mux| mux.want(&[key]));
+        } else {
+            port.backlog(|backlog| backlog.forget(&key, now));
+        }
         return Action::Nothing;
     };
     match reason {
@@ -523,3 +529,6 @@ fn watch_from(port: &mut impl Port, name: &str, state: u64) {
         changed(port, name);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+use super::*;
+use crate::proto::multidoc::digest::key_of;
+use crate::proto::multidoc::mux::Next;
+
+const NAME: &str = "a";
+
+/// One side of a link. It has the document [`NAME`] or none, and never finishes loading one.
+struct Side {
+    mux: Mux<()>,
+    backlog: Backlog,
+    state: Option<u64>,
+    /// The number of substreams that the peer has opened.
+    asked: usize,
+}
+
+impl Port for Side {
+    type Peer = ();
+
+    fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<()>) -> R) -> R {
+        change(&mut self.mux)
+    }
+
+    fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R {
+        change(&mut self.backlog)
+    }
+
+    fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R {
+        read(&Tombstones::default())
+    }
+
+    fn may_see(&self, _: &str) -> bool {
+        true
+    }
+
+    fn now(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+
+    fn key_of(&self, name: &str) -> Key {
+        key_of("test", name)
+    }
+
+    fn name_of(&self, key: &Key) -> Option<String> {
+        (self.state.is_some() && *key == self.key_of(NAME)).then(|| NAME.to_owned())
+    }
+
+    fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest> {
+        let digest = self.state.map(|state| (self.key_of(NAME), state));
+        digest.into_iter().filter(|(key, _)| keys.contains(key)).collect()
+    }
+
+    fn terms(&self, _: &str) -> Option<Terms> {
+        self.state.map(|_| Terms::default())
+    }
+
+    fn state_of(&self, _: &str) -> Option<u64> {
+        self.state
+    }
+
+    fn loaded(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn watch(&mut self, _: &str) {}
+
+    fn detach(&mut self, (): ()) -> bool {
+        false
+    }
+
+    fn confirm(&mut self, _: &str, _: u64) {}
+}
+
+/// Returns a host with a document and a slow empty one, after their comparison.
+fn linked() -> [Side; 2] {
+    let side = |state: Option<u64>| Side {
+        mux: Mux::new(state.is_none(), true, 1 << 20),
+        backlog: Backlog::default(),
+        state,
+        asked: 0,
+    };
+    let mut sides = [side(Some(7)), side(None)];
+    exchange(&mut sides);
+    assert_eq!((sides[1].backlog.missing(), sides[1].asked), (1, 1));
+    sides
+}
+
+fn exchange(sides: &mut [Side; 2]) {
+    while let Some(from) = (0..2).find(|from| sides[*from].mux.has_frames()) {
+        let Some(Next::Frame(frame)) = sides[from].mux.next() else { unreachable!("no engine is connected") };
+        let receiver = &mut sides[1 - from];
+        if let Action::Attach(..) = handle(receiver, &frame).unwrap() {
+            receiver.asked += 1;
+        }
+    }
+}
+
+#[test]
+fn a_substream_stays_open_until_a_slow_peer_has_answered() {
+    let [mut full, _] = linked();
+    assert!(!close_idle(&mut full, NAME, 7));
+    assert!(full.mux.is_open(NAME));
+}
+
+#[test]
+fn a_slow_host_asks_again_for_a_document_whose_substream_the_peer_has_closed() {
+    let mut sides = linked();
+    sides[0].mux.close(NAME, CloseReason::Idle(7));
+    exchange(&mut sides);
+    assert_eq!((sides[1].backlog.missing(), sides[1].asked), (1, 2));
+}
