@@ -19,6 +19,9 @@ use crate::proto::peer_id::PeerId;
 pub(crate) const POLL: Duration = Duration::from_millis(5);
 /// If an answer does not count, the host asks again after this time.
 const AGAIN: Duration = Duration::from_millis(250);
+/// The number of answers for a question about all documents. After a deletion, a peer opens the substream for the next
+/// document of the name only when this host has ended the last one. That can be after its first answer.
+const LOOKS: u8 = 2;
 
 /// One question to all linked peers. It includes peers that link meanwhile.
 #[derive(Debug, Default)]
@@ -34,15 +37,18 @@ pub(crate) struct Question {
     vectors: BTreeMap<PeerId, u64>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Asked {
     /// The numbers of the first and the last *sync*, and the time of the last one.
     first: u64,
     last: u64,
     at: Duration,
     is_heard: bool,
-    /// For a question about all documents: those that had a substream at the answer, and may lack updates of the peer.
-    exchanged: Option<Vec<Arc<str>>>,
+    /// The number of answers at which the host must still note the substreams, and the *sync* of the last such answer.
+    looks: u8,
+    looked: u64,
+    /// The documents of these substreams that may lack updates of the peer.
+    exchanged: BTreeSet<Arc<str>>,
 }
 
 /// The answers so far.
@@ -96,24 +102,27 @@ impl Question {
             // The comparison brings the tombstones from before the link.
             let is_compared =
                 link.backlog.is_compared() && link.backlog.missing() == 0 && !link.mux.owes_tombstones();
-            let asked = self.asked.get(&link.id);
-            if asked.is_some_and(|asked| link.mux.is_synced(asked.first)) {
-                answered.push((
-                    link.id,
-                    link.name.to_owned(),
-                    key.and_then(|key| link.mux.notes.probed(&key)),
-                ));
+            let mut is_due = true;
+            if let Some(asked) = self.asked.get_mut(&link.id) {
+                if link.mux.is_synced(asked.first) {
+                    let probed = key.and_then(|key| link.mux.notes.probed(&key));
+                    answered.push((link.id, link.name.to_owned(), probed));
+                }
+                is_due = !asked.is_heard && link.mux.is_synced(asked.last);
+                if is_due && asked.looks > 0 && asked.looked < asked.last {
+                    asked.exchanged.extend(link.mux.names().cloned());
+                    (asked.looks, asked.looked) = (asked.looks - 1, asked.last);
+                }
+                is_due &= asked.looks > 0 || now.mono >= asked.at + AGAIN;
             }
-            let is_due = |asked: &Asked| {
-                !asked.is_heard && link.mux.is_synced(asked.last) && now.mono >= asked.at + AGAIN
-            };
-            if is_needed && is_compared && link.mux.shares_deletions() && asked.is_none_or(is_due) {
+            if is_due && is_needed && is_compared && link.mux.shares_deletions() {
                 key.iter().for_each(|key| link.mux.probe(key, now.mono));
                 link.mux.tell_standing(&ours, now);
-                let last = link.mux.sync().unwrap_or_default();
-                let first = asked.map_or(last, |asked| asked.first);
-                let exchanged = asked.and_then(|asked| asked.exchanged.clone());
-                self.asked.insert(link.id, Asked { first, last, at: now.mono, is_heard: false, exchanged });
+                let (last, looks) =
+                    (link.mux.sync().unwrap_or_default(), if self.is_about_all { LOOKS } else { 0 });
+                let asked =
+                    self.asked.entry(link.id).or_insert(Asked { first: last, looks, ..Asked::default() });
+                (asked.last, asked.at) = (last, now.mono);
             }
         });
         let mut answers = Answers { survey, stored: Vec::new(), heard: BTreeSet::new() };
@@ -130,17 +139,16 @@ impl Question {
     }
 
     /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
-    /// opened a substream for each changed document before its answer.
+    /// opened a substream for each changed document before its [last answer](LOOKS).
     fn has_all_of(&mut self, site: &mut impl Site, link_id: u64, peer: &str) -> bool {
         let Some(asked) = self.asked.get_mut(&link_id).filter(|_| self.is_about_all) else { return true };
         let mut open = BTreeSet::new();
         site.each_link(|link| open.extend(link.mux.names().filter(|_| link.id == link_id).cloned()));
-        let names = asked.exchanged.get_or_insert_with(|| open.iter().cloned().collect());
-        names.retain(|name| {
+        asked.exchanged.retain(|name| {
             let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
             open.contains(name) && site.input(name, has_updates) != Some(true)
         });
-        names.is_empty()
+        asked.looks == 0 && asked.exchanged.is_empty()
     }
 
     /// Returns whether this host has the peer's document. `probed` is the peer's answer to the probe.
