@@ -278,6 +278,9 @@ struct Run {
     entries: Delta<Json>,
     /// A value with a stamp up to these bits may be one that the run has replaced, although it is still in this document.
     doubtful: Option<u64>,
+    /// The time of the earliest other run of the request. A value of the first run is later only if it has replaced one
+    /// from a clock that is ahead. It then counts as a value of a later run.
+    rival_ms: Option<u64>,
 }
 
 /// The characters of one run in each text, with their dots.
@@ -298,10 +301,13 @@ impl Doc<Json> {
             if dead.runs() >= most {
                 break;
             }
-            let runs = claims.dots().zip(claims.iter());
-            let runs: Vec<_> = runs
-                .map(|(dot, claim)| (claim.value, self.run_of(topic, dot, stable).unwrap_or_default()))
-                .collect();
+            let runs = claims.dots().zip(claims.iter()).map(|(dot, claim)| {
+                let others = claims.dots().zip(claims.iter()).filter(|(other, _)| *other != dot);
+                let rival = others.filter(|(_, other)| other.value == claim.value).last();
+                let rival_ms = rival.map(|(_, other)| other.stamp.millis());
+                (claim.value, Run { rival_ms, ..self.run_of(topic, dot, stable).unwrap_or_default() })
+            });
+            let runs: Vec<_> = runs.collect();
             let mut earlier: BTreeMap<_, Vec<Inserted<'_>>> = BTreeMap::new();
             for (hash, run) in runs.iter().rev() {
                 let earlier = earlier.entry(hash).or_default();
@@ -321,6 +327,7 @@ impl Doc<Json> {
         Some(Run {
             entries: self.entries_of(&dots),
             doubtful: (!stable.contains(claim)).then_some(note.value.1),
+            rival_ms: None,
         })
     }
 
@@ -342,7 +349,7 @@ impl Doc<Json> {
                 }
                 Content::Container(Kind::Stock) => {}
                 Content::Value(_) | Content::Container(_)
-                    if !earlier.is_empty() && self.hides_other(&path.0, *dot, run) =>
+                    if self.hides_other(&path.0, *dot, run, earlier.is_empty()) =>
                 {
                     dead.insert(*dot);
                 }
@@ -357,8 +364,8 @@ impl Doc<Json> {
         inserted
     }
 
-    /// Returns whether the value with this dot wins against a different one that its run has not replaced.
-    fn hides_other(&self, path: &[Step<'_>], dot: Dot, run: &Run) -> bool {
+    /// Returns whether the value with this dot is a repeat, and wins against a different one that its run has not replaced.
+    fn hides_other(&self, path: &[Step<'_>], dot: Dot, run: &Run, is_first: bool) -> bool {
         let Some(node) = path.iter().try_fold(&**self, |node, step| node.stored_at(*step)) else {
             return false;
         };
@@ -366,6 +373,8 @@ impl Doc<Json> {
         let mut values =
             register.dots().zip(register.iter()).skip_while(|(other, _)| self.ids().dot(*other) != dot);
         let Some((_, own)) = values.next() else { return false };
-        values.any(|(_, other)| other.value != own.value && Some(other.stamp.to_bits()) > run.doubtful)
+        let is_repeat = !is_first || run.rival_ms.is_some_and(|rival_ms| own.stamp.millis() > rival_ms);
+        is_repeat
+            && values.any(|(_, other)| other.value != own.value && Some(other.stamp.to_bits()) > run.doubtful)
     }
 }
