@@ -33,6 +33,8 @@ use crate::proto::wire::{Reader, Writer};
 const MAX_IDS: usize = 256;
 /// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
 const MAX_VERSION: u64 = 1 << 48;
+/// The version of a line rises by this much when its ids move to another name. So no older line brings them back.
+const MOVED: u64 = 1 << 20;
 
 /// A line with this name says that the roster came from a backup without its cluster. No member can have the name.
 const RESTORED: &str = "(restored-as-new)";
@@ -249,7 +251,7 @@ impl Roster {
     /// Moves the ids of this store's former names to this node.
     pub(in crate::proto) fn succeed(&mut self, config: &Config) {
         for name in self.former.clone() {
-            let version = self.rows.get(&name).map_or(0, |row| row.version) + 1;
+            let version = self.rows.get(&name).map_or(0, |row| row.version) + MOVED;
             self.join(&name, Row { version, ..Row::default() }, None, config);
         }
     }
@@ -340,11 +342,8 @@ impl Roster {
             let is_own = name == self.own && from.is_some();
             let is_related = is_own && !row.ids.is_disjoint(&old.ids);
             row = old.clone().joined(row);
-            if from.is_some()
-                && !received.ids.is_disjoint(&old.ids)
-                && received.ids.len() + old.ids.len() <= MAX_IDS
-            {
-                // A restored store can raise its version without the ids of the starts after its backup.
+            if from.is_some() && received.adds_to(old) {
+                // An empty or restored store can raise its version without the ids of other starts.
                 row.ids.extend(received.ids.union(&old.ids));
             }
             if is_related {
@@ -556,6 +555,14 @@ impl Row {
             (one, two) => one.or(two),
         };
         self
+    }
+
+    /// Returns whether the ids of both lines belong to the member, and fit into one line.
+    fn adds_to(&self, other: &Self) -> bool {
+        let (older, newer) = if self.version < other.version { (self, other) } else { (other, self) };
+        // Version 0.1.2 marks moved ids only by an empty line.
+        let has_moved = newer.ids.is_empty() || newer.version - older.version >= MOVED;
+        self.ids.len() + other.ids.len() <= MAX_IDS && (!has_moved || !self.ids.is_disjoint(&other.ids))
     }
 
     fn hash(&self, name: &str) -> u64 {
