@@ -112,6 +112,7 @@ impl Site for &Hub {
         let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
         Dialling {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
+            unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
             awaits_peers: is_starting && (unlinked().any(is_untried) || members.iter().any(is_awaited)),
             is_rejected: links.is_rejected(),
         }

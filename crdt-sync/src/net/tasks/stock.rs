@@ -130,9 +130,16 @@ pub(in crate::net) fn reclaim(
         hub.check_running()?;
         let (names, mut report, mut awaited) =
             (with_rights(hub).await?, ReclaimReport::default(), BTreeMap::new());
+        let mut begun = BTreeSet::new();
         let step = |document: &DocumentGuard, _: &mut Handover| {
-            if !document.is_root() && !awaited.contains_key(&document.name) {
-                name_keepers(hub, &hub.survey(), document);
+            if !document.is_root() && !begun.contains(&document.name) {
+                let survey = hub.survey();
+                if let Err(silent) = survey.check_handed_over(&document.name) {
+                    awaited.insert(document.name.clone(), silent.names);
+                    return false;
+                }
+                name_keepers(hub, &survey, document);
+                begun.insert(document.name.clone());
             }
             let Some(units) = document.input(hub, Machine::reclaim_stock) else {
                 hub.offer(&document.name);

@@ -55,6 +55,8 @@ pub(crate) struct Certainty {
     pub(super) is_sure: bool,
     /// Whether configured peers can be members that the roster lacks, because the store was empty.
     pub(super) doubts_peers: bool,
+    /// The members that had another setting on their last link. They can have written any name since.
+    pub(super) differing: BTreeSet<String>,
     pub(super) is_refused: bool,
     pub(super) join: Join,
 }
@@ -83,6 +85,7 @@ impl Certainty {
             is_sure,
             // A store without documents can still have the whole roster.
             doubts_peers: is_new && !start.was_sure,
+            differing: BTreeSet::new(),
             is_refused: false,
             join: Join::new(start.is_empty, must_join || !is_sure && !is_new),
         };

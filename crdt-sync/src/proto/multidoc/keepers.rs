@@ -2,7 +2,8 @@
 //!
 //! The *keepers* of a name are the members that may write it and that hold it by the placement. A member that does not hold
 //! it is a keeper too, until it has shown that it has handed over everything. Without a link it cannot show that, so it
-//! counts while this host or a linked one is [in doubt](super::certainty::Certainty::is_in_doubt).
+//! counts while this host or a linked one is [in doubt](super::certainty::Certainty::is_in_doubt), or if it had another
+//! placement on its last link.
 //!
 //! A *device* is a member that keeps only the documents that it opens. It is a keeper if it has exchanged the document, or if
 //! the caller does not know that.
@@ -55,6 +56,8 @@ pub(crate) struct Survey {
     /// Whether this host does not link to all members.
     pub(super) is_sparse: bool,
     is_in_doubt: bool,
+    /// The members that had another setting at the last review.
+    differed: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -87,8 +90,15 @@ pub(super) struct Linked {
 
 impl Survey {
     pub(crate) fn of(site: &mut impl Site) -> Self {
-        let dialling = site.dialling();
+        let mut dialling = site.dialling();
         let names = site.root(Machine::others);
+        if !dialling.unlinked.is_empty() {
+            // A link can end before the roster has the peer.
+            let retired = site.root(Machine::retired);
+            let unlisted =
+                dialling.unlinked.drain(..).filter(|name| !names.contains(name) && !retired.contains(name));
+            dialling.unreached.extend(unlisted);
+        }
         let (mut survey, doubts_peers) = site.certainty(|ours| {
             let survey = Self {
                 own: ours.name.clone(),
@@ -101,6 +111,7 @@ impl Survey {
                 dialling,
                 is_sparse: ours.few_links || ours.has_fixed_peers,
                 is_in_doubt: ours.is_in_doubt(),
+                differed: ours.differing.clone(),
             };
             (survey, ours.doubts_peers && !ours.few_links)
         });
@@ -189,6 +200,24 @@ impl Survey {
         self.links().filter(|(_, link)| differs(link)).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns these hosts, and those that had another setting on their last link.
+    pub(super) fn last_differing(&self) -> BTreeSet<String> {
+        let is_unheard = |member: &Member| member.link.as_ref().is_none_or(|link| !link.is_compared);
+        let unheard = self.differed.iter().filter(|name| self.members.get(*name).is_some_and(is_unheard));
+        unheard.cloned().chain(self.differing()).collect()
+    }
+
+    /// Checks that each member that does not hold a name has handed it over. Only then can a host count the units of stock that
+    /// such a member has lost.
+    pub(crate) fn check_handed_over(&self, name: &str) -> Result<(), Silent> {
+        let is_pending = |(other, member): &(&String, &Member)| {
+            !member.is_device()
+                && !self.placement.holds(other, name)
+                && !self.has_only_own_lines(other, member)
+        };
+        Silent::check(self.members.iter().filter(is_pending).map(|(other, _)| other))
+    }
+
     pub(super) fn links(&self) -> impl Iterator<Item = (&String, &Linked)> {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
     }
@@ -201,17 +230,21 @@ impl Survey {
     }
 
     fn is_excused(&self, other: &str, member: &Member, name: &str) -> bool {
-        !self.placement.holds(other, name) && self.has_only_own_lines(member)
+        !self.placement.holds(other, name) && self.has_only_own_lines(other, member)
     }
 
-    fn has_only_own_lines(&self, member: &Member) -> bool {
-        member.link.as_ref().map_or(!self.is_in_doubt, |link| self.is_clear(link))
+    fn has_only_own_lines(&self, other: &str, member: &Member) -> bool {
+        let is_trusted = !self.is_in_doubt && !self.differed.contains(other);
+        member.link.as_ref().map_or(is_trusted, |link| self.is_clear(link))
     }
 
     /// Returns the members that are keepers only of the names that a placement gives them.
     pub(crate) fn cleared(&self) -> BTreeSet<String> {
         let members = self.members.iter().take_while(|_| !self.placement.is_empty());
-        members.filter(|(_, member)| self.has_only_own_lines(member)).map(|(name, _)| name.clone()).collect()
+        members
+            .filter(|(name, member)| self.has_only_own_lines(name, member))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn review(site: &mut impl Site) -> Review {
     let (is_empty, has_retired) = (site.document_count() == 0, !site.root(Machine::retired).is_empty());
     let (lack, unsure, silent, is_refused, has_become_sure) = site.certainty(|ours| {
         let was_sure = ours.is_sure;
+        ours.differing = survey.last_differing();
         let silent = resolve(ours, &survey, &donors, has_retired);
         let sight = sight(ours, &survey, is_empty);
         let lack = if ours.keeps_all {

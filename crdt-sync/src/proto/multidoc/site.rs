@@ -52,6 +52,8 @@ pub(crate) struct LinkParts<'a, P> {
 pub(crate) struct Dialling {
     /// The addresses that have had no link since the start.
     pub(crate) unreached: Vec<String>,
+    /// The names of the others that have no link now.
+    pub(crate) unlinked: Vec<String>,
     /// Whether known peers are neither linked nor found to be down.
     pub(crate) awaits_peers: bool,
     /// Whether a configured peer runs, and one side does not accept the other.

@@ -90,6 +90,7 @@ impl<T: Wire> Site for Host<T> {
         };
         Dialling {
             unreached: (0..hosts).filter(is_unreached).map(name_of_host).collect(),
+            unlinked: self.absent.keys().copied().map(name_of_host).collect(),
             awaits_peers: self.now.mono < HANDSHAKE && self.links.len() + 1 < hosts,
             is_rejected: self.duties.is_rejected,
         }

@@ -85,7 +85,8 @@ impl<T: Wire> Host<T> {
         for (name, until) in std::mem::take(&mut self.visits.reclaims) {
             let survey = Survey::of(self);
             self.name_keepers(&survey, &name);
-            if self.now.mono < until && self.input(&name, Machine::reclaim_stock) == Some(None) {
+            let waits = survey.check_handed_over(&name).is_err();
+            if self.now.mono < until && (waits || self.input(&name, Machine::reclaim_stock) == Some(None)) {
                 self.offer(&name);
                 self.visits.reclaims.insert(name, until);
             }
