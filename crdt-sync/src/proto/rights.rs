@@ -114,6 +114,8 @@ pub(super) struct StrandedRights {
     pub(super) is_reclaimed: bool,
     /// The writers that move the rights after the next agreement, by the name of the member that had them.
     pub(super) transfer_ids: BTreeMap<String, Replica>,
+    /// Whether the next agreement ends the starts that look like clones of this store.
+    pub(super) ends_clones: bool,
     /// The rights that they have moved since the last report.
     pub(super) moved: u64,
 }
@@ -121,7 +123,7 @@ pub(super) struct StrandedRights {
 impl StrandedRights {
     /// Returns whether a takeover waits for an agreement.
     pub(super) fn is_moving(&self) -> bool {
-        !self.transfer_ids.is_empty()
+        !self.transfer_ids.is_empty() || self.ends_clones
     }
 }
 

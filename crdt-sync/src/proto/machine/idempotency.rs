@@ -45,8 +45,7 @@ impl Machine {
 
     /// Looks for an agreement sooner, because a stock has held units. `is_awaited` says that a sale lacks units.
     pub(super) fn hasten_release(&mut self, is_awaited: bool, now: Now) {
-        let pause = if is_awaited { NEXT } else { RETRY };
-        self.stability.due = self.stability.due.map(|due| due.min(now.mono.saturating_add(pause)));
+        self.check_stability_within(if is_awaited { NEXT } else { RETRY }, now);
     }
 
     /// Stages some releases or repairs for requests that all members have. Returns whether there are any.

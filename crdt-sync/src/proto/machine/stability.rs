@@ -20,7 +20,11 @@ const PAUSE_EACH_VISIT: Duration = Duration::from_millis(250);
 impl Machine {
     /// Looks soon, because the last obstacle may be gone.
     pub(super) fn check_stability_soon(&mut self, now: Now) {
-        let soon = now.mono.saturating_add(RETRY);
+        self.check_stability_within(RETRY, now);
+    }
+
+    pub(super) fn check_stability_within(&mut self, pause: Duration, now: Now) {
+        let soon = now.mono.saturating_add(pause);
         self.stability.due = self.stability.due.map(|due| due.min(soon));
     }
 

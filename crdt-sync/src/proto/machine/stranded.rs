@@ -13,6 +13,7 @@ use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
 use super::{Content, Machine};
+use crate::proto::membership::stability::{NEXT, RETRY};
 use crate::proto::rights::clamped;
 use crate::proto::status::Blocker;
 use crate::proto::time::Now;
@@ -34,8 +35,11 @@ impl Machine {
         self.now = now.mono;
         if !self.rights.stranded.is_moving() {
             self.count_now(true, now);
-            self.check_stability_soon(now);
+            // A lost start looks like a clone if this store has learned of it only after a restart.
+            self.rights.stranded.ends_clones = self.is_cloned();
         }
+        // A peer closes a silent substream after a second, so slower looks can miss one peer each time.
+        self.check_stability_within(if self.rights.stranded.is_moving() { NEXT } else { RETRY }, now);
         // Held units can be stranded after their release.
         let has_ended = !self.rights.stranded.is_moving()
             && !self.state.doc().json().is_some_and(|json| json.has_held_units())
@@ -101,6 +105,14 @@ impl Machine {
     pub(super) fn take_over_stranded(&mut self, now: Now) {
         if !self.rights.stranded.is_moving() || self.disk.is_some() && !self.roster.is_saved() {
             return;
+        }
+        if std::mem::take(&mut self.rights.stranded.ends_clones) {
+            let before = self.own_units(now);
+            self.roster.end_clones();
+            self.share_with_clones(now);
+            let gained = self.own_units(now).saturating_sub(before);
+            self.rights.stranded.moved = self.rights.stranded.moved.saturating_add(gained);
+            self.rights.may_be_uneven = self.may_have_stock();
         }
         let mut transfer_ids = std::mem::take(&mut self.rights.stranded.transfer_ids);
         for (name, ids) in self.stranded_ids() {
