@@ -126,3 +126,21 @@ fn a_repeat_counts_once_while_a_link_is_being_set_up() {
         assert_eq!(report(&Plan::random(seed)), None);
     }
 }
+
+#[test]
+fn histories_with_rare_races_keep_all_promises() {
+    for (seed, race) in [
+        (3166, "a deadline is set where the tombstone is purged already"),
+        (1974, "a deletion after a purge meets a half-transferred copy"),
+        (3101, "the first link of an empty host ends before its hello"),
+        (8353, "a host with another placement writes, and stops"),
+        (5925, "a wait for all documents meets the next document of a name"),
+        (12071, "a first run replaces a value from a clock that is ahead"),
+        (8972, "reclaim runs before a former holder has handed over"),
+        (15784, "a lost start looks like a clone"),
+        (19122, "a replaced host has a newer line of the roster than its peers"),
+        (7002, "peers close their substreams between two looks of an agreement"),
+    ] {
+        assert_eq!(report(&Plan::random(seed)), None, "{race}");
+    }
+}
