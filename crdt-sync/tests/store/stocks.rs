@@ -291,7 +291,8 @@ async fn a_volatile_document_passes_through_a_server_and_reaches_no_store() {
     let bob = builder(&ca, "bob", &[server.local_addr()]).start().await.unwrap();
     let room = bob.open::<OrSet<u64>>("volatile/room").await.unwrap();
     until("the server passes it on", || room.read(|room| room.contains(&7)).unwrap()).await;
-    assert!(bob.members().iter().any(|member| member.name == "server"));
+    // The member list and the named documents travel on different streams.
+    until("the server is a member", || bob.members().iter().any(|member| member.name == "server")).await;
     bob.shutdown().await;
     let _alone = server.open::<OrSet<u64>>("volatile/room").await.unwrap();
     assert!(server.shutdown().await, "volatile data does not count as lost");
