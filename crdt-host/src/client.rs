@@ -68,6 +68,24 @@ async fn handshake(
     Ok(sender)
 }
 
+/// Returns the authorities that the system trusts. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
+///
+/// # Errors
+/// If there is none.
+#[doc(hidden)]
+pub fn system_roots() -> Result<RootCertStore, String> {
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
+        let cause = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+        return Err(format!(
+            "the system has no certificates of authorities{cause}; install them, or set SSL_CERT_FILE"
+        ));
+    }
+    Ok(roots)
+}
+
 /// Returns the settings for TLS that trust the certificates in a file.
 ///
 /// # Errors

@@ -1,9 +1,76 @@
-//! Small files that must outlive a crash.
+//! Small files: reads text as people save it, and writes so that a crash does no harm.
 
 use std::fs::{self, File};
-use std::io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+use std::io::ErrorKind::{InvalidData, InvalidInput, PermissionDenied, Unsupported};
 use std::io::{self, Write};
 use std::path::{self, Path};
+
+/// The encodings in which editors and shells save text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    Utf8,
+    Utf16Le,
+    Utf16Be,
+}
+
+impl Encoding {
+    /// Without a byte order mark, UTF-16 shows in the zeros beside its ASCII characters.
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        let zeros = |side: usize| bytes.iter().skip(side).step_by(2).filter(|byte| **byte == 0).count();
+        let has_high_bytes = |side: usize| zeros(side) > zeros(1 - side) + bytes.len() / 8;
+        match bytes {
+            [0xff, 0xfe, ..] => Self::Utf16Le,
+            [0xfe, 0xff, ..] => Self::Utf16Be,
+            _ if has_high_bytes(1) => Self::Utf16Le,
+            _ if has_high_bytes(0) => Self::Utf16Be,
+            _ => Self::Utf8,
+        }
+    }
+
+    pub(crate) fn encode(self, text: &str) -> Vec<u8> {
+        match self {
+            Self::Utf8 => text.as_bytes().to_vec(),
+            Self::Utf16Le => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            Self::Utf16Be => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        }
+    }
+
+    /// Invalid bytes become U+FFFD.
+    fn decode(self, bytes: &[u8]) -> String {
+        let unit = match self {
+            Self::Utf8 => return String::from_utf8_lossy(bytes).into_owned(),
+            Self::Utf16Le => u16::from_le_bytes,
+            Self::Utf16Be => u16::from_be_bytes,
+        };
+        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    }
+}
+
+/// Reads a file in UTF-8 or UTF-16. The text has no byte order mark, and its line breaks are `\n`.
+///
+/// # Errors
+/// If the file cannot be read, or has another encoding. The error then names the line.
+pub fn read_text(path: &Path) -> io::Result<String> {
+    text(&fs::read(path)?)
+}
+
+/// Works like [`read_text`] for the content of a file.
+pub(crate) fn text(bytes: &[u8]) -> io::Result<String> {
+    let encoding = Encoding::of(bytes);
+    let again = encoding.encode(&encoding.decode(bytes));
+    if again == bytes {
+        return Ok(lossy_text(bytes));
+    }
+    let valid = bytes.iter().zip(again).take_while(|(byte, again)| *byte == again).count();
+    let line = lossy_text(&bytes[..valid]).split('\n').count();
+    Err(io::Error::new(InvalidData, format!("line {line} has an invalid character; save the file as UTF-8")))
+}
+
+/// Works like [`text`], but invalid bytes become U+FFFD, because they do no harm in a comment.
+pub(crate) fn lossy_text(bytes: &[u8]) -> String {
+    let text = Encoding::of(bytes).decode(bytes);
+    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+}
 
 /// Replaces a file, so that a crash leaves the old or the new content. After a success, it leaves the new one.
 pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {

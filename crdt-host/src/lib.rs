@@ -5,7 +5,7 @@
 
 // The layers. Each one uses only those above it.
 // - `equality`: the equality of JSON values in schemas and patches
-// - `file`: replaces a small file safely
+// - `file`: reads text files, and replaces a small file safely
 // - `signals`: signals of the operating system
 // - `figures`: metrics in the format of Prometheus
 // - `health`: the state of a node as text and JSON
@@ -27,7 +27,8 @@ pub mod client;
 pub mod documents;
 mod equality;
 pub mod figures;
-mod file;
+#[doc(hidden)]
+pub mod file;
 pub mod health;
 pub mod http;
 pub mod jwt;
