@@ -21,9 +21,27 @@ pub(super) fn compare(one: Number, other: Number) -> Ordering {
 
 /// Fractions count as their decimal text, so 19.99 is a multiple of 0.01. `unit` is above 0.
 pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
+    let ((digits, power), (unit_digits, unit_power)) = (decimal(number), decimal(unit));
+    let rest = (unit_power..power).fold(digits % unit_digits, |rest, _| rest * 10 % unit_digits);
+    if digits == 0 || power >= unit_power && rest == 0 {
+        return true;
+    }
     if let (Some(number), Some(unit)) = (integer(number), integer(unit)) {
         return number % unit == 0;
     }
-    let quotient = number.as_f64() / unit.as_f64();
-    (quotient - quotient.round()).abs() <= quotient.abs() * 2.0 * f64::EPSILON
+    // A sum such as 0.1 + 0.2 has a rounding error. For a huge quotient, this tolerance would accept every number.
+    let quotient = (number.as_f64() / unit.as_f64()).abs();
+    (0.5..1e14).contains(&quotient) && (quotient - quotient.round()).abs() <= quotient * 2.0 * f64::EPSILON
+}
+
+/// Returns the digits of a number without its sign and last zeros, and their power of ten.
+fn decimal(number: Number) -> (u128, i32) {
+    let text = match number.as_integer() {
+        Some(integer) => format!("{:e}", integer.unsigned_abs()),
+        None => format!("{:e}", number.as_f64().abs()),
+    };
+    let (digits, power) = text.split_once('e').expect("a JSON number is finite");
+    let digits = digits.replace('.', "");
+    let power: i32 = power.parse().expect("an exponent is an integer");
+    (digits.parse().expect("a number has at most 20 digits"), power + 1 - digits.len() as i32)
 }

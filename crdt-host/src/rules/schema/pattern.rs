@@ -1,10 +1,27 @@
 //! The regular expressions of a schema.
 
+use std::str::Chars;
+
 use regex::Regex;
+
+/// The characters of `\s`.
+const SPACES: &str = r"\t-\r\p{Zs}\u2028\u2029\uFEFF";
+
+/// The last item in a class of characters. It decides the meaning of a `-`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Last {
+    /// A character that can begin a range.
+    Character,
+    /// The `-` of a range.
+    Dash,
+    Other,
+}
 
 /// Compiles an expression of ECMA-262. It matches in linear time, so look-around and back references are errors.
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    Regex::new(&translated(pattern)).map_err(|error| {
+    // Version 0.1.2 took `--` for the difference of two classes. That stays if it cannot be a range.
+    let difference = |error| Regex::new(&translated(pattern, "-")).map_err(|_| error);
+    Regex::new(&translated(pattern, r"\-")).or_else(difference).map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
         format!("{pattern:?} is no expression that this host can match: {reason}")
@@ -12,30 +29,73 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
 }
 
 /// Rewrites the parts that mean something else to the crate `regex`. There, `\d` matches the digits of all scripts.
-fn translated(pattern: &str) -> String {
-    let (mut out, mut is_in_class) = (String::new(), false);
+/// `dash` is the text for a `-` that stands for itself in a class.
+fn translated(pattern: &str, dash: &str) -> String {
+    let (mut out, mut class) = (String::new(), None);
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
-        match character {
-            '\\' => match characters.next() {
-                Some('d') => out.push_str("[0-9]"),
-                Some('D') => out.push_str("[^0-9]"),
-                Some('w') => out.push_str("[0-9A-Za-z_]"),
-                Some('W') => out.push_str("[^0-9A-Za-z_]"),
-                Some('b') if is_in_class => out.push_str(r"\x08"),
-                Some('b') => out.push_str(r"(?-u:\b)"),
-                Some('B') => out.push_str(r"(?-u:\B)"),
-                Some(angle @ ('<' | '>')) => out.push(angle),
-                other => out.extend(['\\'].into_iter().chain(other)),
-            },
-            '[' | '&' | '~' if is_in_class => out.extend(['\\', character]),
-            '.' if !is_in_class => out.push_str(r"[^\n\r\u2028\u2029]"),
-            '[' | ']' => {
-                is_in_class = character == '[';
-                out.push(character);
+        let (rest, last) = (characters.as_str(), class);
+        class = last.map(|last| if last == Last::Dash { Last::Other } else { Last::Character });
+        match (character, last) {
+            ('\\', _) => {
+                if rest.starts_with(['d', 'D', 's', 'S', 'w', 'W']) {
+                    class = class.and(Some(Last::Other));
+                }
+                out.push_str(&escape(&mut characters, last.is_some()));
             }
+            ('-', Some(Last::Character)) if !rest.starts_with(']') => {
+                class = Some(Last::Dash);
+                out.push('-');
+            }
+            ('-', Some(_)) => out.push_str(dash),
+            ('[' | '&' | '~', Some(_)) => out.extend(['\\', character]),
+            (']', Some(_)) => {
+                class = None;
+                out.push(']');
+            }
+            ('[', None) => {
+                let is_negated = rest.starts_with('^');
+                characters = rest[usize::from(is_negated)..].chars();
+                class = Some(Last::Other);
+                out.push_str(class_start(characters.as_str(), is_negated));
+            }
+            ('.', None) => out.push_str(r"[^\n\r\u2028\u2029]"),
             _ => out.push(character),
         }
     }
     out
+}
+
+/// Returns the beginning of a class. `[]` matches nothing and `[^]` everything, but a second `]` makes the first a member.
+fn class_start(rest: &str, is_negated: bool) -> &'static str {
+    let is_empty = rest.strip_prefix(']').is_some_and(|rest| rest.matches(['[', ']']).next() != Some("]"));
+    match (is_empty, is_negated) {
+        (true, true) => r"[\s\S",
+        (true, false) => r"[^\s\S",
+        (false, true) => "[^",
+        (false, false) => "[",
+    }
+}
+
+/// Reads the characters after a backslash, and returns their translation.
+fn escape(characters: &mut Chars<'_>, is_in_class: bool) -> String {
+    let (first, rest) = (characters.next(), characters.as_str());
+    let text = match first {
+        Some('d') => "[0-9]",
+        Some('D') => "[^0-9]",
+        Some('w') => "[0-9A-Za-z_]",
+        Some('W') => "[^0-9A-Za-z_]",
+        Some('s') => &format!("[{SPACES}]"),
+        Some('S') => &format!("[^{SPACES}]"),
+        Some('b') if is_in_class => r"\x08",
+        Some('b') => r"(?-u:\b)",
+        Some('B') => r"(?-u:\B)",
+        Some('0') if !rest.starts_with(|next: char| next.is_ascii_digit()) => r"\x00",
+        Some('c') if rest.starts_with(|next: char| next.is_ascii_alphabetic()) => {
+            &format!(r"\x{:02x}", characters.next().map_or(0, u32::from) % 32)
+        }
+        Some(angle @ ('<' | '>')) => &angle.to_string(),
+        other => &['\\'].into_iter().chain(other).collect::<String>(),
+    };
+    text.to_owned()
 }

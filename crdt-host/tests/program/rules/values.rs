@@ -7,8 +7,7 @@ use super::files::for_all;
 
 #[test]
 fn each_keyword_divides_values_as_the_standard_says() {
-    let ann = user("ann", &[]);
-    for (schema, valid, invalid) in [
+    assert_verdicts([
         (json!({"type": "integer"}), json!([1, 1.0, -0.0]), json!([1.5, "1", null])),
         (json!({"type": ["number", "null"]}), json!([1, 1.5, null]), json!([true, []])),
         (json!({"enum": [1, "a", [{"b": 2.0}]]}), json!([1.0, "a", [{"b": 2}]]), json!([true, "1", []])),
@@ -36,7 +35,32 @@ fn each_keyword_divides_values_as_the_standard_says() {
             json!([2, 6]),
             json!([1, 5]),
         ),
-    ] {
+    ]);
+}
+
+#[test]
+fn patterns_are_those_of_javascript_and_multiples_are_decimal() {
+    assert_verdicts([
+        (json!({"pattern": r"^\S$"}), json!(["\u{85}", "a"]), json!(["\u{feff}", "\u{b}", "\u{a0}"])),
+        (json!({"pattern": r"^[^\s]$"}), json!(["\u{85}"]), json!(["\u{feff}", "\u{2028}"])),
+        (json!({"pattern": "^[+--]$"}), json!(["+", ",", "-"]), json!(["."])),
+        (json!({"pattern": "^[--/]$"}), json!(["-", ".", "/"]), json!([","])),
+        (json!({"pattern": r"^[^-a-c-e][\w-.]$"}), json!(["d-", "d."]), json!(["-a", "ba", "ea", "d,"])),
+        (json!({"pattern": r"^[^]\cJ\0$|[]"}), json!(["\n\n\0"]), json!(["\n\0", "]"])),
+        // JavaScript refuses these two, but version 0.1.2 starts with them.
+        (json!({"pattern": r"^[\p{L}--a][^]]$"}), json!(["bb"]), json!(["ab", "b]"])),
+        (json!({"multipleOf": 0.5}), json!([1e308, -1.5, 0]), json!([0.25, 5e-324])),
+        (json!({"multipleOf": 0.123_456_789}), json!([0.246_913_578]), json!([1e308, 1e20])),
+        (json!({"multipleOf": 1e10}), json!([1e25, 20_000_000_000_u64]), json!([5e-324, 1000])),
+        (json!({"multipleOf": 3}), json!([3e300, u64::MAX]), json!([1e300, u64::MAX - 1])),
+        (json!({"multipleOf": 0.1}), json!([0.1 + 0.2]), json!([0.35])),
+    ]);
+}
+
+/// Checks a list of valid values and one of invalid values for each schema.
+fn assert_verdicts(rows: impl IntoIterator<Item = (Value, Value, Value)>) {
+    let ann = user("ann", &[]);
+    for (schema, valid, invalid) in rows {
         let rules = for_all(json!({"schema": schema, "kinds": {"": "whole"}})).unwrap();
         for (values, is_valid) in [(valid, true), (invalid, false)] {
             for value in values.as_array().unwrap() {
