@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::json;
 
 use crate::replicas::{closed, connect};
-use crate::{Dir, Host, expect, finish, program, run, token};
+use crate::{Dir, Host, expect, finish, header, program, run, token};
 
 #[test]
 fn a_token_gives_the_rights_of_its_line_and_no_others() {
@@ -85,6 +85,32 @@ fn without_tokens_only_this_machine_is_served() {
     assert_eq!(host.ask_with("GET /documents", &own, "").0, 200);
     let (head, _) = host.exchange("OPTIONS /documents/a", "Origin: https://app.example.org\r\n", "");
     assert!(head.contains("access-control-allow-origin: https://app.example.org"), "{head}");
+}
+
+#[test]
+fn an_allowed_site_sends_any_header_and_reads_each_refusal() {
+    let dir = Dir::new();
+    let site = "https://app.example.org";
+    let (host, origin) = (Host::start(&dir.0, &["--origin", site]), format!("Origin: {site}\r\n"));
+    let asked = "authorization,cache-control,traceparent";
+    let (head, _) = host.exchange(
+        "OPTIONS /documents/a",
+        &format!("{origin}Access-Control-Request-Headers: {asked}\r\n"),
+        "",
+    );
+    assert_eq!(header(&head, "access-control-allow-headers"), Some(asked));
+    for (line, more, status) in [
+        ("PUT /documents/a", "", "400"),
+        ("GET /documents/a", "Via: proxy\r\n", "403"),
+        ("GET /documents/a", "", "404"),
+        ("PUT /status", "", "405"),
+    ] {
+        let (head, _) = host.exchange(line, &format!("{origin}{more}"), "{");
+        assert_eq!((&head[9..12], header(&head, "access-control-allow-origin")), (status, Some(site)));
+        assert!(header(&head, "access-control-expose-headers").unwrap().contains("retry-after"));
+    }
+    let (head, _) = host.exchange("OPTIONS /documents/a", "Origin: https://example.org\r\n", "");
+    assert!(!head.contains("access-control"), "{head}");
 }
 
 /// Returns the answer to a request as a plain `proxy_pass` of nginx sends it.

@@ -59,8 +59,7 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
     let request = Request::from_parts(parts, body);
     let Some(origin) = allowed else { return next.run(request).await };
     let is_preflight = request.method() == Method::OPTIONS;
-    let mut response =
-        if is_preflight { StatusCode::NO_CONTENT.into_response() } else { next.run(request).await };
+    let mut response = if is_preflight { preflight(request.headers()) } else { next.run(request).await };
     allow(response.headers_mut(), origin);
     response
 }
@@ -77,7 +76,12 @@ async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Respon
             return refuse(upgrade, Refusal::new(4403, reason));
         }
     }
-    Problem::new(StatusCode::FORBIDDEN, reason).into_response()
+    let mut response = Problem::new(StatusCode::FORBIDDEN, reason).into_response();
+    let is_listed = |origin: &&HeaderValue| app.origins.iter().any(|allowed| *origin == allowed);
+    if let Some(origin) = parts.headers.get(header::ORIGIN).filter(is_listed) {
+        allow(response.headers_mut(), origin.clone());
+    }
+    response
 }
 
 /// Returns the site that may read the answer, if the request names one, or the reason for a refusal.
@@ -146,19 +150,23 @@ fn text<'a>(parts: &'a Parts, name: &str) -> &'a str {
 fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.append(header::VARY, HeaderValue::from_static("origin"));
-    let texts: [(HeaderName, &str); 4] = [
-        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE"),
-        (
-            header::ACCESS_CONTROL_ALLOW_HEADERS,
-            "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, crdt-session, \
-             idempotency-key, if-match, if-none-match, last-event-id",
-        ),
-        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "crdt-seen, crdt-session, etag, link"),
-        (header::ACCESS_CONTROL_MAX_AGE, "600"),
+    // Older browsers do not know the `*`.
+    let exposed = "crdt-seen, crdt-session, etag, link, location, retry-after, www-authenticate, *";
+    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
+}
+
+/// Lets a page of an allowed site send all headers that it asks for, because libraries add their own.
+fn preflight(request: &HeaderMap) -> Response {
+    const USUAL: &str = "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, \
+                         crdt-session, idempotency-key, if-match, if-none-match, last-event-id";
+    let asked = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
+    let headers = [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, PUT, PATCH, POST, DELETE")),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, asked.unwrap_or(HeaderValue::from_static(USUAL))),
+        (header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600")),
+        (header::VARY, HeaderValue::from_static("access-control-request-headers")),
     ];
-    for (name, text) in texts {
-        headers.insert(name, HeaderValue::from_static(text));
-    }
+    (StatusCode::NO_CONTENT, headers).into_response()
 }
 
 /// Returns whether a `Host` header names this machine itself.
