@@ -17,12 +17,13 @@ jobs:
     strategy:
       matrix:
         include:
-          # A program needs at least the glibc of its build, so these systems are old.
-          - { system: ubuntu-22.04, parts: crates npm host }
-          - { system: ubuntu-22.04-arm, parts: host }
+          # A program needs at least the glibc of its build, so it is built in a container with Ubuntu 22.04.
+          - { system: ubuntu-24.04, container: "buildpack-deps:jammy", parts: crates npm host }
+          - { system: ubuntu-24.04-arm, container: "buildpack-deps:jammy", parts: host }
           - { system: macos-15, parts: host }
           - { system: windows-2025, parts: host }
     runs-on: ${{ matrix.system }}
+    container: ${{ matrix.container }}
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
@@ -33,12 +34,18 @@ jobs:
           node-version: 22
       - name: The tag names the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Install rustup in the container, whose user does not own the checkout
+        if: matrix.container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          curl --proto '=https' --fail --silent --show-error https://sh.rustup.rs | sh -s -- -y --profile minimal
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - run: rustup default stable
       - run: bash .ci/pack.sh ${{ matrix.parts }}
       - run: bash .ci/install.sh target/dist ${{ matrix.parts }}
       - if: contains(matrix.parts, 'crates')
         run: bash .ci/install.sh target/dist sources
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.system }}
           path: target/dist/crdt-*
@@ -52,7 +59,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
       - run: sha256sum crdt-* > SHA256SUMS
