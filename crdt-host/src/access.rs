@@ -27,6 +27,7 @@ use std::time::Duration;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
+use crate::file::{Encoding, lossy_text};
 pub use rights::Right;
 use rights::{FORMS, OPEN_END, Rank};
 pub(crate) use rights::{Rights, segment};
@@ -121,7 +122,7 @@ impl Tokens {
     /// # Errors
     /// If the file cannot be read or a line is invalid. The text names the line, and never contains a hash.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read(path).map(|bytes| Encoding::of(&bytes).decode(&bytes));
+        let text = std::fs::read(path).map(|bytes| lossy_text(&bytes));
         let text = text.map_err(|error| {
             format!(
                 "cannot read the tokens in {}: {error}; `crdt-host token` makes this file",
@@ -147,6 +148,7 @@ impl Tokens {
                 }
                 rights.add_any(word).map_err(fault)?;
             }
+            rights.check_patterns(&format!("line {number} of the tokens"));
             if rights.has_contradiction() {
                 tracing::warn!(user = name, line = number, "one pattern has two rights; the last one counts");
             }
@@ -261,45 +263,12 @@ pub fn add_token(path: &Path, name: &str, rights: &[String]) -> Result<String, S
     let written = options.open(path).and_then(|mut file| {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let encoding = Encoding::of(&bytes);
-        let text = encoding.decode(&bytes);
+        let text = lossy_text(&bytes);
         let line_break = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-        file.write_all(&encoding.encode(&format!("{line_break}{line}")))
+        file.write_all(&Encoding::of(&bytes).encode(&format!("{line_break}{line}")))
     });
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     Ok(token)
-}
-
-/// The encodings in which editors save a file. Those for Windows begin it with a byte order mark.
-#[derive(Clone, Copy)]
-pub(crate) enum Encoding {
-    Utf8,
-    Utf16,
-}
-
-impl Encoding {
-    pub(crate) fn of(bytes: &[u8]) -> Self {
-        if bytes.starts_with(&[0xff, 0xfe]) { Self::Utf16 } else { Self::Utf8 }
-    }
-
-    /// Invalid bytes become U+FFFD, because they do no harm in a comment.
-    pub(crate) fn decode(self, bytes: &[u8]) -> String {
-        let text = match self {
-            Self::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
-            Self::Utf16 => {
-                let units = bytes.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
-                String::from_utf16_lossy(&units.collect::<Vec<_>>())
-            }
-        };
-        text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
-    }
-
-    fn encode(self, text: &str) -> Vec<u8> {
-        match self {
-            Self::Utf8 => text.as_bytes().to_vec(),
-            Self::Utf16 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        }
-    }
 }
 
 #[cfg(test)]

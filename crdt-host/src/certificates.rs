@@ -9,6 +9,8 @@ use crdt_sync::certs::Ca;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
+use crate::file::read_pem;
+
 /// Makes certificates for nodes with these names: `DIR/NAME.pem` and `DIR/NAME.key`. Makes the authority `DIR/ca.pem`
 /// and `DIR/ca.key` too, if it is missing. A name that has a certificate keeps it.
 ///
@@ -67,7 +69,7 @@ fn certified_name(file: &Path) -> Option<String> {
     if file.extension()? != "pem" {
         return None;
     }
-    let (_, pem) = parse_x509_pem(&fs::read(file).ok()?).ok()?;
+    let (_, pem) = parse_x509_pem(read_pem(file).ok()?.as_bytes()).ok()?;
     let cert = pem.parse_x509().ok()?;
     cert.subject_alternative_name().ok()??.value.general_names.iter().find_map(|name| match name {
         GeneralName::URI(uri) => uri.strip_prefix("crdt://").map(str::to_owned),
@@ -90,5 +92,5 @@ pub fn load(name: &str, ca: &Path, cert: &Path, key: &Path) -> Result<Identity, 
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    read_pem(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }

@@ -16,8 +16,16 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// The file with the authorities that most Linux systems trust.
-pub const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+use crate::file::read_pem;
+
+/// The file with the authorities of Debian. For the functions of this module, it stands for the store of each system.
+#[deprecated(
+    since = "0.1.3",
+    note = "many systems lack this file; the default options use the store of the system"
+)]
+pub const SYSTEM_AUTHORITIES: &str = SYSTEM_STORE;
+/// The path that stands for the store of the system. It is the default of version 0.1.2.
+pub(crate) const SYSTEM_STORE: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The time for a connection.
 const CONNECT: Duration = Duration::from_secs(10);
 
@@ -49,13 +57,17 @@ pub async fn connect(uri: &Uri, authorities: &Path, option: &str) -> Result<Send
         return handshake(stream).await;
     }
     let name = ServerName::try_from(host.to_owned()).map_err(text)?;
-    let connector = TlsConnector::from(Arc::new(trusting(authorities, option)?));
+    let roots = roots(authorities, option)?;
+    if roots.is_empty() {
+        return Err(format!("{option} {} has no certificate in the format PEM", authorities.display()));
+    }
+    let connector = TlsConnector::from(Arc::new(config(roots)?));
     handshake(connector.connect(name, stream).await.map_err(text)?).await
 }
 
 /// Checks that a file of authorities can be read.
 pub(crate) fn check_authorities(authorities: &Path, option: &str) -> Result<(), String> {
-    trusting(authorities, option).map(drop)
+    roots(authorities, option).map(drop)
 }
 
 async fn handshake(
@@ -91,11 +103,22 @@ pub fn system_roots() -> Result<RootCertStore, String> {
 /// # Errors
 /// If the file cannot be read. The text names `option`.
 pub fn trusting(authorities: &Path, option: &str) -> Result<ClientConfig, String> {
-    let certs = CertificateDer::pem_file_iter(authorities).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    config(roots(authorities, option)?)
+}
+
+fn roots(authorities: &Path, option: &str) -> Result<RootCertStore, String> {
+    if authorities == Path::new(SYSTEM_STORE) {
+        return system_roots().map_err(|error| format!("{error} or {option}"));
+    }
+    let fault = |error: String| format!("{option} {}: {error}", authorities.display());
+    let pem = read_pem(authorities).map_err(text).map_err(fault)?;
+    let certs = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(
-        certs.map_err(|error| format!("{option} {}: {error}", authorities.display()))?,
-    );
+    roots.add_parsable_certificates(certs.map_err(text).map_err(fault)?);
+    Ok(roots)
+}
+
+fn config(roots: RootCertStore) -> Result<ClientConfig, String> {
     let config = ClientConfig::builder_with_provider(crate::tls::provider());
     let config = config.with_safe_default_protocol_versions().map_err(text)?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())

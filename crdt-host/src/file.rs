@@ -72,10 +72,21 @@ pub(crate) fn lossy_text(bytes: &[u8]) -> String {
     text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// Replaces a file, so that a crash leaves the old or the new content. After a success, it leaves the new one.
+/// Reads certificates or keys. Their parser skips the text around them, so it can have any encoding.
+pub(crate) fn read_pem(path: &Path) -> io::Result<String> {
+    fs::read(path).map(|bytes| lossy_text(&bytes))
+}
+
+/// Replaces a file, so that a crash leaves the old or the new content. After a success, it leaves the new one. Only
+/// the owner can read it.
 pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     let next = file.with_extension("new");
-    let mut written = File::create(&next)?;
+    // The rest of a crash would keep its mode. If it stays, the creation fails.
+    let _ = fs::remove_file(&next);
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut written = options.write(true).create_new(true).open(&next)?;
     written.write_all(content)?;
     written.sync_all()?;
     fs::rename(next, file)?;

@@ -6,6 +6,7 @@
 // The layers. Each one uses only those above it.
 // - `equality`: the equality of JSON values in schemas and patches
 // - `file`: reads text files, and replaces a small file safely
+// - `prefix`: finds prefixes that are probably a mistake
 // - `signals`: signals of the operating system
 // - `figures`: metrics in the format of Prometheus
 // - `health`: the state of a node as text and JSON
@@ -33,6 +34,7 @@ pub mod health;
 pub mod http;
 pub mod jwt;
 pub mod placement;
+mod prefix;
 pub mod rules;
 pub mod signals;
 pub mod tls;

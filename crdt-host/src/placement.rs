@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use axum::http::Uri;
 use crdt_sync::Placement;
 
+use crate::{file, prefix};
+
 /// The longest URL in bytes. It must fit into the close frame of a WebSocket, with some words.
 const MAX_URL: usize = 90;
 
@@ -19,14 +21,17 @@ pub struct PlacementFile {
 }
 
 impl PlacementFile {
-    /// Reads a file.
+    /// Reads a file. It logs a warning for each prefix that is probably a mistake.
     ///
     /// # Errors
     /// If the file cannot be read or is invalid. The text names the line and the reason.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path)
+        let text = file::read_text(path)
             .map_err(|error| format!("cannot read the placement in {}: {error}", path.display()))?;
         let (placement, urls) = parse(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        for (start, _) in placement.rules() {
+            prefix::check(&path.display().to_string(), start);
+        }
         Ok(Self { path: path.to_owned(), placement, urls })
     }
 
@@ -39,7 +44,7 @@ impl PlacementFile {
 
 fn parse(text: &str) -> Result<(Placement, BTreeMap<String, String>), String> {
     let (mut rules, mut urls) = (String::new(), BTreeMap::new());
-    for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+    for (line, number) in text.lines().zip(1..) {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["host", name, url] if !name.contains('=') => {
                 let url = parse_url(url).map_err(|reason| format!("line {number}: {reason}"))?;

@@ -10,6 +10,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
 use tokio_rustls::TlsAcceptor;
 
+use crate::file::read_pem;
+
 /// A certificate and its key, from two files.
 #[derive(Debug)]
 pub struct Tls {
@@ -45,9 +47,10 @@ impl Tls {
 
 fn read(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
     let fault = |path: &Path, error: &dyn ToString| format!("{}: {}", path.display(), error.to_string());
-    let chain = CertificateDer::pem_file_iter(cert).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let pem = |path: &Path| read_pem(path).map_err(|error| fault(path, &error));
+    let chain = CertificateDer::pem_slice_iter(pem(cert)?.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| fault(cert, &error))?;
-    let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| fault(key, &error))?;
+    let secret = PrivateKeyDer::from_pem_slice(pem(key)?.as_bytes()).map_err(|error| fault(key, &error))?;
     let config = ServerConfig::builder_with_provider(provider());
     let config = config.with_protocol_versions(&[&TLS13]).map_err(|error| error.to_string())?;
     let config = config.with_no_client_auth().with_single_cert(chain, secret);

@@ -30,9 +30,10 @@ CLAIMS = ["--jwt-issuer", "login", "--jwt-audience", "notes", "--jwt-rights", "u
 
 
 @contextmanager
-def host(*options: str) -> Iterator[str]:
+def host(*options: str, **variables: str) -> Iterator[str]:
     """Runs a host until the end of the block, and yields its address."""
-    with subprocess.Popen([PROGRAM, "--http", "127.0.0.1:0", *options], stdout=subprocess.PIPE, text=True) as program:
+    command = [PROGRAM, "--http", "127.0.0.1:0", *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=os.environ | variables) as program:
         try:
             yield re.search(r"http://\S+", program.stdout.readline())[0]
         finally:
@@ -94,6 +95,48 @@ def check_algorithms() -> None:
         assert [status(signed(large, name, "plain")) for name in ("PS256", "RS256")] == [200, 401]
 
 
+def login_claims(application: str) -> dict[str, dict[str, Any]]:
+    """Returns the usual claims of each login. A token for another application has another text in `application`."""
+    client, project = "CLIENT" + application, "PROJECT" + application
+    return {
+        "Auth0": {"iss": "https://DOMAIN/", "aud": ["API" + application, "https://DOMAIN/userinfo"], "azp": "CLIENT"},
+        "Clerk": {"iss": "https://DOMAIN", "azp": f"https://{application}app.example.org", "sid": "sess_1", "v": 2},
+        "Cognito": {"iss": "https://cognito-idp.REGION.amazonaws.com/POOL", "client_id": client, "token_use": "access"},
+        "Entra": {"iss": "https://login.microsoftonline.com/TENANT/v2.0", "aud": client, "azp": "page", "ver": "2.0"},
+        "Firebase": {"iss": "https://securetoken.google.com/PROJECT", "aud": project, "firebase": {"identities": {}}},
+        "Google": {"iss": "accounts.google.com", "aud": client, "azp": client, "email_verified": True},
+        "Keycloak": {"iss": "https://DOMAIN/realms/REALM", "aud": [client, "account"], "azp": "CLIENT"},
+        "Supabase": {"iss": "https://PROJECT.supabase.co/auth/v1", "aud": "authenticated" + application, "aal": "aal1"},
+    }
+
+
+def check_logins() -> None:
+    """Starts a host with the issuers and the audience of each line in the guide, and with keys on this machine."""
+    rows = [line.split("|")[1:-1] for line in re.search(r"\| login .*?\n\n", GUIDE, re.DOTALL)[0].splitlines()[2:-1]]
+    assert [row[0].strip() for row in rows] == list(login_claims(""))
+    large, curve = rsa.generate_private_key(65537, 2048), ec.generate_private_key(ec.SECP256R1())
+    with HTTPServer(("127.0.0.1", 0), SimpleHTTPRequestHandler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        for cell, issuers, _, audience, _ in rows:
+            name = cell.strip()
+            key, algorithm = (curve, "ES256") if name == "Supabase" else (large, "RS256")
+            keys = [jwk(key, algorithm, kid="a", use="sig", **({} if name == "Entra" else {"alg": algorithm}))]
+            if name == "Keycloak":
+                keys.insert(0, jwk(large, "RS256", kid="b", use="enc", alg="RSA-OAEP"))
+            Path("login.json").write_text(json.dumps({"keys": keys}))
+            options = [f"--jwt-issuer={issuer}" for issuer in re.findall("`(.*?)`", issuers)]
+            options += ["--jwt-audience", re.search("`(.*?)`", audience)[1], *CLAIMS[4:]]
+            with host(*options, "--jwt-keys", f"http://127.0.0.1:{server.server_port}/login.json") as address:
+                own = login_claims("")[name]
+                tokens = [(own, 200), (login_claims("other")[name], 401), (own | {"iss": "other"}, 401)]
+                if name == "Google":
+                    tokens.append((own | {"iss": "https://accounts.google.com"}, 200))
+                for claims, expected in tokens:
+                    token = jwt.encode(claims | {"sub": "u1", "exp": time.time() + 600}, key, algorithm, {"kid": "a"})
+                    assert put(address, "users/u1/a", token).status_code == expected, (name, claims)
+        server.shutdown()
+
+
 def write_certificate(name: str) -> None:
     """Writes a self-signed certificate for localhost, with its key."""
     key = ec.generate_private_key(ec.SECP256R1())
@@ -118,9 +161,20 @@ def check_https() -> None:
         server.socket = context.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         url = f"https://localhost:{server.server_port}/jwks.json"
-        for authority, expected in [("login.pem", 200), ("other.pem", 503)]:
-            with host(*CLAIMS, "--jwt-keys", url, "--jwt-ca", authority) as address:
-                assert put(address, "users/auth0|123/a", signed(key, "ES256", "a")).status_code == expected, authority
+        Path("store").mkdir()
+        Path("store/login.pem").write_text(Path("login.pem").read_text())
+        Path("wide.pem").write_text(Path("login.pem").read_text(), encoding="utf-16")
+        for options, variables, expected in [
+            (["--jwt-ca", "login.pem"], {}, 200),
+            (["--jwt-ca", "wide.pem"], {}, 200),
+            (["--jwt-ca", "other.pem"], {"SSL_CERT_FILE": "login.pem"}, 503),
+            ([], {"SSL_CERT_FILE": "login.pem"}, 200),
+            ([], {"SSL_CERT_DIR": "store"}, 200),
+            ([], {"SSL_CERT_FILE": "other.pem"}, 503),
+        ]:
+            with host(*CLAIMS, "--jwt-keys", url, *options, **variables) as address:
+                status = put(address, "users/auth0|123/a", signed(key, "ES256", "a")).status_code
+                assert status == expected, (options, variables)
         server.shutdown()
 
 
@@ -130,5 +184,6 @@ with tempfile.TemporaryDirectory() as folder:
     os.chdir(folder)
     check_guide()
     check_algorithms()
+    check_logins()
     check_https()
 print("tokens of PyJWT work with a secret, a file of keys and an address")

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use crate::prefix;
+
 pub(super) const FORMS: &str = "a right is `operator`, `admin`, `unlimited`, `role:NAME`, or a pattern with `=read`, \
                                 `=write` or `=none`; a pattern is `START*` or `exact:NAME`, and has no other `*`";
 pub(super) const OPEN_END: &str = "a `/` must follow `{user}`, as in `users/{user}/=write`, unless the pattern is \
@@ -55,6 +57,34 @@ impl Rights {
     pub(crate) fn add(&mut self, word: &str) -> Result<(), &'static str> {
         self.add_any(word)?;
         if self.has_open_end() { Err(OPEN_END) } else { Ok(()) }
+    }
+
+    /// Adds the rights of a claim that can also have words of the login, such as `offline_access`. It skips those.
+    /// Beside them, `admin`, `operator` and `unlimited` are words of the login too. An error has the invalid word.
+    pub(crate) fn add_shared<'a>(&mut self, words: &[&'a str]) -> Result<(), (&'a str, &'static str)> {
+        let before = (self.rank, self.is_unlimited);
+        let mut has_foreign = false;
+        for word in words {
+            match self.add(word) {
+                Ok(()) => {}
+                // To skip a misspelled `=none` would give access.
+                Err(error) if resembles_pattern(word) => return Err((word, error)),
+                Err(_) => has_foreign = true,
+            }
+        }
+        if has_foreign {
+            (self.rank, self.is_unlimited) = before;
+        }
+        Ok(())
+    }
+
+    /// Logs a warning for each pattern that is probably a mistake.
+    pub(crate) fn check_patterns(&self, place: &str) {
+        for (pattern, _) in &self.patterns {
+            if let Pattern::Prefix(start) = pattern {
+                prefix::check_pattern(place, start);
+            }
+        }
     }
 
     /// Like [`add`](Self::add), but accepts a pattern with an [open end](Self::has_open_end).
@@ -151,6 +181,13 @@ fn parse(word: &str) -> Option<(Pattern, Right)> {
     }
     let start = pattern.strip_suffix('*').unwrap_or(pattern);
     (!start.contains('*')).then(|| (Pattern::Prefix(start.to_owned()), right))
+}
+
+fn resembles_pattern(word: &str) -> bool {
+    word.rsplit_once('=').is_some_and(|(pattern, right)| {
+        let is_right = ["none", "read", "write"].contains(&right.to_ascii_lowercase().as_str());
+        is_right || pattern.contains(['/', '*']) || pattern.starts_with("exact:")
+    })
 }
 
 /// Returns a user's name as one segment of a document name. Different names give different segments.

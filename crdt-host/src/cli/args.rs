@@ -121,6 +121,10 @@ impl Invocation {
             };
             match value.to_str() {
                 Some(list) if option.is_list() => {
+                    // In version 0.1.2, this variable has one issuer, which can contain commas.
+                    if option.name == "jwt-issuer" {
+                        set(&value)?;
+                    }
                     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
                         set(item.as_ref())?;
                     }
@@ -161,6 +165,9 @@ impl Invocation {
             }
             self.warnings.push(text);
             return Ok(());
+        }
+        if option.is_list() && value.as_encoded_bytes().contains(&b',') {
+            self.warnings.push(format!("a comma does not separate values of --{name}; repeat the option"));
         }
         (option.set)(&mut self.settings, value).map_err(|error| format!("--{name} {value:?}: {error}"))
     }

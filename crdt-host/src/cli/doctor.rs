@@ -9,23 +9,34 @@ use crdt_host::jwt::Verifier;
 use crdt_sync::certs::Ca;
 
 use super::settings::{CLUSTER, Settings};
-use super::{backup, block_on, counted, options, print, text};
+use super::{backup, block_on, counted, log, options, print, text};
 
 /// The number of packets to a peer, and the wait for an answer to each.
 const PROBES: (u32, Duration) = (3, Duration::from_secs(1));
 /// The warning time before a certificate ends.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Prints a line for each check. It changes no file and makes no link to another host.
+/// The outcome of one check.
+struct Check {
+    topic: &'static str,
+    result: Result<String, String>,
+    /// A host would start, and log these.
+    warnings: Vec<String>,
+}
+
+/// Prints a line for each check or warning. It changes no file and makes no link to another host.
 pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
     let mut failed = 0;
-    for (topic, result) in checks(settings) {
-        let (word, text) = match &result {
-            Ok(text) => ("ok  ", text),
-            Err(text) => ("FAIL", text),
-        };
+    for Check { topic, result, warnings } in checks(settings) {
         failed += usize::from(result.is_err());
-        print(&format!("{word} {topic}: {}\n", one_line(text)))?;
+        let lines = match result {
+            Ok(text) if warnings.is_empty() => vec![("ok  ", text)],
+            Ok(_) => warnings.into_iter().map(|text| ("warn", text)).collect(),
+            Err(text) => vec![("FAIL", text)],
+        };
+        for (word, text) in lines {
+            print(&format!("{word} {topic}: {}\n", one_line(&text)))?;
+        }
     }
     match failed {
         0 => Ok(()),
@@ -34,34 +45,43 @@ pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
     }
 }
 
-fn checks(settings: &Settings) -> Vec<(&'static str, Result<String, String>)> {
+fn checks(settings: &Settings) -> Vec<Check> {
     let mut checks = vec![
-        ("certificate", certificate(settings)),
-        ("users", settings.users().map(|users| describe(&users, settings.has_jwt()))),
-        ("https", settings.tls().map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned())),
-        ("options", options(settings)),
-        ("data", data(settings)),
-        ("http", port(TcpListener::bind(settings.http).map(drop), settings.http)),
-        ("links", port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
+        check("certificate", || certificate(settings)),
+        check("users", || settings.users().map(|users| describe(&users, settings.has_jwt()))),
+        check("https", || {
+            settings.tls().map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned())
+        }),
+        check("options", || options(settings)),
+        check("data", || data(settings)),
+        check("http", || port(TcpListener::bind(settings.http).map(drop), settings.http)),
+        check("links", || port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
     ];
-    checks.extend(settings.guests().err().map(|error| ("guests", Err(error))));
+    checks.extend(settings.guests().err().map(|error| check("guests", || Err(error))));
     if let Some(file) = &settings.rules {
-        checks.push(("rules", settings.rules().map(|_| format!("{} is valid", file.display()))));
+        checks.push(check("rules", || settings.rules().map(|_| format!("{} is valid", file.display()))));
     }
     if let Some(file) = &settings.placement {
-        checks.push(("placement", settings.placement().map(|_| format!("{} is valid", file.display()))));
+        checks.push(check("placement", || {
+            settings.placement().map(|_| format!("{} is valid", file.display()))
+        }));
     }
     if settings.has_jwt() {
-        checks.push(("jwt", jwt(settings)));
+        checks.push(check("jwt", || jwt(settings)));
     }
     if let Some(pages) = &settings.pages {
         let file = pages.join("index.html");
         let found = file.metadata().map(|_| format!("{} is there", file.display()));
         let found = found.map_err(|error| format!("{}: {error}", file.display()));
-        checks.push(("pages", settings.check_pages().and(found)));
+        checks.push(check("pages", || settings.check_pages().and(found)));
     }
-    checks.extend(settings.named_peers().map(|(address, _)| ("peer", peer(settings, address))));
+    checks.extend(settings.named_peers().map(|(address, _)| check("peer", || peer(settings, address))));
     checks
+}
+
+fn check(topic: &'static str, task: impl FnOnce() -> Result<String, String>) -> Check {
+    let (result, warnings) = log::with_warnings(task);
+    Check { topic, result, warnings }
 }
 
 fn describe(users: &Users, has_jwt: bool) -> String {

@@ -1,7 +1,12 @@
-//! The log of a running host.
+//! The log of a running host, and its warnings for `doctor`.
 
-use tracing::Level;
+use std::fmt::Debug;
+use std::sync::mpsc::{Sender, channel};
+
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Layer};
 use tracing_subscriber::prelude::*;
 
 /// Writes the log to the standard error, with the levels of `RUST_LOG`.
@@ -20,5 +25,31 @@ pub(crate) fn start(is_json: bool) {
     tracing_subscriber::registry().with(lines).with(levels).init();
     if let Err(error) = parsed {
         tracing::warn!(%error, "invalid RUST_LOG, using the level info");
+    }
+}
+
+/// Returns the result of a task, and the warnings that this program logs in its thread.
+pub(crate) fn with_warnings<T>(task: impl FnOnce() -> T) -> (T, Vec<String>) {
+    let (sender, warnings) = channel();
+    let levels = Targets::new().with_target("crdt_host", Level::WARN);
+    let result = tracing::subscriber::with_default(
+        tracing_subscriber::registry().with(Texts(sender)).with(levels),
+        task,
+    );
+    (result, warnings.try_iter().collect())
+}
+
+/// Sends the text of each event.
+struct Texts(Sender<String>);
+
+impl<S: Subscriber> Layer<S> for Texts {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut parts = Vec::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "message" => parts.push(format!("{value:?}")),
+            name => parts.push(format!("{name}={value:?}")),
+        });
+        // The receiver outlives the task.
+        let _ = self.0.send(parts.join(" "));
     }
 }

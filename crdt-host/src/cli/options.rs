@@ -83,14 +83,14 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         options! {
             "jwt-secret-file" "FILE", jwt.secret_file = path, "the secret that the login shares with the host; at least 32 bytes";
             "jwt-keys" "FILE|URL", jwt.keys = text, "the public keys of the login, as a JWKS";
-            "jwt-issuer" "TEXT", jwt.issuer = text, "the value of the claim `iss`; required";
-            "jwt-audience" "TEXT...", jwt.audiences += text, "a value of the claim `aud`; required";
+            "jwt-issuer" "TEXT...", jwt.issuers += text, "a value of the claim `iss`; required";
+            "jwt-audience" "TEXT...", jwt.audiences += text, "a value of the claim `aud`, or without it of `client_id` or `azp`; required";
             "jwt-rights" "RIGHT...", jwt.rights += text, "a right of all users with a signed token, such as users/{user}/=write";
             #[rare] "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further rights, or a JSON Pointer; default rights";
             #[rare] "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the name of the user, or a JSON Pointer; default sub";
             #[rare] "jwt-algorithm" "NAME", jwt.algorithm = text, "for the secret, or for RSA keys without `alg`; default HS256 and RS256";
             #[rare] "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the tolerated difference between the clocks; default 5";
-            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the authorities for the URL; default /etc/ssl/certs/ca-certificates.crt";
+            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the authorities for the URL; default those of the system";
         },
     ),
     (
@@ -154,7 +154,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
 /// The options that only other commands have.
 pub(crate) const COMMANDS: &[Opt] = options! {
     "url" "URL", url = text, "the running host; default the address of --http";
-    "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default /etc/ssl/certs/ca-certificates.crt";
+    "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default those of the system";
     "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
     "token-file" "FILE", token_file = path, "a file with this token";
     "database" "URL", mirror.database = text, "postgresql://USER@HOST/DATABASE, without a password";

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, Uri, header, request};
 use crdt_host::client::exchange;
+use crdt_host::file::read_text;
 use crdt_host::health::one_line;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -98,9 +99,9 @@ pub(crate) fn url(settings: &Settings) -> String {
 fn token(settings: &Settings) -> Result<Option<String>, String> {
     match (&settings.token, &settings.token_file) {
         (Some(_), Some(_)) => Err("a token and a token file are both set; use one of them".to_owned()),
-        (None, Some(file)) => std::fs::read_to_string(file)
-            .map(Some)
-            .map_err(|error| format!("cannot read {}: {error}", file.display())),
+        (None, Some(file)) => {
+            read_text(file).map(Some).map_err(|error| format!("cannot read {}: {error}", file.display()))
+        }
         (token, None) => Ok(token.clone()),
     }
 }

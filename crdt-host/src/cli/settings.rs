@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_host::access::{Tokens, User};
+use crdt_host::certificates;
+use crdt_host::file::read_text;
 use crdt_host::http::{Commit, Guests, Limits, Quotas, UserLimits, Users, revoked_in};
 use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::placement::PlacementFile;
@@ -117,7 +119,7 @@ impl Default for Settings {
             config: Config::new(CLUSTER),
             net,
             url: None,
-            url_ca: crdt_host::client::SYSTEM_AUTHORITIES.into(),
+            url_ca: JwtOptions::default().ca,
             token: None,
             token_file: None,
             mirror: MirrorOptions::default(),
@@ -171,7 +173,10 @@ impl Settings {
     }
 
     pub(crate) fn identity(&self) -> Result<Identity, String> {
-        let identity = Identity::load(self.certs_dir(), &self.name).map_err(|error| error.to_string())?;
+        let name = &self.name;
+        let [ca, cert, key] = ["ca.pem", &format!("{name}.pem"), &format!("{name}.key")]
+            .map(|file| self.certs_dir().join(file));
+        let identity = certificates::load(name, &ca, &cert, &key)?;
         match &self.cluster {
             Some(cluster) if cluster != identity.cluster() => Err(format!(
                 "the certificate is for the cluster {:?}, and --cluster names {cluster:?}",
@@ -313,9 +318,8 @@ impl Settings {
 
 /// Returns whether a file is a JWKS with a shared secret or a private key.
 fn has_secret(file: &Path) -> bool {
-    let json = std::fs::read_to_string(file).unwrap_or_default();
-    let set: serde_json::Value =
-        serde_json::from_str(json.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let json = read_text(file).unwrap_or_default();
+    let set: serde_json::Value = serde_json::from_str(&json).unwrap_or_default();
     set["keys"].as_array().into_iter().flatten().any(|key| key.get("k").is_some() || key.get("d").is_some())
 }
 

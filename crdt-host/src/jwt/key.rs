@@ -6,10 +6,11 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 
+use crate::file;
+
 /// The shortest secret in bytes (RFC 7518, section 3.2).
 const MIN_SECRET: usize = 32;
-/// A token without `kid` is tried with each key, so their number has a limit.
-const MAX_KEYS: usize = 100;
+const NO_JWKS: &str = "this is no JWKS, which is a JSON object with a list `keys`";
 
 /// A key that checks signatures.
 #[derive(Clone, Debug)]
@@ -32,12 +33,28 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    /// Reads the file of a secret. A byte order mark and line breaks at the end are not part of it.
-    pub(super) fn secret(self, file: &[u8]) -> Result<Key, String> {
-        let mut secret = without_mark(file);
-        while let [rest @ .., b'\r' | b'\n'] = secret {
-            secret = rest;
+    /// Reads the file of a secret. A login can sign with its bytes or with its text, so each form gives a key. A byte
+    /// order mark and line breaks at the end are part of none.
+    pub(super) fn secrets(self, content: &[u8]) -> Result<Vec<Key>, String> {
+        let mut bytes = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
+        while let [rest @ .., b'\r' | b'\n'] = bytes {
+            bytes = rest;
         }
+        let mut keys = vec![self.secret(bytes)?];
+        let Ok(text) = file::text(content) else { return Ok(keys) };
+        keys.extend(self.secret(text.trim_end_matches('\n').as_bytes()).ok());
+        match self.secret(text.trim().as_bytes()) {
+            Ok(key) => keys.push(key),
+            // Version 0.1.2 starts with such a file.
+            Err(reason) => {
+                tracing::warn!(reason, "only the exact bytes of the secret count, and not its text")
+            }
+        }
+        keys.dedup_by_key(|key| key.hash);
+        Ok(keys)
+    }
+
+    fn secret(self, secret: &[u8]) -> Result<Key, String> {
         let is_json = serde_json::from_slice::<Value>(secret).is_ok_and(|json| json.is_object());
         if is_json || secret.trim_ascii().starts_with(b"-----BEGIN") {
             return Err(
@@ -47,11 +64,11 @@ impl Reading {
         self.key(None, None, Algorithm::HS256, shared(secret)?)
     }
 
-    /// Reads a JWKS. It skips keys for encryption, and those that this host cannot use.
-    pub(super) fn set(self, json: &[u8]) -> Result<Vec<Key>, String> {
-        let set: Value = serde_json::from_slice(without_mark(json)).unwrap_or_default();
-        let entries =
-            set["keys"].as_array().ok_or("this is no JWKS, which is a JSON object with a list `keys`")?;
+    /// Returns the keys of a JWKS. It skips those that this host cannot use, and also returns the first reason.
+    pub(super) fn set(self, json: &[u8]) -> Result<(Vec<Key>, Option<String>), String> {
+        let json = file::text(json).map_err(|error| format!("{NO_JWKS}: {error}"))?;
+        let set: Value = serde_json::from_str(&json).map_err(|error| format!("{NO_JWKS}: {error}"))?;
+        let entries = set["keys"].as_array().ok_or(NO_JWKS)?;
         let mut keys = Vec::new();
         let mut first_reason = None;
         for (number, entry) in (1..).zip(entries) {
@@ -60,13 +77,7 @@ impl Reading {
                 Err(reason) => drop(first_reason.get_or_insert_with(|| format!("key {number}: {reason}"))),
             }
         }
-        match (keys.len(), first_reason) {
-            (0, Some(reason)) => Err(format!("the JWKS has no usable key; {reason}")),
-            (count, _) if count > MAX_KEYS => {
-                Err(format!("the JWKS has {count} keys, and the limit is {MAX_KEYS}"))
-            }
-            _ => Ok(keys),
-        }
+        Ok((keys, first_reason))
     }
 
     fn jwk(self, jwk: &Value) -> Result<Key, String> {
@@ -111,10 +122,6 @@ impl Reading {
         let hash = hash.finish().as_ref().try_into().expect("SHA-256 has 32 bytes");
         Ok(Key { id: id.map(str::to_owned), algorithm, material, hash })
     }
-}
-
-fn without_mark(file: &[u8]) -> &[u8] {
-    file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file)
 }
 
 fn shared(secret: &[u8]) -> Result<DecodingKey, String> {

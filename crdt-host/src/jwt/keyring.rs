@@ -11,6 +11,8 @@ use tokio::time::{Instant, timeout};
 use super::key::{Key, Reading};
 use super::source::{Source, read_file};
 
+/// A token without `kid` is tried with each key, so their number has a limit.
+const MAX_KEYS: usize = 100;
 /// The interval between two readings of the JWKS. A withdrawn key works this long.
 const REFRESH: Duration = Duration::from_secs(300);
 /// The pause after a failed reading, and after one that a token has caused. Anybody can send a token with an unknown key.
@@ -32,16 +34,48 @@ pub(super) struct Keyring {
 /// The last valid keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
-    secret: Option<Key>,
+    /// The forms of the one secret.
+    secret: Vec<Key>,
     /// `None` until the first successful reading.
     set: Option<Vec<Key>>,
+    /// Whether the last reading gave a JWKS.
+    is_current: bool,
     /// The error of the last reading of the JWKS.
-    pub(super) error: Option<String>,
+    error: Option<String>,
 }
 
 impl Keys {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Key> {
         self.secret.iter().chain(self.set.iter().flatten())
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.secret.len().min(1) + self.set.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Returns the reason why the host may refuse valid tokens.
+    pub(super) fn error(&self) -> Option<String> {
+        let has_none = self.set.is_some() && self.count() == 0;
+        self.error.clone().or_else(|| has_none.then(|| "the JWKS has no key".to_owned()))
+    }
+
+    /// `skipped` is the reason why the JWKS has more entries than `set`.
+    fn replace_set(&mut self, set: Vec<Key>, skipped: Option<String>) -> Result<(), String> {
+        if set.len() > MAX_KEYS {
+            if let Some(old) = &mut self.set {
+                old.retain(|old| set.iter().any(|key| key.hash == old.hash));
+            }
+            self.is_current = false;
+            return Err(format!("the JWKS has {} keys, and the limit is {MAX_KEYS}", set.len()));
+        }
+        let is_empty = set.is_empty();
+        let was_empty = self.set.replace(set).is_some_and(|old| old.is_empty());
+        match skipped {
+            Some(reason) if is_empty => return Err(format!("the JWKS has no usable key; {reason}")),
+            None if is_empty && !was_empty => tracing::warn!("the JWKS of --jwt-keys has no key"),
+            _ => {}
+        }
+        Ok(())
     }
 }
 
@@ -83,7 +117,7 @@ impl Keyring {
         }
     }
 
-    /// Reads the JWKS now. Keeps the old keys if that fails.
+    /// Reads the JWKS now. Keeps the old keys if the source gives no JWKS.
     pub(super) async fn refresh(&self) -> Result<(), String> {
         let mut next = self.reading.lock().await;
         let result = self.read_set().await;
@@ -111,9 +145,9 @@ impl Keyring {
         let _ = reading.await;
     }
 
-    /// Returns whether there is a JWKS that the host could never read.
-    pub(super) fn lacks_set(&self) -> bool {
-        self.source.is_some() && self.keys.borrow().set.is_none()
+    /// Returns whether the JWKS can have keys that the host could not read.
+    pub(super) fn is_behind(&self) -> bool {
+        self.source.is_some() && !self.keys.borrow().is_current
     }
 
     fn read_secret(&self) -> Result<(), String> {
@@ -122,10 +156,10 @@ impl Keyring {
         // The path can be the secret itself, by mistake.
         let file =
             read_file(path).map_err(|error| format!("cannot read the file of --jwt-secret-file: {error}"))?;
-        let key = reading
-            .secret(&file)
+        let forms = reading
+            .secrets(&file)
             .map_err(|error| format!("--jwt-secret-file {}: {error}", path.display()))?;
-        self.keys.send_modify(|keys| keys.secret = Some(key));
+        self.keys.send_modify(|keys| keys.secret = forms);
         Ok(())
     }
 
@@ -145,17 +179,20 @@ impl Keyring {
         result
     }
 
+    /// Takes the keys of a JWKS. A key that has left it is withdrawn, even if the result is an error.
     fn accept(&self, content: Result<Vec<u8>, String>) -> Result<(), String> {
         let Some(source) = &self.source else { return Ok(()) };
         let reading =
             Reading { algorithm: self.algorithm, is_public: matches!(source, Source::Address { .. }) };
-        let set =
-            content.and_then(|json| reading.set(&json)).map_err(|error| format!("{source}: {error}"))?;
+        let read = content.and_then(|json| reading.set(&json));
+        let mut result = Ok(());
         self.keys.send_if_modified(|keys| {
-            let is_same = keys.set.iter().flatten().map(|key| key.hash).eq(set.iter().map(|key| key.hash));
-            keys.set = Some(set);
-            !is_same
+            keys.is_current = read.is_ok();
+            let hashes = |keys: &Keys| keys.iter().map(|key| key.hash).collect::<Vec<_>>();
+            let before = hashes(keys);
+            result = read.and_then(|(set, skipped)| keys.replace_set(set, skipped));
+            hashes(keys) != before
         });
-        Ok(())
+        result.map_err(|error| format!("{source}: {error}"))
     }
 }

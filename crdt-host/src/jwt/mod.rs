@@ -27,6 +27,9 @@ const MAX_NAME: usize = 255;
 /// The longest wait without a look at the clock, which can jump.
 const GLANCE: Duration = Duration::from_secs(60);
 
+/// The claim with rights that no login uses for its own words.
+const OWN_CLAIM: &str = "rights";
+
 const EXPIRED: &str = "the token has expired";
 const SIGNATURE: &str = "the token has an invalid signature";
 
@@ -42,9 +45,11 @@ pub struct JwtOptions {
     pub ca: PathBuf,
     /// The algorithm of the secret, or of RSA keys that name none. Default HS256 and RS256.
     pub algorithm: Option<String>,
-    /// The required value of `iss`.
+    /// A value of `iss` beside those of `issuers`.
     pub issuer: Option<String>,
-    /// The claim `aud` must contain one of these.
+    /// The accepted values of `iss`. All issuers share the keys and the names of users.
+    pub issuers: Vec<String>,
+    /// The claim `aud` must contain one of these. In a token without it, `client_id` or else `azp` takes its place.
     pub audiences: Vec<String>,
     /// The rights of all users. The rights in a token add to them.
     pub rights: Vec<String>,
@@ -61,13 +66,14 @@ impl Default for JwtOptions {
         Self {
             secret_file: None,
             keys: None,
-            ca: crate::client::SYSTEM_AUTHORITIES.into(),
+            ca: crate::client::SYSTEM_STORE.into(),
             algorithm: None,
             issuer: None,
+            issuers: Vec::new(),
             audiences: Vec::new(),
             rights: Vec::new(),
             user_claim: "sub".to_owned(),
-            rights_claim: "rights".to_owned(),
+            rights_claim: OWN_CLAIM.to_owned(),
             leeway: Duration::from_secs(5),
         }
     }
@@ -89,7 +95,7 @@ pub(crate) enum Rejection {
     Invalid(String),
     /// The host may lack the key of the token.
     UnknownKey(&'static str),
-    /// The host has never read its JWKS.
+    /// The host lacks the key of the token, and cannot read its JWKS.
     NoKeys,
 }
 
@@ -98,7 +104,7 @@ impl fmt::Display for Rejection {
         f.write_str(match self {
             Self::Invalid(text) => text,
             Self::UnknownKey(text) => text,
-            Self::NoKeys => "this host cannot read the keys of --jwt-keys so far; try again later",
+            Self::NoKeys => "this host cannot read the keys of --jwt-keys at present; try again later",
         })
     }
 }
@@ -112,20 +118,30 @@ impl Verifier {
         if options.secret_file.is_none() && options.keys.is_none() {
             return Err("signed tokens need --jwt-secret-file FILE or --jwt-keys FILE|URL".to_owned());
         }
-        let issuer = options.issuer.as_ref().filter(|issuer| !issuer.is_empty());
-        let issuer = issuer.ok_or("signed tokens need --jwt-issuer, the value of their claim `iss`")?;
+        let issuers: Vec<_> =
+            options.issuer.iter().chain(&options.issuers).filter(|name| !name.is_empty()).collect();
+        if issuers.is_empty() {
+            return Err("signed tokens need --jwt-issuer, the value of their claim `iss`".to_owned());
+        }
         if options.audiences.is_empty() || options.audiences.iter().any(String::is_empty) {
             return Err("signed tokens need --jwt-audience, a value of their claim `aud`".to_owned());
         }
         let mut validation = Validation::default();
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(&[issuer]);
+        validation.set_required_spec_claims(&["exp", "iss"]);
+        validation.set_issuer(&issuers);
         validation.set_audience(&options.audiences);
         validation.validate_nbf = true;
         validation.leeway = options.leeway.as_secs_f64().ceil() as u64;
         let source = options.keys.as_deref().map(|keys| Source::parse(keys, &options.ca)).transpose()?;
         let keyring = Keyring::load(options.secret_file.clone(), source, options.algorithm()?)?;
         provider::install();
+        let claim = &options.rights_claim;
+        if ["role", "group", "scope", "scp", "permission"].iter().any(|word| claim.contains(word)) {
+            tracing::warn!(
+                claim,
+                "a role of the login with the name admin, operator or unlimited can give that right"
+            );
+        }
         Ok(Self {
             keyring: Arc::new(keyring),
             validation,
@@ -137,10 +153,10 @@ impl Verifier {
     /// Reads the JWKS now, and returns the number of usable keys, including the secret.
     ///
     /// # Errors
-    /// If the JWKS cannot be read or is invalid. The old keys stay.
+    /// If the JWKS cannot be read or is invalid: the old keys stay. Also if it has only unusable keys: the old ones end.
     pub async fn refresh(&self) -> Result<usize, String> {
         self.keyring.refresh().await?;
-        Ok(self.keyring.keys.borrow().iter().count())
+        Ok(self.keyring.keys.borrow().count())
     }
 
     /// Reads the secret again, and starts to read the JWKS.
@@ -153,9 +169,9 @@ impl Verifier {
         self.keyring.maintain().await;
     }
 
-    /// Returns the error of the last reading of the JWKS.
+    /// Returns the error of the last reading of the JWKS, or says that there is no key.
     pub(crate) fn error(&self) -> Option<String> {
-        self.keyring.keys.borrow().error.clone()
+        self.keyring.keys.borrow().error()
     }
 
     /// Returns the user of a token. For an unknown key, it can read the JWKS again first.
@@ -172,7 +188,7 @@ impl Verifier {
         }
         match verified {
             Ok((claims, key)) => self.read_claims(&claims, key),
-            Err(Rejection::UnknownKey(_)) if self.keyring.lacks_set() => Err(Rejection::NoKeys),
+            Err(Rejection::UnknownKey(_)) if self.keyring.is_behind() => Err(Rejection::NoKeys),
             Err(rejection) => Err(rejection),
         }
     }
@@ -222,7 +238,8 @@ impl Verifier {
     }
 
     fn read_claims(&self, claims: &Value, key: [u8; 32]) -> Result<User, Rejection> {
-        let JwtOptions { user_claim, rights_claim, leeway, .. } = &self.options;
+        let JwtOptions { user_claim, leeway, .. } = &self.options;
+        self.check_client(claims)?;
         let expires = claims["exp"].as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         let expires = expires.ok_or_else(|| invalid("the claim `exp` is not valid"))?;
         // A link ends at `exp`. If the page then sends the same token again, its next link lasts for the leeway.
@@ -242,6 +259,24 @@ impl Verifier {
                 format!("the claim `{user_claim}` needs 1 to {MAX_NAME} bytes without control characters");
             return Err(invalid(text));
         }
+        Ok(User::new(&name, Credential::Signed { key, ends }, self.read_rights(claims)?))
+    }
+
+    /// Checks the application of a token without `aud`. If there is one, the validation has checked it, and the
+    /// other claims only name the sender of a token for that audience.
+    fn check_client(&self, claims: &Value) -> Result<(), Rejection> {
+        match ["aud", "client_id", "azp"].into_iter().find(|name| !claims[name].is_null()) {
+            Some("aud") => Ok(()),
+            Some(name) if self.options.audiences.iter().any(|audience| claims[name] == *audience) => Ok(()),
+            Some(name) => Err(invalid(format!(
+                "the token has the wrong audience; without `aud`, `{name}` must equal --jwt-audience"
+            ))),
+            None => Err(invalid("the token needs a claim `aud`, `client_id` or `azp`")),
+        }
+    }
+
+    fn read_rights(&self, claims: &Value) -> Result<Rights, Rejection> {
+        let rights_claim = &self.options.rights_claim;
         let words = match claim(claims, rights_claim) {
             Value::Null => Some(Vec::new()),
             Value::String(words) => Some(words.split_whitespace().collect()),
@@ -251,13 +286,15 @@ impl Verifier {
         let words =
             words.ok_or_else(|| invalid(format!("the claim `{rights_claim}` must be a list of strings")))?;
         let mut rights = self.rights.clone();
-        for word in words {
-            let fault = |error| {
-                invalid(format!("the claim `{rights_claim}` has the invalid right {word:?}: {error}"))
-            };
-            rights.add(word).map_err(fault)?;
-        }
-        Ok(User::new(&name, Credential::Signed { key, ends }, rights))
+        let added = if rights_claim == OWN_CLAIM {
+            words.iter().try_for_each(|word| rights.add(word).map_err(|error| (*word, error)))
+        } else {
+            rights.add_shared(&words)
+        };
+        added.map_err(|(word, error)| {
+            invalid(format!("the claim `{rights_claim}` has the invalid right {word:?}: {error}"))
+        })?;
+        Ok(rights)
     }
 }
 
@@ -277,6 +314,7 @@ impl JwtOptions {
         for word in self.rights.iter().flat_map(|words| words.split_whitespace()) {
             rights.add(word).map_err(|error| format!("--jwt-rights {word:?}: {error}"))?;
         }
+        rights.check_patterns("--jwt-rights");
         if rights.is_privileged() {
             return Err(
                 "--jwt-rights applies to all users, so it cannot give `operator`, `admin` or `unlimited`"

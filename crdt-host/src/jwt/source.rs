@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, Uri, header};
+use flate2::read::MultiGzDecoder;
 use tokio::time::timeout;
 
 use crate::client;
@@ -70,12 +71,14 @@ impl fmt::Display for Source {
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    read_all(std::fs::File::open(path).map_err(|error| error.to_string())?)
+}
+
+fn read_all(content: impl Read) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let read =
-        std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
-    match read.map_err(|error| error.to_string())? {
+    match content.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())? {
         ..=MAX_BYTES => Ok(bytes),
-        _ => Err(format!("the file has more than {MAX_BYTES} bytes")),
+        _ => Err(format!("the content has more than {MAX_BYTES} bytes")),
     }
 }
 
@@ -83,6 +86,7 @@ async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
     let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
         .header(header::HOST, uri.authority().map_or("", |host| host.as_str()))
         .header(header::ACCEPT, "application/json, application/jwk-set+json")
+        .header(header::ACCEPT_ENCODING, "gzip")
         .header(header::USER_AGENT, concat!("crdt-host/", env!("CARGO_PKG_VERSION")));
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
     let answer = client::exchange(uri, request, authorities, "--jwt-ca").await?;
@@ -94,7 +98,13 @@ async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
         status => return Err(format!("the answer is {status}")),
     }
     let body = to_bytes(answer.into_body(), MAX_BYTES).await;
-    body.map(Vec::from).map_err(|_| format!("the answer is incomplete, or has more than {MAX_BYTES} bytes"))
+    let body = body.map_err(|_| format!("the answer is incomplete, or has more than {MAX_BYTES} bytes"))?;
+    // No text begins with these bytes.
+    if body.starts_with(&[0x1f, 0x8b]) {
+        return read_all(MultiGzDecoder::new(&body[..]))
+            .map_err(|error| format!("cannot unpack the answer: {error}"));
+    }
+    Ok(body.into())
 }
 
 #[cfg(test)]

@@ -10,10 +10,11 @@ use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use super::document::{DocumentRules, Writers};
 use super::names::Names;
 use super::schema::{Schema, count};
-use crate::access::Encoding;
+use crate::file::lossy_text;
+use crate::prefix;
 
 /// Returns the rules of a file. An error names the place and the reason.
-pub(super) fn parse(bytes: Vec<u8>) -> Result<Vec<DocumentRules>, String> {
+pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
     let file = json(bytes)?;
     let fields = object(&file, &["documents", "$schema", "$comment"])?;
     let Some(Value::Map(documents)) = fields.get("documents") else {
@@ -25,16 +26,14 @@ pub(super) fn parse(bytes: Vec<u8>) -> Result<Vec<DocumentRules>, String> {
         if all.iter().any(|other| other.names == rules.names) {
             return Err(format!("documents {names:?}: another pattern has the same meaning; join them"));
         }
+        prefix::check_pattern("the rules", names);
         all.push(rules);
     }
     Ok(all)
 }
 
-fn json(mut bytes: Vec<u8>) -> Result<Value, String> {
-    if bytes.starts_with(&[0xfe, 0xff]) {
-        bytes.as_chunks_mut::<2>().0.iter_mut().for_each(|unit| unit.reverse());
-    }
-    let text = Encoding::of(&bytes).decode(&bytes);
+fn json(bytes: &[u8]) -> Result<Value, String> {
+    let text = lossy_text(bytes);
     if let Some(line) = text.lines().position(|line| line.contains([char::REPLACEMENT_CHARACTER, '\0'])) {
         return Err(format!("line {} has an invalid character; save the file as UTF-8", line + 1));
     }

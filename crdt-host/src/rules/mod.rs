@@ -46,7 +46,7 @@ impl Rules {
         let Some(path) = &self.path else { return Ok(()) };
         let bytes = std::fs::read(path)
             .map_err(|error| format!("cannot read the rules in {}: {error}", path.display()))?;
-        let new = file::parse(bytes).map_err(|error| format!("{}: {error}", path.display()))?;
+        let new = file::parse(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
         *self.documents.write().unwrap_or_else(PoisonError::into_inner) =
             new.into_iter().map(Arc::new).collect();
         Ok(())

@@ -1,5 +1,7 @@
 //! Options, variables and the commands of an operator.
 
+mod mistakes;
+
 use std::fs;
 use std::net::UdpSocket;
 

@@ -1,5 +1,8 @@
 //! Signed tokens. `tests/sign_in.py` checks all algorithms and HTTPS with tokens of another library.
 
+mod files;
+mod logins;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -89,7 +92,7 @@ impl Login {
 /// A server for a JWKS on this machine.
 struct KeyServer {
     url: String,
-    answer: Arc<Mutex<(u16, String)>>,
+    answer: Arc<Mutex<(u16, Vec<u8>)>>,
     requests: Arc<AtomicUsize>,
 }
 
@@ -97,7 +100,8 @@ impl KeyServer {
     fn start(status: u16, body: String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/keys?apikey=hidden", listener.local_addr().unwrap());
-        let server = Self { url, answer: Arc::new(Mutex::new((status, body))), requests: Arc::default() };
+        let server =
+            Self { url, answer: Arc::new(Mutex::new((status, body.into()))), requests: Arc::default() };
         let (answer, requests) = (server.answer.clone(), server.requests.clone());
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
@@ -105,14 +109,15 @@ impl KeyServer {
                 let (status, body) = answer.lock().unwrap().clone();
                 requests.fetch_add(1, Ordering::SeqCst);
                 // The host does not read a large answer to its end.
-                let _ = write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+                let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n", body.len());
+                let _ = stream.write_all(&[head.into_bytes(), body].concat());
             }
         });
         server
     }
 
-    fn set(&self, status: u16, body: String) {
-        *self.answer.lock().unwrap() = (status, body);
+    fn set(&self, status: u16, body: impl Into<Vec<u8>>) {
+        *self.answer.lock().unwrap() = (status, body.into());
     }
 
     fn host(&self, dir: &Dir, more: &[&str]) -> Host {

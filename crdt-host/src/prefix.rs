@@ -1,0 +1,35 @@
+//! Finds prefixes of names that are valid, but probably a mistake. Such a prefix would silently match nothing.
+
+/// Logs a warning if a prefix looks like a mistake. `place` names its file or option.
+pub(crate) fn check(place: &str, prefix: &str) {
+    if let Some(reason) = mistake(prefix) {
+        tracing::warn!(place, prefix, reason, "a prefix is probably a mistake");
+    }
+}
+
+/// Works like [`check`] for a pattern of rights or rules.
+pub(crate) fn check_pattern(place: &str, pattern: &str) {
+    if !pattern.starts_with("exact:") && mistake(&pattern.replace("{user}", "user")).is_some() {
+        check(place, pattern);
+    }
+}
+
+fn mistake(prefix: &str) -> Option<&'static str> {
+    let is_quote = |sign| matches!(sign, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}');
+    let is_invisible = |sign| matches!(sign, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
+    let has_part = |parts: &[&str]| parts.iter().any(|part| prefix.contains(part));
+    let is_path = ["/", "./", "../"].iter().any(|start| prefix.starts_with(start));
+    Some(if prefix.contains(char::is_whitespace) || has_part(&[",", ";", "/|", "/=", "/:"]) {
+        "spaces and separators are part of the name; write each prefix by itself"
+    } else if prefix.starts_with(is_quote) || prefix.ends_with(is_quote) {
+        "quotes are part of the name; leave them out"
+    } else if is_path || has_part(&["//", "\\"]) || prefix.ends_with("%2F") {
+        "a prefix is no path or address; write the beginning of the name, such as eu/"
+    } else if prefix.contains(['{', '[', '<', '^', '?']) || prefix.starts_with("exact:") {
+        "this is plain text, without placeholders or expressions"
+    } else if prefix.contains(is_invisible) {
+        "the prefix has an invisible character; type it again"
+    } else {
+        return None;
+    })
+}

@@ -1,0 +1,122 @@
+//! Files in the forms in which editors and shells save them.
+
+use std::fs;
+use std::path::Path;
+
+use crdt_host::access::{Tokens, add_token, make_token};
+use crdt_host::certificates;
+use crdt_host::file::read_text;
+use crdt_host::placement::PlacementFile;
+use crdt_host::rules::Rules;
+use crdt_host::tls::Tls;
+use serde_json::json;
+
+use super::{CLAIMS, Login, SECRET, signed, with_secret};
+use crate::{Dir, Host, expect};
+
+const FORMS: usize = 5;
+
+/// Returns a text with CR LF: in UTF-8 with a byte order mark, or in one of the four forms of UTF-16.
+fn saved(text: &str, form: usize) -> Vec<u8> {
+    let mark = if form < 3 { "\u{feff}" } else { "" };
+    let text = format!("{mark}{}", text.replace('\n', "\r\n"));
+    match form {
+        0 => text.into_bytes(),
+        1 | 3 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        _ => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    }
+}
+
+#[test]
+fn each_file_works_in_each_form() {
+    for form in 0..FORMS {
+        let dir = Dir::new();
+        let save = |name: &str, text: &str| {
+            fs::write(dir.join(name), saved(text, form)).unwrap();
+            dir.join(name)
+        };
+        certificates::make("cluster", &dir.0, &["host".to_owned()]).unwrap();
+        let [_, cert, key] = ["ca.pem", "host.pem", "host.key"]
+            .map(|name| save(name, &fs::read_to_string(dir.join(name)).unwrap()));
+        Tls::load(cert.as_ref(), key.as_ref()).unwrap();
+        let placement = save("placement", "東京/ = host\nhost host http://localhost\n");
+        assert!(PlacementFile::load(placement.as_ref()).unwrap().placement().holders("東京/1").is_some());
+        Rules::load(save("rules", "{\"documents\":\n{}}").as_ref()).unwrap();
+        let (operator, line) = make_token("jürgen", &["operator".to_owned()]).unwrap();
+        let tokens = save("tokens", &line);
+        let added = add_token(tokens.as_ref(), "eve", &[]).unwrap();
+        assert!(Tokens::load(tokens.as_ref()).unwrap().user(&added).is_some());
+
+        let login = Login::new("a");
+        let (secret, keys) = (save("secret", &format!("{SECRET}\n")), save("keys", &login.jwks()));
+        let files = [
+            "--tokens",
+            &tokens,
+            "--jwt-secret-file",
+            &secret,
+            "--jwt-keys",
+            &keys,
+            "--certs",
+            &dir.join(""),
+        ];
+        let host = Host::start(&dir.0.join("data"), &[&CLAIMS[..], &files].concat());
+        for token in [signed(&json!({})), login.token(&json!({}))] {
+            host.check(&token, "GET /documents", "", (200, ""));
+        }
+        expect(
+            &["status", "--url", &host.url(), "--token-file", &save("token", &format!("{operator}\n"))],
+            0,
+            "",
+        );
+        let doctor = ["doctor", "--data", &dir.join("other"), "--http", "127.0.0.1:0"];
+        fs::create_dir(dir.join("site")).unwrap();
+        let public = ["--jwt-keys", &save("site/keys", &login.jwks()), "--pages", &dir.join("site")];
+        expect(&[&doctor[..], &CLAIMS, &public].concat(), 1, "would publish");
+    }
+}
+
+#[test]
+fn another_encoding_is_named_with_its_line() {
+    let dir = Dir::new();
+    let half = [saved("a\nb\n", 1), vec![0]].concat();
+    for bytes in [&b"a\r\nb\nJ\xfcrgen\n"[..], &half] {
+        fs::write(dir.join("file"), bytes).unwrap();
+        let error = read_text(Path::new(&dir.join("file"))).unwrap_err().to_string();
+        assert!(error.starts_with("line 3 ") && error.contains("UTF-8"), "{error}");
+    }
+}
+
+#[test]
+fn a_secret_counts_as_bytes_and_as_text_unless_that_is_weak() {
+    let (spaced, binary) = (format!("{SECRET} "), [0x80, 0xfe, 1, b' '].repeat(8));
+    let public = "-----BEGIN PUBLIC KEY-----MCowBQYDK2VwAyEA";
+    let short = "only twenty letters.";
+    for (content, secrets) in [
+        (format!("{spaced}\n").into_bytes(), [(spaced.as_bytes(), 200), (SECRET.as_bytes(), 200)]),
+        (binary.clone(), [(&binary[..], 200), (binary.trim_ascii(), 401)]),
+        (saved(short, 1), [(&saved(short, 1)[..], 200), (short.as_bytes(), 401)]),
+        (saved(public, 1), [(&saved(public, 1)[..], 200), (public.as_bytes(), 401)]),
+    ] {
+        let dir = Dir::new();
+        fs::write(dir.join("secret"), content).unwrap();
+        let host = Host::start(&dir.0, &[&CLAIMS[..], &["--jwt-secret-file", &dir.join("secret")]].concat());
+        for (secret, status) in secrets {
+            let token = with_secret(secret, &json!({ "alg": "HS256" }), &json!({}));
+            host.check(&token, "GET /documents", "", (status, ""));
+        }
+        assert_eq!(host.log().contains("only the exact bytes"), secrets[0].0.starts_with(&[0xff, 0xfe]));
+    }
+}
+
+#[test]
+#[cfg(unix)]
+fn only_the_owner_can_read_the_usage() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let dir = Dir::new();
+    fs::write(dir.join("usage.new"), "the rest of a crash").unwrap();
+    let host = super::start(&dir, &[]);
+    host.check(&signed(&json!({})), "PUT /documents/users/ann/a", "1", (200, ""));
+    crate::until("the file", || dir.0.join("usage.json").exists());
+    assert_eq!(fs::metadata(dir.join("usage.json")).unwrap().permissions().mode() & 0o777, 0o600);
+}
