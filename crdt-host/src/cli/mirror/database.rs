@@ -1,103 +1,201 @@
-//! The connection to PostgreSQL.
+//! The way to PostgreSQL: its servers, and the password for each.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use crdt_host::client::{SYSTEM_AUTHORITIES, trusting};
+use crdt_host::file::read_text;
+use ring::rand::{SystemRandom, generate};
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, SslMode};
-use tokio_postgres::{Client, Config, NoTls};
+use tokio_postgres::config::SslMode;
+use tokio_postgres::{Config, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::failure::{Failure, describe};
+use super::failure::Failure;
+use super::parameters::Parameters;
+use super::passfile;
+use super::session::{ANSWER, Session};
+use super::tls::Tls;
 use crate::cli::settings::MirrorOptions;
 
-/// The time for a connection to one server, and for its first sign of life when it is quiet.
+/// The time for a connection to one address, and for its first sign of life when it is quiet.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The keywords that the library reads.
+const DELEGATED: &str = "user dbname options application_name connect_timeout tcp_user_timeout keepalives \
+    keepalives_idle keepalives_interval keepalives_count keepalives_retries target_session_attrs load_balance_hosts \
+    channel_binding sslnegotiation";
 
-/// The way to the database.
 pub(super) struct Database<'a> {
+    given: Parameters,
+    /// The settings that all servers share.
     config: Config,
-    options: &'a MirrorOptions,
+    servers: Vec<Server>,
+    tls: Tls,
+    password_file: Option<&'a Path>,
+    /// The wait for an answer. It outlives a session.
+    pub(super) patience: Cell<Duration>,
+}
+
+struct Server {
+    host: String,
+    address: Option<IpAddr>,
+    port: u16,
 }
 
 impl<'a> Database<'a> {
-    pub(super) fn new(url: &str, options: &'a MirrorOptions) -> Result<Self, String> {
-        // The library lacks these two names. Each connection with TLS checks the chain and the name.
-        let known = url
-            .replace("sslmode=verify-full", "sslmode=require")
-            .replace("sslmode=verify-ca", "sslmode=require");
-        let mut config: Config = known.parse().map_err(|error| {
-            // The cause can quote a part of a password.
-            let has_secret = url.contains("password")
-                || url.split_once('@').is_some_and(|(user, _)| user.matches(':').count() > 1);
-            let cause = if has_secret { "invalid connection string".to_owned() } else { describe(&error) };
-            format!(
-                "--database: {cause}; use postgresql://USER@HOST/DATABASE, and --database-ca for authorities"
-            )
-        })?;
-        let is_from_variable = std::env::var("CRDT_HOST_DATABASE").is_ok_and(|variable| variable == url);
-        if config.get_password().is_some() && !is_from_variable {
-            return Err(
-                "`ps` shows a password in --database; use --database-password-file or PGPASSWORD".to_owned()
-            );
+    pub(super) fn new(text: &str, options: &'a MirrorOptions) -> Result<Self, String> {
+        let given = Parameters::new(text)?;
+        let (config, servers) = (config(&given)?, servers(&given)?);
+        let tls = Tls::new(&given, options.authorities.as_deref(), servers.iter().all(Server::is_local))?;
+        let password_file = options.password_file.as_deref();
+        if password_file.is_none()
+            && given.get("password").is_none()
+            && let Some(Err(warning)) = given.file("passfile", ".pgpass").map(|file| passfile::read(&file))
+        {
+            tracing::warn!(warning, "setting ignored");
         }
-        match (config.get_ssl_mode(), options.authorities.is_some()) {
-            (SslMode::Disable, true) => {
-                return Err("--database-ca has no effect with sslmode=disable".to_owned());
-            }
-            (SslMode::Prefer, false) if is_local(&config) => config.ssl_mode(SslMode::Disable),
-            (SslMode::Disable, false) => &mut config,
-            _ => config.ssl_mode(SslMode::Require),
-        };
-        if config.get_application_name().is_none() {
-            config.application_name("crdt-host mirror");
-        }
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(PATIENCE);
-        }
-        if config.get_tcp_user_timeout().is_none() {
-            config.tcp_user_timeout(3 * PATIENCE);
-        }
-        config.keepalives_idle(config.get_keepalives_idle().min(PATIENCE));
-        Ok(Self { config, options })
+        Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(ANSWER.0) })
     }
 
-    /// Reads the password and the authorities again, and connects.
-    pub(super) async fn connect(&self) -> Result<Client, Failure> {
+    /// Connects to the first server that accepts the mirror. Reads passwords and certificates again.
+    pub(super) async fn connect(&self) -> Result<Session<'_>, Failure> {
+        let mut servers: Vec<_> = self.servers.iter().collect();
+        if self.given.get("load_balance_hosts") == Some("random") {
+            servers
+                .sort_by_cached_key(|_| generate::<[u8; 4]>(&SystemRandom::new()).map(|it| it.expose()).ok());
+        }
+        // A name can have several addresses, and signing in takes time too.
+        let patience = self.config.get_connect_timeout().unwrap_or(&PATIENCE).saturating_mul(3);
+        let mut last = Failure::lasting("--database names no server");
+        for server in servers {
+            match timeout(patience, self.connect_to(server)).await {
+                Ok(Ok(session)) => return Ok(session),
+                Ok(Err(failure)) => last = failure,
+                Err(_) => last = Failure::passing("database: timed out while connecting"),
+            }
+        }
+        Err(last)
+    }
+
+    async fn connect_to(&self, server: &Server) -> Result<Session<'_>, Failure> {
         let mut config = self.config.clone();
-        if let Some(file) = &self.options.password_file {
-            let unreadable = |error| Failure::lasting(format!("cannot read {}: {error}", file.display()));
-            config
-                .password(std::fs::read_to_string(file).map_err(unreadable)?.trim_end_matches(['\r', '\n']));
-        } else if let (None, Ok(password)) = (config.get_password(), std::env::var("PGPASSWORD")) {
+        config.host(&server.host).port(server.port);
+        if let Some(address) = server.address {
+            config.hostaddr(address);
+        }
+        if let Some(password) = self.password(server).map_err(Failure::lasting)? {
             config.password(password);
         }
+        let patience = &self.patience;
+        let mut refusal = None;
         // The client reports the errors of its connection.
-        let connect = async {
-            if config.get_ssl_mode() == SslMode::Disable {
-                let (client, connection) = config.connect(NoTls).await?;
-                tokio::spawn(connection);
-                return Ok(client);
+        if self.tls.mode != SslMode::Disable && !server.is_socket() {
+            let tls = MakeRustlsConnect::new(self.tls.config(&self.given).map_err(Failure::lasting)?);
+            match config.ssl_mode(self.tls.mode).connect(tls).await {
+                Ok((client, connection)) => {
+                    return Ok(Session { client, task: tokio::spawn(connection).abort_handle(), patience });
+                }
+                Err(error) if self.tls.mode == SslMode::Prefer => refusal = Some(error),
+                Err(error) => return Err(error.into()),
             }
-            let authorities = self.options.authorities.as_deref().unwrap_or(Path::new(SYSTEM_AUTHORITIES));
-            let mut tls = trusting(authorities, "--database-ca").map_err(Failure::lasting)?;
-            tls.alpn_protocols = vec![b"postgresql".to_vec()];
-            let (client, connection) = config.connect(MakeRustlsConnect::new(tls)).await?;
-            tokio::spawn(connection);
-            Ok(client)
+        }
+        let plain = config.ssl_mode(SslMode::Disable).connect(NoTls).await;
+        let (client, connection) = plain.map_err(|error| match refusal {
+            Some(first) if first.code().is_some() || error.code().is_none() => first,
+            _ => error,
+        })?;
+        Ok(Session { client, task: tokio::spawn(connection).abort_handle(), patience })
+    }
+
+    fn password(&self, server: &Server) -> Result<Option<String>, String> {
+        if let Some(file) = self.password_file {
+            let text = read_text(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+            return Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()));
+        }
+        let from_passfile = || {
+            let text = passfile::read(&self.given.file("passfile", ".pgpass")?).ok()?;
+            let account = std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).unwrap_or_default();
+            let user = self.config.get_user().unwrap_or(&account);
+            let host = if server.host == default_host() { "localhost" } else { &server.host };
+            passfile::find(
+                &text,
+                [host, &server.port.to_string(), self.config.get_dbname().unwrap_or(user), user],
+            )
         };
-        timeout(6 * PATIENCE, connect).await.map_err(|_| Failure::passing("database: timed out"))?
+        Ok(self.given.get("password").map(str::to_owned).or_else(from_passfile))
     }
 }
 
-/// Returns whether all servers are on this machine.
-fn is_local(config: &Config) -> bool {
-    let is_local = |host: &Host| match host {
-        Host::Tcp(name) => name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()),
-        #[cfg(unix)]
-        Host::Unix(_) => true,
+impl Server {
+    fn is_socket(&self) -> bool {
+        self.host.starts_with('/') && self.address.is_none()
+    }
+
+    fn is_local(&self) -> bool {
+        let is_loopback = self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        (self.host.starts_with('/') || self.host == "localhost" || is_loopback)
+            && self.address.is_none_or(|address| address.is_loopback())
+    }
+}
+
+fn config(given: &Parameters) -> Result<Config, String> {
+    let (mut config, mut pairs) = (Config::new(), String::new());
+    for key in DELEGATED.split_whitespace() {
+        let (known, value) = match (key, given.get(key)) {
+            (_, None) => continue,
+            ("keepalives_count", Some(value)) => ("keepalives_retries", value),
+            ("target_session_attrs", Some("primary")) => (key, "read-write"),
+            (_, Some(value)) => (key, value),
+        };
+        pairs += &format!("{known}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"));
+        config = pairs.parse().map_err(|_| format!("{} has an invalid value", given.name(key)))?;
+    }
+    if config.get_application_name().is_none() {
+        config.application_name(given.get("fallback_application_name").unwrap_or("crdt-host mirror"));
+    }
+    if config.get_connect_timeout().is_none() {
+        config.connect_timeout(PATIENCE);
+    }
+    if config.get_tcp_user_timeout().is_none() {
+        config.tcp_user_timeout(3 * PATIENCE);
+    }
+    if given.get("keepalives_idle").is_none() {
+        config.keepalives_idle(PATIENCE);
+    }
+    Ok(config)
+}
+
+fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
+    let list = |key| given.get(key).map_or_else(Vec::new, |list| list.split(',').collect::<Vec<_>>());
+    let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let count = hosts.len().max(addresses.len()).max(1);
+    let invalid = |key| format!("{} needs one valid value for each server", given.name(key));
+    let server = |place: usize| {
+        let entry = |key, list: &[&str]| match list.len() {
+            0 => Ok(None),
+            1 if key == "port" => Ok(Some(list[0].to_owned())),
+            length if length == count => Ok(Some(list[place].to_owned()).filter(|entry| !entry.is_empty())),
+            _ => Err(invalid(key)),
+        };
+        let address = entry("hostaddr", &addresses)?;
+        let host = entry("host", &hosts)?.or(address.clone()).unwrap_or_else(|| default_host().to_owned());
+        // An abstract socket, or the rest of a password with an `@`.
+        if host.contains('@') && !host.starts_with('/') {
+            return Err(invalid("host"));
+        }
+        let address = address.map(|address| address.parse()).transpose().map_err(|_| invalid("hostaddr"))?;
+        let port = entry("port", &ports)?.map_or(Ok(5432), |port| port.trim().parse());
+        Ok(Server { host, address, port: port.map_err(|_| invalid("port"))? })
     };
-    config.get_hosts().iter().all(is_local) && config.get_hostaddrs().iter().all(IpAddr::is_loopback)
+    (0..count).map(server).collect()
+}
+
+/// Returns the folder of the socket in the usual builds of libpq.
+fn default_host() -> &'static str {
+    match "/var/run/postgresql" {
+        _ if !cfg!(unix) => "localhost",
+        folder if Path::new(folder).is_dir() => folder,
+        _ => "/tmp",
+    }
 }

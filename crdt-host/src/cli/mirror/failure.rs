@@ -1,6 +1,28 @@
 //! The errors of a mirror.
 
 use std::error::Error;
+use std::time::Duration;
+
+use tokio_postgres::error::SqlState;
+
+/// The SQLSTATE classes of wrong settings: signing in, a missing database or schema, rights or columns, and values.
+const SETTINGS: [&str; 5] = ["28", "3D", "3F", "42", "22023"];
+/// The words of other wrong settings. The library has no types for them, and PgBouncer has one SQLSTATE for all errors.
+const WORDS: [&str; 11] = [
+    "invalid configuration",
+    "invalid peer certificate",
+    "does not support TLS",
+    "received fatal alert",
+    "channel binding",
+    "unsupported authentication method",
+    "authentication failed",
+    "SSL required",
+    "no such database",
+    "unsupported startup parameter",
+    "not allowed in statement pooling mode",
+];
+const CERTIFICATE_HINT: &str =
+    "; --database-ca names the authority of the server, and sslmode=verify-ca then accepts any name";
 
 /// The cause of an interruption.
 #[derive(Debug)]
@@ -8,36 +30,47 @@ pub(super) struct Failure {
     pub(super) text: String,
     /// Whether a person must change a setting or a right.
     pub(super) is_lasting: bool,
+    /// Whether a time limit has ended a statement, so that a smaller one can help.
+    pub(super) is_slow: bool,
+    state: Option<SqlState>,
 }
 
 impl Failure {
     pub(super) fn passing(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_lasting: false }
+        Self { text: text.into(), is_lasting: false, is_slow: false, state: None }
     }
 
     pub(super) fn lasting(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_lasting: true }
+        Self { is_lasting: true, ..Self::passing(text) }
+    }
+
+    pub(super) fn silence(time: Duration) -> Self {
+        let text = format!("database: no answer within {} s, replacing the connection", time.as_secs());
+        Self { is_slow: true, ..Self::passing(text) }
+    }
+
+    /// Returns whether the server has sent an SQLSTATE of one of these classes.
+    pub(super) fn is_of_class(&self, classes: &[&str]) -> bool {
+        self.state.as_ref().is_some_and(|state| classes.iter().any(|class| state.code().starts_with(class)))
     }
 }
 
 impl From<tokio_postgres::Error> for Failure {
     fn from(error: tokio_postgres::Error) -> Self {
-        let text = format!("database: {}", describe(&error));
-        // Signing in, a missing database or schema, and rights or columns.
-        let is_refused = is_of_class(&error, &["28", "3D", "3F", "42"]);
-        // The library has no types for these.
-        let is_setting = ["invalid configuration", "invalid peer certificate", "does not support TLS"];
-        Self { is_lasting: is_refused || is_setting.iter().any(|words| text.contains(words)), text }
+        let cause = describe(&error);
+        let hint = if cause.contains("invalid peer certificate") { CERTIFICATE_HINT } else { "" };
+        let mut failure =
+            Self { state: error.code().cloned(), ..Self::passing(format!("database: {cause}{hint}")) };
+        failure.is_lasting =
+            failure.is_of_class(&SETTINGS) || WORDS.iter().any(|words| cause.contains(words));
+        // `statement_timeout`, `transaction_timeout`, and the limit of PgBouncer.
+        failure.is_slow = failure.is_of_class(&["57014", "25P04"]) || cause == "query_timeout";
+        failure
     }
 }
 
-/// Returns whether the server has sent an SQLSTATE of one of these classes.
-pub(super) fn is_of_class(error: &tokio_postgres::Error, classes: &[&str]) -> bool {
-    error.code().is_some_and(|state| classes.iter().any(|class| state.code().starts_with(class)))
-}
-
 /// Returns an error with its cause. The details of a server's error can quote a whole value, and are left out.
-pub(super) fn describe(error: &tokio_postgres::Error) -> String {
+fn describe(error: &tokio_postgres::Error) -> String {
     match (error.as_db_error(), error.source()) {
         (Some(error), _) => error.message().chars().take(300).collect(),
         (None, Some(cause)) => format!("{error}: {cause}"),

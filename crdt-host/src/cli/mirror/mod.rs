@@ -6,14 +6,24 @@
 //! - `failure`: errors, and whether a new attempt can help
 //! - `source`: the requests to the host
 //! - `row`: turns a change into a row that PostgreSQL can store
-//! - `database`: the connection to PostgreSQL
+//! - `parameters`: the settings and variables of libpq
+//! - `passfile`: its password file
+//! - `verifier`: the check of a server's certificate
+//! - `tls`: the meaning of `sslmode`
+//! - `session`: one connection, with time limits
+//! - `database`: the servers, and signing in
 //! - `table`: the statements
 
 mod database;
 mod failure;
+mod parameters;
+mod passfile;
 mod row;
+mod session;
 mod source;
 mod table;
+mod tls;
+mod verifier;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -23,6 +33,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::database::Database;
 use self::failure::Failure;
+use self::session::ANSWER;
 use self::source::Source;
 use self::table::{Names, Table};
 use super::settings::Settings;
@@ -30,8 +41,10 @@ use super::{block_on, text};
 
 /// The shortest time between two requests at the end of the feed. Changes in between share a transaction.
 const PACE: Duration = Duration::from_millis(50);
-/// The longest wait for a change, in seconds. The mirror also notices an emptied table after this time.
-const WAIT: u64 = 10;
+/// The longest wait for a change, in seconds. Each page shows a standby that this mirror runs, even an empty one.
+const WAIT: u64 = 1;
+/// The most documents in one statement. A timeout leaves a quarter, and each written page adds one.
+const MAX_PAGE: usize = 1000;
 /// The first and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// The first and the longest pause between two checks of leftovers.
@@ -47,6 +60,7 @@ pub(crate) fn run(settings: &Settings, url: &str) -> Result<(), String> {
         source: Source::new(settings)?,
         prefix: &settings.mirror.prefix,
         pages: 0,
+        page_size: MAX_PAGE,
     };
     block_on(async {
         let mut signals = Signals::new().map_err(text)?;
@@ -65,6 +79,7 @@ struct Mirror<'a> {
     prefix: &'a str,
     /// The number of pages that this process has written.
     pages: u64,
+    page_size: usize,
 }
 
 impl Mirror<'_> {
@@ -73,9 +88,13 @@ impl Mirror<'_> {
         let (mut pause, mut logged) = (RETRY.0, None::<(String, Instant)>);
         loop {
             let pages = self.pages;
-            let Err(Failure { text, is_lasting }) = self.follow().await;
+            let Err(Failure { mut text, is_lasting, is_slow, .. }) = self.follow().await;
             if is_lasting && self.pages == 0 {
                 return text;
+            }
+            if is_slow {
+                self.page_size = (self.page_size / 4).max(1);
+                text += &format!("; the page size is now {}", self.page_size);
             }
             if self.pages > pages {
                 (pause, logged) = (RETRY.0, None);
@@ -96,16 +115,12 @@ impl Mirror<'_> {
         let (first_page, mut has_more) = (self.pages, true);
         loop {
             let next = Instant::now() + PACE;
-            let wait = match (has_more, table.has_leftovers()) {
-                (true, _) => 0,
-                (false, true) => 1,
-                (false, false) => WAIT,
-            };
-            let page = self.source.page(table.position(), wait).await;
+            let wait = if has_more { 0 } else { WAIT };
+            let page = self.source.page(table.position(), wait, self.page_size).await;
             // The whole prefix has moved, so the feed names no single document.
             if self.source.is_redirected && self.pages > 0 && table.position().is_some() {
                 table.begin_pass().await?;
-                table.mark_leftovers().await?;
+                table.mark_leftovers(self.page_size).await?;
             }
             let page = match page? {
                 Ok(page) => page,
@@ -118,18 +133,25 @@ impl Mirror<'_> {
                 }
             };
             has_more = page.more;
-            table.write(page.changes.into_iter().map(row::Row::of).collect(), page.position).await?;
+            let rows = page.changes.into_iter().map(row::Row::of).collect();
+            table.write(rows, page.position, self.page_size == 1).await?;
             if self.pages == first_page {
                 tracing::info!(prefix = self.prefix, "mirror follows the host");
             }
             self.pages += 1;
+            let size = self.page_size;
+            self.page_size = MAX_PAGE.min(size + 1);
             if has_more {
                 continue;
             }
             if table.has_leftovers() && sweep_at <= Instant::now() {
-                sweep(&mut self.source, &mut table).await?;
+                sweep(&mut self.source, &mut table, size).await?;
                 sweep_at = Instant::now() + sweep_pause;
                 sweep_pause = SWEEP.1.min(2 * sweep_pause);
+            }
+            // The long statements are over.
+            if !table.has_leftovers() {
+                self.database.patience.set(ANSWER.0);
             }
             sleep_until(next).await;
         }
@@ -140,7 +162,7 @@ impl Mirror<'_> {
 ///
 /// A tombstone proves that. Without one, the host may only lack the document. Its word counts if it has the data of all
 /// members, and at least half of the table.
-async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>) -> Result<(), Failure> {
+async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>, size: usize) -> Result<(), Failure> {
     let (mut after, mut unknown, mut is_complete) = (String::new(), Vec::new(), true);
     loop {
         let names = table.leftovers(&after).await?;
@@ -148,14 +170,14 @@ async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>) -> Result<(), Fai
         after.clone_from(last);
         let absent = source.absent(names.iter().map(|name| row::document_name(name)).collect()).await?;
         let in_table = |names: Vec<String>| names.into_iter().map(|name| row::table_name(&name));
-        table.remove(in_table(absent.deleted).collect()).await?;
+        table.remove(in_table(absent.deleted).collect(), size).await?;
         unknown.extend(in_table(absent.unknown));
         is_complete &= absent.complete;
     }
     if is_complete && !unknown.is_empty() && unknown.len() as i64 <= table.count_current().await? {
-        table.remove(std::mem::take(&mut unknown)).await?;
+        table.remove(std::mem::take(&mut unknown), size).await?;
     }
-    match table.mark_leftovers().await? {
+    match table.mark_leftovers(size).await? {
         0 => tracing::info!("the table has all documents, and no others"),
         rows => tracing::warn!(rows, "the host lacks documents of the table, keeping their rows"),
     }

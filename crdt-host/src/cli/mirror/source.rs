@@ -66,8 +66,9 @@ impl<'a> Source<'a> {
         &mut self,
         after: Option<&str>,
         wait: u64,
+        limit: usize,
     ) -> Result<Result<Page, String>, Failure> {
-        let query = form_urlencoded::Serializer::new(format!("values=true&wait={wait}"))
+        let query = form_urlencoded::Serializer::new(format!("values=true&wait={wait}&limit={limit}"))
             .append_pair("prefix", &self.settings.mirror.prefix)
             .extend_pairs(after.map(|after| ("after", after)))
             .finish();
@@ -138,7 +139,8 @@ impl<'a> Source<'a> {
             _ => reason(&body),
         };
         let is_lasting = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
-        Err(Failure { text: format!("{url} answers {status}: {reason}"), is_lasting })
+        let text = format!("{url} answers {status}: {reason}");
+        Err(if is_lasting { Failure::lasting(text) } else { Failure::passing(text) })
     }
 }
 

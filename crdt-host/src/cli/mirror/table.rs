@@ -1,15 +1,17 @@
 //! The table of documents, and the table of positions beside it.
 //!
-//! A mirror holds an advisory lock for its table and prefix, so a second one waits. Each transaction also checks the stored
-//! position. So a mirror without the lock, or with a database that has lost commits, writes nothing.
+//! Each transaction checks that the row of the position is as this mirror has left it, and changes its `updated_at`. So of
+//! two mirrors only one can write, and none with a database that has lost commits. The other one waits as a standby while
+//! `updated_at` moves. Times decide only which mirror tries to write.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use tokio::time::sleep;
-use tokio_postgres::{Client, Transaction};
+use tokio::time::{Instant, sleep};
+use tokio_postgres::types::Type;
 
-use super::failure::{Failure, describe, is_of_class};
+use super::failure::Failure;
 use super::row::{Action, Row, table_name};
+use super::session::{Session, number, text, texts};
 
 /// PostgreSQL shortens longer names without an error.
 const MAX_NAME: usize = 63;
@@ -17,14 +19,27 @@ const SUFFIX: &str = "_position";
 /// The SQLSTATE classes with which a row is refused: data, constraints, limits, and errors of triggers.
 /// An allocation above 1 GB is an internal error.
 const REFUSALS: [&str; 7] = ["22", "23", "27", "44", "54", "P0", "XX000"];
-/// The interval in which a second mirror asks for the lock.
-const STANDBY: Duration = Duration::from_millis(500);
-/// The server frees the lock of a mirror that has lost power after half a minute. Constraints must fail at their row.
-const SESSION: &str = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 4;
-    SET tcp_user_timeout = 30000; SET client_min_messages = warning; SET default_transaction_isolation = 'read committed'";
+/// The SQLSTATE of `statement_timeout`.
+const CANCELLED: &str = "57014";
+/// The interval in which a standby reads the position.
+const STANDBY: Duration = Duration::from_millis(250);
+/// The age of the position at which a mirror begins to write, if it has seen no other one. The position can be its own.
+const QUIET: Duration = Duration::from_secs(2);
+/// The age at which a standby takes over.
+const LEASE: Duration = Duration::from_secs(10);
+/// The same while a session has the lock of 0.1.2. That release writes every ten seconds, and leaves its lock in a pooler.
+const LOCKED_LEASE: Duration = Duration::from_secs(30);
 const LACKING: &str = "the host lacks this document; the value can be old";
 /// Selects the rows of the prefix `$1`.
 const OWN: &str = "starts_with(name, $1) AND name >= $1";
+/// A number that changes when the table `$2` or a partition is emptied. `TRUNCATE` and a new table change the file. A crash
+/// empties an unlogged table within its file, but also resets the statistics. For a plain table, 0.1.2 has the same number.
+const FILE: &str = "(WITH RECURSIVE parts (id) AS (
+        SELECT $2::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN parts ON inhparent = id)
+    SELECT (sum(pg_relation_filenode(id)::bigint) + CASE
+        WHEN bool_or((SELECT relpersistence = 'u' FROM pg_class WHERE oid = id))
+        THEN 1000 * extract(epoch FROM greatest(pg_postmaster_start_time(), (SELECT stats_reset FROM pg_stat_archiver)))
+        ELSE 0 END)::bigint FROM parts)";
 
 /// The quoted names of both tables.
 #[derive(Debug)]
@@ -52,194 +67,239 @@ impl Names {
     }
 }
 
-/// The rows of one prefix.
+/// The rows of one prefix, and its row in the table of positions.
 pub(super) struct Table<'a> {
-    client: Client,
-    state: State<'a>,
-}
-
-/// The row of the prefix in the table of positions.
-struct State<'a> {
+    session: Session<'a>,
     names: &'a Names,
     prefix: String,
     position: Option<String>,
     pass: i64,
     has_leftovers: bool,
+    updated_at: Option<SystemTime>,
+    /// The start of the last transaction.
+    begun_at: Instant,
 }
 
 impl<'a> Table<'a> {
     /// Creates missing tables, and waits until no other mirror has the prefix.
-    pub(super) async fn open(mut client: Client, names: &'a Names, prefix: &str) -> Result<Self, Failure> {
-        let (Names { rows, positions }, prefix) = (names, table_name(prefix));
-        client.batch_execute(SESSION).await?;
-        let encoding: String = client.query_one("SHOW server_encoding", &[]).await?.try_get(0)?;
+    pub(super) async fn open(session: Session<'a>, names: &'a Names, prefix: &str) -> Result<Self, Failure> {
+        let prefix = table_name(prefix);
+        let encoding: String = session.row("SHOW server_encoding", &[]).await?.try_get(0)?;
         if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
             return Err(Failure::lasting(format!(
                 "the database has the encoding {encoding}; use one with UTF8"
             )));
         }
-        create(&mut client, names, &prefix).await?;
-        let lock = "SELECT pg_try_advisory_lock(hashtextextended($2, $1::text::regclass::oid::bigint))";
-        let mut is_told = false;
-        while !client.query_one(lock, &[positions, &prefix]).await?.try_get::<_, bool>(0)? {
-            if !std::mem::replace(&mut is_told, true) {
-                tracing::info!("another mirror has this table and prefix, waiting as its standby");
-            }
-            sleep(STANDBY).await;
-        }
-        // `TRUNCATE` and a new table change the file. The position is then wrong.
-        let select = format!(
-            "SELECT position, pass, has_leftovers, file = pg_relation_filenode($2::text::regclass)::bigint
-             FROM {positions} WHERE prefix = $1"
-        );
-        let row = client.query_one(&select, &[&prefix, rows]).await?;
-        let (position, pass, has_leftovers) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-        let mut table = Self { client, state: State { names, prefix, position, pass, has_leftovers } };
-        if pass == 0 || row.try_get::<_, Option<bool>>(3)? == Some(false) {
+        create(&session, names, &prefix).await?;
+        let row = wait_for_turn(&session, names, &prefix).await?;
+        let mut table = Self {
+            session,
+            names,
+            prefix,
+            position: row.try_get("position")?,
+            pass: row.try_get("pass")?,
+            has_leftovers: row.try_get("has_leftovers")?,
+            updated_at: row.try_get("updated_at")?,
+            begun_at: Instant::now(),
+        };
+        if table.pass == 0 || row.try_get("is_emptied")? {
             table.begin_pass().await?;
         }
         Ok(table)
     }
 
     pub(super) fn position(&self) -> Option<&str> {
-        self.state.position.as_deref()
+        self.position.as_deref()
     }
 
     pub(super) fn has_leftovers(&self) -> bool {
-        self.state.has_leftovers
+        self.has_leftovers
     }
 
     /// Drops the position, and makes all rows leftovers.
     pub(super) async fn begin_pass(&mut self) -> Result<(), Failure> {
-        let State { names: Names { rows, positions }, prefix, pass, .. } = &self.state;
+        let rows = &self.names.rows;
         // The rows can come from another database, or from a mirror with another prefix.
-        let update = format!(
-            "UPDATE {positions} SET position = NULL, has_leftovers = true,
-                 pass = greatest(pass, (SELECT max(pass) FROM {rows} WHERE {OWN})) + 1,
-                 file = pg_relation_filenode($3::text::regclass)::bigint
-             WHERE prefix = $1 AND pass = $2 RETURNING pass"
+        let changes = format!(
+            "has_leftovers = true, file = {FILE}, pass = greatest(pass, (SELECT max(pass) FROM {rows} WHERE {OWN})) + 1,"
         );
-        let row = self.client.query_opt(&update, &[prefix, pass, rows]).await?.ok_or_else(overtaken)?;
-        (self.state.position, self.state.pass, self.state.has_leftovers) = (None, row.try_get(0)?, true);
-        Ok(())
+        self.begin_with(None, &changes, "true").await?;
+        self.has_leftovers = true;
+        self.commit().await
     }
 
-    /// Writes rows and the position after them in one transaction.
-    pub(super) async fn write(&mut self, rows: Vec<Row>, position: String) -> Result<(), Failure> {
-        let transaction = self.state.begin(&mut self.client, Some(&position)).await?;
-        self.state.write(&transaction, &rows).await?;
-        transaction.commit().await?;
-        self.state.position = Some(position);
-        self.state.has_leftovers |= rows.iter().any(|row| row.action == Action::Abandon);
-        Ok(())
+    /// Writes rows and the position after them in one transaction. `is_smallest` tells that pages cannot shrink further.
+    pub(super) async fn write(
+        &mut self,
+        rows: Vec<Row>,
+        position: String,
+        is_smallest: bool,
+    ) -> Result<(), Failure> {
+        self.begin(Some(position)).await?;
+        self.store(&rows, is_smallest).await?;
+        self.has_leftovers |= rows.iter().any(|row| row.action == Action::Abandon);
+        self.commit().await
     }
 
-    pub(super) async fn remove(&mut self, names: Vec<String>) -> Result<(), Failure> {
+    /// Removes rows, `size` at a time.
+    pub(super) async fn remove(&mut self, names: Vec<String>, size: usize) -> Result<(), Failure> {
         let rows: Vec<_> = names.into_iter().map(|name| Row { name, action: Action::Delete }).collect();
-        for rows in rows.chunks(1000) {
-            let transaction = self.state.begin(&mut self.client, self.state.position.as_deref()).await?;
-            self.state.write(&transaction, rows).await?;
-            transaction.commit().await?;
+        for rows in rows.chunks(size) {
+            self.begin(self.position.clone()).await?;
+            self.store(rows, false).await?;
+            self.commit().await?;
         }
         Ok(())
     }
 
     /// Returns the next names of rows that this pass has not written. 500 names fit into a request of the default size.
-    pub(super) async fn leftovers(&self, after: &str) -> Result<Vec<String>, Failure> {
-        let State { names: Names { rows, .. }, prefix, pass, .. } = &self.state;
-        let select = format!(
-            "SELECT name FROM {rows} WHERE {OWN} AND pass <> $2 AND name > $3 ORDER BY name LIMIT 500"
-        );
-        let found = self.client.query(&select, &[prefix, pass, &after]).await?;
-        Ok(found.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
+    pub(super) async fn leftovers(&mut self, after: &str) -> Result<Vec<String>, Failure> {
+        // The transaction keeps a standby from taking over during a long sweep.
+        self.begin(self.position.clone()).await?;
+        let names = self.next_leftovers(after, "true", 500).await?;
+        self.commit().await?;
+        Ok(names)
     }
 
     /// Returns the number of rows that this pass has written.
-    pub(super) async fn count_current(&self) -> Result<i64, Failure> {
-        let State { names: Names { rows, .. }, prefix, pass, .. } = &self.state;
-        let select = format!("SELECT count(*) FROM {rows} WHERE {OWN} AND pass = $2");
-        Ok(self.client.query_one(&select, &[prefix, pass]).await?.try_get(0)?)
-    }
-
-    /// Gives all leftovers a problem, and returns their number.
-    pub(super) async fn mark_leftovers(&mut self) -> Result<i64, Failure> {
-        let State { names: Names { rows, positions }, prefix, pass, position, .. } = &self.state;
-        let transaction = self.state.begin(&mut self.client, position.as_deref()).await?;
-        let leftover = format!("{OWN} AND pass <> $2");
-        let mark = format!("UPDATE {rows} SET problem = $3 WHERE {leftover} AND problem IS NULL");
-        transaction.execute(&mark, &[prefix, pass, &LACKING]).await?;
-        let count = format!("SELECT count(*) FROM {rows} WHERE {leftover}");
-        let count: i64 = transaction.query_one(&count, &[prefix, pass]).await?.try_get(0)?;
-        let note = format!("UPDATE {positions} SET has_leftovers = $2 WHERE prefix = $1");
-        transaction.execute(&note, &[prefix, &(count > 0)]).await?;
-        transaction.commit().await?;
-        self.state.has_leftovers = count > 0;
+    pub(super) async fn count_current(&mut self) -> Result<i64, Failure> {
+        self.begin(self.position.clone()).await?;
+        let count = self.count("pass = $2").await?;
+        self.commit().await?;
         Ok(count)
     }
-}
 
-impl State<'_> {
-    /// Begins a transaction that ends at this position. Fails if the stored state is not the known one.
-    async fn begin<'c>(
-        &self,
-        client: &'c mut Client,
-        next: Option<&str>,
-    ) -> Result<Transaction<'c>, Failure> {
+    /// Gives all leftovers a problem, `size` at a time, and returns their number.
+    pub(super) async fn mark_leftovers(&mut self, size: usize) -> Result<i64, Failure> {
         let Names { rows, positions } = self.names;
-        let transaction = client.transaction().await?;
-        // The lock keeps a `TRUNCATE` from coming between the check and the rows.
-        transaction
-            .batch_execute(&format!("SET CONSTRAINTS ALL IMMEDIATE; LOCK {rows} IN ROW EXCLUSIVE MODE"))
+        self.begin(self.position.clone()).await?;
+        let mark = format!("UPDATE {rows} SET problem = $2 WHERE name = ANY($1)");
+        let mut names = self.next_leftovers("", "problem IS NULL", size).await?;
+        while let Some(last) = names.last() {
+            self.session.query(&mark, &[texts(&names), text(&LACKING)]).await?;
+            names = self.next_leftovers(last, "problem IS NULL", size).await?;
+        }
+        let count = self.count("pass <> $2").await?;
+        self.has_leftovers = count > 0;
+        let note = format!("UPDATE {positions} SET has_leftovers = $2 WHERE prefix = $1");
+        self.session.query(&note, &[text(&self.prefix), (&self.has_leftovers, Type::BOOL)]).await?;
+        self.commit().await?;
+        Ok(count)
+    }
+
+    /// Begins a transaction that ends at this position. Fails if the table was emptied.
+    async fn begin(&mut self, next: Option<String>) -> Result<(), Failure> {
+        self.begin_with(next, "", &format!("file IS NOT DISTINCT FROM {FILE}")).await
+    }
+
+    /// Begins a transaction with further changes of the position's row. Fails if that row is not the known one.
+    async fn begin_with(
+        &mut self,
+        next: Option<String>,
+        changes: &str,
+        condition: &str,
+    ) -> Result<(), Failure> {
+        let Names { rows, positions } = self.names;
+        self.begun_at = Instant::now();
+        // Constraints must fail at their row. The lock keeps a `TRUNCATE` from coming between the check and the rows.
+        self.session
+            .begin(&format!("SET CONSTRAINTS ALL IMMEDIATE; LOCK {rows} IN ROW EXCLUSIVE MODE"))
             .await?;
         let update = format!(
-            "UPDATE {positions} SET position = $4, updated_at = clock_timestamp()
-             WHERE prefix = $1 AND pass = $2 AND position IS NOT DISTINCT FROM $3
-                 AND file IS NOT DISTINCT FROM pg_relation_filenode($5::text::regclass)::bigint"
+            "UPDATE {positions} SET {changes} position = $3, updated_at = clock_timestamp()
+             WHERE prefix = $1 AND pass = $4 AND position IS NOT DISTINCT FROM $5
+                 AND updated_at IS NOT DISTINCT FROM $6 AND {condition}
+             RETURNING pass, updated_at"
         );
-        match transaction.execute(&update, &[&self.prefix, &self.pass, &self.position, &next, rows]).await? {
-            1 => Ok(transaction),
-            _ => Err(overtaken()),
+        let arguments = [
+            text(&self.prefix),
+            text(rows),
+            text(&next),
+            number(&self.pass),
+            text(&self.position),
+            (&self.updated_at, Type::TIMESTAMPTZ),
+        ];
+        let row = self.session.row(&update, &arguments).await?;
+        (self.position, self.pass, self.updated_at) = (next, row.try_get(0)?, row.try_get(1)?);
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<(), Failure> {
+        // Otherwise a slow transaction would end with an old position, and a standby would take over.
+        if self.begun_at.elapsed() > QUIET / 4 {
+            let positions = &self.names.positions;
+            let update = format!(
+                "UPDATE {positions} SET updated_at = clock_timestamp() WHERE prefix = $1 RETURNING updated_at"
+            );
+            self.updated_at = self.session.row(&update, &[text(&self.prefix)]).await?.try_get(0)?;
         }
+        self.session.run("COMMIT").await
+    }
+
+    async fn next_leftovers(
+        &self,
+        after: &str,
+        condition: &str,
+        most: usize,
+    ) -> Result<Vec<String>, Failure> {
+        let rows = &self.names.rows;
+        let select = format!(
+            "SELECT name FROM {rows} WHERE {OWN} AND pass <> $2 AND name > $3 AND {condition} ORDER BY name LIMIT {most}"
+        );
+        let found =
+            self.session.query(&select, &[text(&self.prefix), number(&self.pass), text(&after)]).await?;
+        Ok(found.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
+    }
+
+    /// Counts rows by a condition on the pass `$2`.
+    async fn count(&self, condition: &str) -> Result<i64, Failure> {
+        let select = format!("SELECT count(*) FROM {} WHERE {OWN} AND {condition}", self.names.rows);
+        Ok(self.session.row(&select, &[text(&self.prefix), number(&self.pass)]).await?.try_get(0)?)
     }
 
     /// Writes all rows at once. If the database refuses that, it gets each one alone, and then the problem of a refused one.
-    async fn write(&self, transaction: &Transaction<'_>, rows: &[Row]) -> Result<(), Failure> {
-        if rows.is_empty() || self.attempt(transaction, rows).await?.is_none() {
+    async fn store(&self, rows: &[Row], is_smallest: bool) -> Result<(), Failure> {
+        let is_slow_refused = is_smallest && matches!(rows, [Row { action: Action::Write { .. }, .. }]);
+        if rows.is_empty() || (rows.len() > 1 && self.attempt(rows, false).await?.is_none()) {
             return Ok(());
         }
         for row in rows {
-            let Some(error) = self.attempt(transaction, std::slice::from_ref(row)).await? else { continue };
-            tracing::warn!(document = row.name, error, "the database refuses a document");
+            let alone = std::slice::from_ref(row);
+            let Some(refusal) = self.attempt(alone, is_slow_refused).await? else { continue };
+            let error = refusal.text.trim_start_matches("database: ");
             let action =
                 Action::Write { json: None, problem: Some(format!("refused by the database: {error}")) };
-            if self.attempt(transaction, &[Row { name: row.name.clone(), action }]).await?.is_some() {
+            let is_marked = self.attempt(&[Row { name: row.name.clone(), action }], false).await?.is_none();
+            // The time can have passed in the wait for a lock, which the mirror has now.
+            if refusal.is_slow && self.attempt(alone, true).await?.is_none() {
+                continue;
+            }
+            tracing::warn!(document = row.name, error, "the database refuses a document");
+            if !is_marked {
                 // An old value must not pass for the present one.
-                self.attempt(transaction, &[Row { name: row.name.clone(), action: Action::Delete }]).await?;
+                self.attempt(&[Row { name: row.name.clone(), action: Action::Delete }], false).await?;
                 tracing::error!(document = row.name, "the database also refuses a row without a value");
             }
         }
         Ok(())
     }
 
-    /// Writes all of these rows or none. Returns the reason of a refusal.
-    async fn attempt(&self, transaction: &Transaction<'_>, rows: &[Row]) -> Result<Option<String>, Failure> {
-        transaction.batch_execute("SAVEPOINT attempt").await?;
-        let refusal = match self.execute(transaction, rows).await {
+    /// Writes all of these rows or none. Returns a refusal.
+    async fn attempt(&self, rows: &[Row], is_slow_refused: bool) -> Result<Option<Failure>, Failure> {
+        self.session.run("SAVEPOINT attempt").await?;
+        let refusal = match self.execute(rows).await {
             Ok(()) => None,
-            Err(error) if is_of_class(&error, &REFUSALS) => Some(describe(&error)),
-            Err(error) => return Err(error.into()),
+            Err(error) if error.is_of_class(&REFUSALS) => Some(error),
+            Err(error) if is_slow_refused && error.is_of_class(&[CANCELLED]) => Some(error),
+            Err(error) => return Err(error),
         };
         let end = if refusal.is_some() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" };
-        transaction.batch_execute(end).await?;
+        self.session.run(end).await?;
         Ok(refusal)
     }
 
-    async fn execute(
-        &self,
-        transaction: &Transaction<'_>,
-        rows: &[Row],
-    ) -> Result<(), tokio_postgres::Error> {
-        let table = &self.names.rows;
+    async fn execute(&self, rows: &[Row]) -> Result<(), Failure> {
+        let Self { session, names: Names { rows: table, positions }, prefix, pass, .. } = self;
         let (mut names, mut values, mut problems) = (Vec::new(), Vec::new(), Vec::new());
         let (mut deleted, mut abandoned) = (Vec::new(), Vec::new());
         for Row { name, action } in rows {
@@ -254,34 +314,68 @@ impl State<'_> {
             }
         }
         if !deleted.is_empty() {
-            transaction.execute(&format!("DELETE FROM {table} WHERE name = ANY($1)"), &[&deleted]).await?;
+            session.query(&format!("DELETE FROM {table} WHERE name = ANY($1)"), &[texts(&deleted)]).await?;
         }
         if !abandoned.is_empty() {
             // The rows become leftovers, because the feed does not name a deletion on their new holders.
             let mark = format!("UPDATE {table} SET problem = $2, pass = 0 WHERE name = ANY($1)");
-            transaction.execute(&mark, &[&abandoned, &LACKING]).await?;
-            let note = format!("UPDATE {} SET has_leftovers = true WHERE prefix = $1", self.names.positions);
-            transaction.execute(&note, &[&self.prefix]).await?;
+            session.query(&mark, &[texts(&abandoned), text(&LACKING)]).await?;
+            let note = format!("UPDATE {positions} SET has_leftovers = true WHERE prefix = $1");
+            session.query(&note, &[text(prefix)]).await?;
         }
         if !names.is_empty() {
             let upsert = format!(
                 "INSERT INTO {table} (name, value, problem, pass)
-                 SELECT name, value::jsonb, problem, $4 FROM unnest($1::text[], $2::text[], $3::text[]) AS page (name, value, problem)
+                 SELECT name, value::jsonb, problem, $4 FROM unnest($1, $2, $3) AS page (name, value, problem)
                  ON CONFLICT (name) DO UPDATE SET value = excluded.value, problem = excluded.problem, pass = excluded.pass"
             );
-            transaction.execute(&upsert, &[&names, &values, &problems, &self.pass]).await?;
+            session.query(&upsert, &[texts(&names), texts(&values), texts(&problems), number(pass)]).await?;
         }
         Ok(())
     }
 }
 
+/// Returns the row of the position when no other mirror changes it.
+async fn wait_for_turn(
+    session: &Session<'_>,
+    names: &Names,
+    prefix: &str,
+) -> Result<tokio_postgres::Row, Failure> {
+    let Names { rows, positions } = names;
+    let select = format!(
+        "SELECT position, pass, has_leftovers, updated_at, file IS DISTINCT FROM {FILE} AS is_emptied,
+             abs(extract(epoch FROM clock_timestamp() - updated_at))::float8 AS age,
+             NOT pg_try_advisory_xact_lock_shared(hashtextextended($1, $3::regclass::oid::bigint)) AS is_locked
+         FROM {positions} WHERE prefix = $1"
+    );
+    let (mut first, mut is_standby) = (None, false);
+    loop {
+        let row = session.row(&select, &[text(&prefix), text(rows), text(positions)]).await?;
+        let updated_at: Option<SystemTime> = row.try_get("updated_at")?;
+        let has_moved = *first.get_or_insert(updated_at) != updated_at;
+        let lease = match (row.try_get("is_locked")?, has_moved) {
+            (true, _) => LOCKED_LEASE,
+            (false, true) => LEASE,
+            (false, false) => QUIET,
+        };
+        if row.try_get::<_, Option<f64>>("age")?.is_none_or(|age| age >= lease.as_secs_f64()) {
+            return Ok(row);
+        }
+        if lease > QUIET && !std::mem::replace(&mut is_standby, true) {
+            tracing::info!("another mirror has this table and prefix, waiting as its standby");
+        }
+        sleep(STANDBY).await;
+    }
+}
+
 /// Creates missing tables, and the row of the prefix. Refuses a prefix that overlaps another one.
-async fn create(client: &mut Client, Names { rows, positions }: &Names, prefix: &str) -> Result<(), Failure> {
-    let transaction = client.transaction().await?;
+async fn create(
+    session: &Session<'_>,
+    Names { rows, positions }: &Names,
+    prefix: &str,
+) -> Result<(), Failure> {
     // Concurrent `CREATE TABLE` statements fail, and concurrent checks would both pass.
-    transaction
-        .batch_execute("SELECT pg_advisory_xact_lock(hashtextextended('crdt-host mirror', 0))")
-        .await?;
+    session.begin("SELECT pg_advisory_xact_lock(hashtextextended('crdt-host mirror', 0))").await?;
     let columns = [
         (rows, r#"name text COLLATE "C" PRIMARY KEY, value jsonb, problem text, pass bigint NOT NULL"#),
         (
@@ -292,32 +386,32 @@ async fn create(client: &mut Client, Names { rows, positions }: &Names, prefix: 
     ];
     for (table, columns) in columns {
         // `IF NOT EXISTS` would need the right to create tables.
-        if transaction.query_one("SELECT to_regclass($1::text) IS NULL", &[table]).await?.try_get(0)? {
-            transaction.batch_execute(&format!("CREATE TABLE {table} ({columns})")).await?;
+        if session.row("SELECT to_regclass($1) IS NULL", &[text(table)]).await?.try_get(0)? {
+            session.run(&format!("CREATE TABLE {table} ({columns})")).await?;
         }
-    }
-    if let Err(error) = transaction.prepare(&format!("SELECT name, value, problem, pass FROM {rows}")).await {
-        let Failure { text, is_lasting } = error.into();
-        return Err(Failure {
-            text: format!("cannot use {rows} as a mirror; --table names another: {text}"),
-            is_lasting,
-        });
     }
     let overlapping = format!(
         "SELECT prefix FROM {positions} WHERE prefix <> $1 AND (starts_with(prefix, $1) OR starts_with($1, prefix)) LIMIT 1"
     );
-    if let Some(row) = transaction.query_opt(&overlapping, &[&prefix]).await? {
+    if let Some(row) = session.query(&overlapping, &[text(&prefix)]).await?.first() {
         let other: String = row.try_get(0)?;
         return Err(Failure::lasting(format!(
             "--prefix {prefix:?} overlaps the prefix {other:?} of another mirror in {rows}; \
              use another --table, or stop that mirror and delete its row in {positions}"
         )));
     }
-    let insert = format!("INSERT INTO {positions} (prefix) VALUES ($1) ON CONFLICT DO NOTHING");
-    transaction.execute(&insert, &[&prefix]).await?;
-    Ok(transaction.commit().await?)
-}
-
-fn overtaken() -> Failure {
-    Failure::passing("somebody else has changed the position or emptied the table")
+    if let Err(mut failure) =
+        session.run(&format!("SELECT name, value, problem, pass FROM {rows} LIMIT 0")).await
+    {
+        if failure.is_lasting {
+            failure.text = format!("cannot use {rows} as a mirror; --table names another: {}", failure.text);
+        }
+        return Err(failure);
+    }
+    // `ON CONFLICT` would wait for the transaction of a running mirror, and keep all other mirrors from starting.
+    let insert = format!(
+        "INSERT INTO {positions} (prefix) SELECT $1 WHERE NOT EXISTS (SELECT FROM {positions} WHERE prefix = $1)"
+    );
+    session.query(&insert, &[text(&prefix)]).await?;
+    session.run("COMMIT").await
 }

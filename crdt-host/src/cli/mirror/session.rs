@@ -1,0 +1,93 @@
+//! One connection to PostgreSQL, with a time limit for each answer.
+//!
+//! A pooler can give each transaction another process of the server. So no lock, setting or prepared statement outlives
+//! its transaction. After an error, the caller drops the session, and the server takes an open transaction back.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Row};
+
+use super::failure::Failure;
+
+/// The first and the longest wait for an answer. Each timeout doubles the wait, because a statement can be that slow.
+pub(super) const ANSWER: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(3600));
+/// The server frees the locks of a mirror that hangs or has lost power after half a minute.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning;
+    SET LOCAL tcp_keepalives_idle = 10; SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 4;
+    SET LOCAL tcp_user_timeout = 30000;
+    SELECT set_config('idle_in_transaction_session_timeout', '30s', true)
+    WHERE current_setting('idle_in_transaction_session_timeout') = '0'";
+/// The variables that libpq turns into settings of the server. Triggers can depend on them.
+const VARIABLES: [(&str, &str); 3] = [("PGTZ", "timezone"), ("PGDATESTYLE", "datestyle"), ("PGGEQO", "geqo")];
+
+/// The value of a placeholder. With its type, a statement needs no name.
+pub(super) type Argument<'a> = (&'a (dyn ToSql + Sync), Type);
+
+pub(super) struct Session<'a> {
+    pub(super) client: Client,
+    /// The task that owns the socket.
+    pub(super) task: AbortHandle,
+    pub(super) patience: &'a Cell<Duration>,
+}
+
+impl Session<'_> {
+    /// Begins a transaction, and runs these statements in it.
+    pub(super) async fn begin(&self, statements: &str) -> Result<(), Failure> {
+        self.run(&format!("{BEGIN}; {statements}")).await?;
+        for (variable, setting) in VARIABLES {
+            let value = std::env::var(variable).unwrap_or_default();
+            if !value.is_empty() && !value.eq_ignore_ascii_case("default") {
+                self.query("SELECT set_config($1, $2, true)", &[text(&setting), text(&value)]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run(&self, statements: &str) -> Result<(), Failure> {
+        self.wait(self.client.batch_execute(statements)).await
+    }
+
+    pub(super) async fn query(
+        &self,
+        statement: &str,
+        arguments: &[Argument<'_>],
+    ) -> Result<Vec<Row>, Failure> {
+        self.wait(self.client.query_typed(statement, arguments)).await
+    }
+
+    /// Returns the first row. Its absence means that the table of positions is not as the mirror has left it.
+    pub(super) async fn row(&self, statement: &str, arguments: &[Argument<'_>]) -> Result<Row, Failure> {
+        let first = self.query(statement, arguments).await?.into_iter().next();
+        first.ok_or_else(|| Failure::passing("somebody else has changed the position or emptied the table"))
+    }
+
+    async fn wait<T>(
+        &self,
+        answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, Failure> {
+        let patience = self.patience.get();
+        let Ok(answer) = timeout(patience, answer).await else {
+            // The task would keep the socket until the answer comes.
+            self.task.abort();
+            self.patience.set(ANSWER.1.min(2 * patience));
+            return Err(Failure::silence(patience));
+        };
+        Ok(answer?)
+    }
+}
+
+pub(super) fn text(value: &(dyn ToSql + Sync)) -> Argument<'_> {
+    (value, Type::TEXT)
+}
+
+pub(super) fn texts(values: &(dyn ToSql + Sync)) -> Argument<'_> {
+    (values, Type::TEXT_ARRAY)
+}
+
+pub(super) fn number(value: &i64) -> Argument<'_> {
+    (value, Type::INT8)
+}

@@ -1,0 +1,205 @@
+//! The check of a server's certificate.
+//!
+//! rustls accepts only certificates of the kind that public authorities issue. The manual of PostgreSQL makes others:
+//! self-signed authorities, version 1, and a name only in the subject. These count if the user has named their authority.
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
+
+/// The most certificates that a server can put between its own and an authority.
+const MAX_INTERMEDIATES: usize = 6;
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    /// The authorities of the user.
+    pub(super) own: Vec<CertificateDer<'static>>,
+    /// Whether a certificate of these authorities must name the server.
+    pub(super) checks_name: bool,
+    /// Anybody can get a certificate of these authorities, so it must always name the server.
+    pub(super) system: Option<RootCertStore>,
+    /// Whether any certificate is accepted.
+    pub(super) is_off: bool,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    fn check_own(
+        &self,
+        der: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let leaf = parse(der)?;
+        let own: Vec<_> = self.own.iter().flat_map(parse).collect();
+        let between: Vec<_> = sent.iter().take(MAX_INTERMEDIATES).flat_map(parse).collect();
+        let is_authority = self.own.contains(der);
+        if is_authority || leaf.version().0 == 0 || leaf.is_ca() {
+            check_dates(&leaf, now)?;
+            if !allows(&leaf, None) {
+                return Err(CertificateError::InvalidPurpose.into());
+            }
+            if !is_authority && !self.has_chain(&leaf, &between, &own, now) {
+                return Err(CertificateError::UnknownIssuer.into());
+            }
+        } else {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(self.own.iter().cloned());
+            verify_server_cert_signed_by_trust_anchor(
+                &der.try_into()?,
+                &roots,
+                sent,
+                now,
+                self.algorithms.all,
+            )?;
+        }
+        // rustls does not apply the constraints of an authority to the subject.
+        let is_free = sent.len() == between.len()
+            && own.iter().chain(&between).all(|issuer| matches!(issuer.name_constraints(), Ok(None)));
+        if !self.checks_name || (is_free && subject_matches(&leaf, name)) {
+            return Ok(());
+        }
+        let leaf = ParsedCertificate::try_from(der).map_err(|_| CertificateError::NotValidForName)?;
+        verify_server_name(&leaf, name)
+    }
+
+    /// Returns whether signatures lead from a certificate to an authority of the user.
+    fn has_chain<'a>(
+        &self,
+        mut last: &'a X509Certificate<'a>,
+        between: &'a [X509Certificate<'a>],
+        own: &[X509Certificate<'_>],
+        now: UnixTime,
+    ) -> bool {
+        for depth in 0..=between.len() {
+            let has_signed = |issuer: &X509Certificate<'_>| {
+                let key = &issuer.public_key().subject_public_key.data;
+                let (content, signature) = (last.tbs_certificate.as_ref(), &last.signature_value.data);
+                issuer.subject().as_raw() == last.issuer().as_raw()
+                    && check_dates(issuer, now).is_ok()
+                    && allows(issuer, Some(depth))
+                    && self
+                        .algorithms
+                        .all
+                        .iter()
+                        .any(|it| it.verify_signature(key, content, signature).is_ok())
+            };
+            if own.iter().any(|issuer| (issuer.is_ca() || issuer.version().0 == 0) && has_signed(issuer)) {
+                return true;
+            }
+            let Some(issuer) = between.iter().find(|issuer| issuer.is_ca() && has_signed(issuer)) else {
+                break;
+            };
+            last = issuer;
+        }
+        false
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let check_public = |roots| {
+            let leaf = ParsedCertificate::try_from(der)?;
+            verify_server_cert_signed_by_trust_anchor(&leaf, roots, sent, now, self.algorithms.all)?;
+            verify_server_name(&leaf, name)
+        };
+        match &self.system {
+            _ if self.is_off => {}
+            Some(roots) if self.own.is_empty() => check_public(roots)?,
+            Some(roots) if check_public(roots).is_ok() => {}
+            _ => self.check_own(der, sent, name, now)?,
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let leaf = parse(der)?;
+        let key = &leaf.public_key().subject_public_key.data;
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+        if algorithms.any(|it| it.verify_signature(key, message, signed.signature()).is_ok()) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(
+            message,
+            &parse(der)?.public_key().raw.into(),
+            signed,
+            &self.algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
+    Ok(x509_parser::parse_x509_certificate(der).map_err(|_| CertificateError::BadEncoding)?.1)
+}
+
+fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    match (now.as_secs() as i64, certificate.validity()) {
+        (now, dates) if now < dates.not_before.timestamp() => Err(CertificateError::NotValidYet),
+        (now, dates) if now > dates.not_after.timestamp() => Err(CertificateError::Expired),
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether the extensions suit a server, or an issuer with `below` intermediates under it.
+fn allows(certificate: &X509Certificate<'_>, below: Option<usize>) -> bool {
+    certificate.extensions().iter().all(|extension| match (extension.parsed_extension(), below) {
+        (ParsedExtension::ExtendedKeyUsage(usage), _) => usage.server_auth,
+        (ParsedExtension::KeyUsage(usage), Some(_)) => usage.key_cert_sign(),
+        (ParsedExtension::BasicConstraints(limits), Some(below)) => {
+            limits.path_len_constraint.is_none_or(|most| below <= most as usize)
+        }
+        (ParsedExtension::NameConstraints(_), Some(_)) | (ParsedExtension::ParseError { .. }, _) => false,
+        (ParsedExtension::KeyUsage(_) | ParsedExtension::BasicConstraints(_), None) => true,
+        (ParsedExtension::SubjectAlternativeName(_), _) => true,
+        _ => !extension.critical,
+    })
+}
+
+/// Returns whether the subject names the server. As in libpq, it counts only without an alternative name of that kind.
+fn subject_matches(leaf: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
+    let Ok(alternatives) = leaf.subject_alternative_name() else { return false };
+    let is_address = matches!(name, ServerName::IpAddress(_));
+    let has_kind =
+        alternatives.iter().flat_map(|names| &names.value.general_names).any(|other| match other {
+            GeneralName::DNSName(_) => !is_address,
+            GeneralName::IPAddress(_) => is_address,
+            _ => false,
+        });
+    let common = leaf.subject().iter_common_name().next().and_then(|common| common.as_str().ok());
+    let name = name.to_str();
+    let wildcard = name.split_once('.').filter(|_| !is_address).map(|(_, domain)| format!("*.{domain}"));
+    let is_equal = |name: &str| common.is_some_and(|common| common.eq_ignore_ascii_case(name));
+    !has_kind && (is_equal(&name) || wildcard.is_some_and(|wildcard| is_equal(&wildcard)))
+}
