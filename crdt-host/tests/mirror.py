@@ -159,7 +159,7 @@ def mirror(host: Host, table: str, prefix: str, server: str = "127.0.0.1", autho
     command = [options.program, "mirror", "--url", f"http://127.0.0.1:{host.port}", "--table", table]
     command += ["--database", f"postgresql://mirror@{server}:{database.port}/postgres?sslmode=verify-full"]
     command += ["--database-ca", database.home / authority, "--prefix", prefix]
-    return Process(command, env={"PGPASSWORD": PASSWORD, "CRDT_HOST_TOKEN": reader_token})
+    return Process(command, env={"HOME": folder, "PGPASSWORD": PASSWORD, "CRDT_HOST_TOKEN": reader_token})
 
 
 def fails(process: Process, text: str) -> None:
@@ -362,30 +362,15 @@ def token(*words: str) -> str:
     return subprocess.check_output(command, text=True).strip()
 
 
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("program", type=lambda path: Path(path).resolve())
-parser.add_argument("--documents", type=int, default=600, help="the number of documents for the test with kills")
-parser.add_argument("--rate", type=int, default=0, help="only measure the delay, at this many writes per second")
-parser.add_argument("--seconds", type=int, default=30, help="the duration of that measurement")
-parser.add_argument("--commit", choices=["now", "gathered"], default="now", help="the commit of its writes")
-options = parser.parse_args()
-signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-with tempfile.TemporaryDirectory() as temporary:
-    folder = Path(temporary)
+def run(checks: Callable[[Database, Host], None]) -> None:
+    """Runs checks with a database and a host, and ends all processes."""
+    global database, writer_token, reader_token
     try:
         names = ["main", "paris", "oslo", "empty", "restored", "lima", "quito"]
         subprocess.run([options.program, "certs", "--dir", folder / "certs", *names], check=True, capture_output=True)
         writer_token, reader_token = token("writer", "*=write"), token("mirror", "*=read")
-        database, main = Database(), Host("main")
-        if options.rate:
-            measure_delay(main)
-        else:
-            check_settings(main)
-            check_report(main)
-            check_texts(main)
-            check_other_hosts()
-            check_moves()
-            check_kills(main)
+        database = Database()
+        checks(database, Host("main"))
         assert not any("s3cret" in log.read_text() for log in folder.glob("*.log"))
     except BaseException:
         for log in sorted(folder.glob("*.log"), key=lambda log: int(log.stem)):
@@ -396,3 +381,27 @@ with tempfile.TemporaryDirectory() as temporary:
             with suppress(ProcessLookupError):
                 started.send_signal(signal.SIGQUIT if Path(started.args[0]).name == "postgres" else signal.SIGKILL)
             started.wait()
+        temporary.cleanup()
+
+
+def check_all(_: Database, main: Host) -> None:
+    check_settings(main)
+    check_report(main)
+    check_texts(main)
+    check_other_hosts()
+    check_moves()
+    check_kills(main)
+
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("program", type=lambda path: Path(path).resolve())
+parser.add_argument("--documents", type=int, default=600, help="the number of documents for the test with kills")
+parser.add_argument("--rate", type=int, default=0, help="only measure the delay, at this many writes per second")
+parser.add_argument("--seconds", type=int, default=30, help="the duration of that measurement")
+parser.add_argument("--commit", choices=["now", "gathered"], default="now", help="the commit of its writes")
+options = parser.parse_args()
+signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+temporary = tempfile.TemporaryDirectory()
+folder = Path(temporary.name)
+if __name__ == "__main__":
+    run((lambda _, main: measure_delay(main)) if options.rate else check_all)
