@@ -10,6 +10,9 @@ use crate::json::{Error, Json, JsonEditor, Kind, Value};
 use crate::replica::Replica;
 use crate::view::Crdt;
 
+/// A step with this beginning selects a list item, even if the list is missing.
+const ID_STEP: &str = "id=";
+
 impl Json {
     /// Returns the value at a JSON Pointer (RFC 6901), such as `/cards/0/name`. The root has the empty pointer.
     ///
@@ -53,7 +56,7 @@ impl Value {
 
 impl JsonEditor<'_> {
     /// Returns the editor at a [JSON Pointer](Json::pointer). It creates missing maps on the way. The step `-` appends
-    /// an item to a list.
+    /// an item to a list. A step that begins with `id=` is a key only in a map that exists.
     ///
     /// # Errors
     /// If the pointer is invalid, a list lacks an item, a value on the way is no container, or a limit is
@@ -67,6 +70,9 @@ impl JsonEditor<'_> {
         steps.iter().try_fold(*self, |place, step| match place.is_list() {
             true if step == "-" => place.push(),
             true => place.item(place.index(step)?),
+            false if step.starts_with(ID_STEP) && place.kind().is_none() => {
+                Err(Error::Absent { step: step.clone() })
+            }
             false => place.entry(step),
         })
     }
@@ -106,7 +112,7 @@ impl JsonEditor<'_> {
             let selector = last.split_once('=');
             let id = selector
                 .and_then(|(field, text)| value.get(field).filter(|id| path::is_written_as(id, text)));
-            let is_new_list = parent.kind().is_none() && id.is_some() && last.starts_with("id=");
+            let is_new_list = parent.kind().is_none() && id.is_some() && last.starts_with(ID_STEP);
             if selector.is_none() || !parent.is_list() && !is_new_list {
                 return parent.walk(&steps[way.len()..])?.set(value);
             }
