@@ -78,6 +78,10 @@ async fn a_client_with_tls_gets_http2_if_it_offers_that() {
     let stream = stream.await.unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let url = format!("https://localhost:{}", host.http.port());
-    let response = Client::new(stream).await.send("GET", &format!("{url}/documents"), &url, "").await;
+    let mut client = Client::new(stream).await;
+    let refused = client.send("PUT", &format!("{url}/documents/a"), &url, &" ".repeat(3 << 20)).await;
+    assert_eq!(refused.status(), 413);
+    assert!(to_bytes(refused.into_body(), 200).await.unwrap().starts_with(br#"{"error":"#));
+    let response = client.send("GET", &format!("{url}/documents"), &url, "").await;
     assert_eq!(to_bytes(response.into_body(), 100).await.unwrap(), "[]\n");
 }

@@ -19,6 +19,7 @@ mod monitoring;
 mod patches;
 mod placement;
 mod quotas;
+mod refusals;
 mod regions;
 mod released;
 mod replicas;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The time for the head of a request. It also ends idle connections.
-pub(crate) const HEAD: Duration = Duration::from_secs(60);
+/// The time for the head of a request. It also ends idle connections. Load balancers usually end theirs after 60 seconds, and
+/// must be first, or they send a request into a connection that is closing.
+pub(crate) const HEAD: Duration = Duration::from_secs(75);
 /// A client that takes no byte of an answer for this time is gone.
 pub(crate) const STALLED: Duration = Duration::from_secs(30);
 /// The largest head of a request, and the largest part of an answer that waits for the client.

@@ -7,18 +7,21 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::http2;
+use super::{http2, unread};
 use crate::http::app::App;
 use crate::http::limits::connection::{Allowance, BUFFER, HEAD, STALLED};
 use crate::http::router::router;
@@ -55,10 +58,11 @@ pub async fn serve(
         match accepted {
             Ok((stream, _)) => {
                 let stream = Connection {
-                    stream,
+                    stream: Some(stream),
+                    app: app.clone(),
                     stalled: None,
                     allowance: Allowance::unlimited(),
-                    _place: (place.ok(), app.connections.clone()),
+                    place: Some((place.ok(), app.connections.clone())),
                 };
                 let (routes, acceptor) = (routes.clone(), tls.as_ref().map(|tls| tls.acceptor()));
                 let app = app.clone();
@@ -96,18 +100,18 @@ async fn maintain(app: Arc<App>) {
 
 /// Finds the protocol of a connection, and answers its requests.
 async fn attend(
-    stream: Connection,
+    mut stream: Connection,
     acceptor: Option<TlsAcceptor>,
     routes: Router,
     app: &App,
 ) -> hyper::Result<()> {
     // Otherwise a small frame waits for the acknowledgement of the one before. A failure shows at the next read.
-    let _ = stream.stream.set_nodelay(true);
+    let _ = stream.tcp().set_nodelay(true);
     let allowance = stream.allowance.clone();
     let Some(acceptor) = acceptor else {
         let is_http2 = tokio::select! {
             biased;
-            is_http2 = timeout(HEAD, http2::has_preface(&stream.stream)) => is_http2,
+            is_http2 = timeout(HEAD, http2::has_preface(stream.tcp())) => is_http2,
             () = app.stopped() => return Ok(()),
         };
         return match is_http2 {
@@ -137,9 +141,9 @@ async fn converse(
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
     let routes = TowerToHyperService::new(routes);
-    let service = service_fn(move |mut request: hyper::Request<_>| {
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(allowance.clone());
-        routes.call(request)
+        unread::answer(&routes, request.map(Body::new))
     });
     let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     let mut connection = pin!(connection);
@@ -154,15 +158,21 @@ async fn converse(
 
 /// A connection that fails if the client exceeds its allowance, or takes no data for [`STALLED`].
 struct Connection {
-    stream: TcpStream,
+    /// `None` after the drop.
+    stream: Option<TcpStream>,
+    app: Arc<App>,
     /// Runs while a write waits for the client.
     stalled: Option<Pin<Box<Sleep>>>,
     allowance: Allowance,
     /// The stream owns its place, because a WebSocket outlives the task that accepted it.
-    _place: (Option<OwnedSemaphorePermit>, Arc<()>),
+    place: Option<(Option<OwnedSemaphorePermit>, Arc<()>)>,
 }
 
 impl Connection {
+    fn tcp(&mut self) -> &mut TcpStream {
+        self.stream.as_mut().expect("only the drop takes the stream")
+    }
+
     fn check<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.stalled = None;
@@ -174,6 +184,21 @@ impl Connection {
     }
 }
 
+/// The client may still be sending, whatever has ended the connection. It keeps its place until it has the last answer.
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let (Some(stream), Ok(runtime)) = (self.stream.take(), Handle::try_current()) else { return };
+        let (app, place) = (self.app.clone(), self.place.take());
+        runtime.spawn(async move {
+            let _place = place;
+            tokio::select! {
+                () = unread::close(stream) => {}
+                () = app.stopped() => {}
+            }
+        });
+    }
+}
+
 impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -181,7 +206,7 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        ready!(Pin::new(self.tcp()).poll_read(context, buffer))?;
         if self.allowance.take(buffer.filled().len() - before) {
             return Poll::Ready(Ok(()));
         }
@@ -196,15 +221,15 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(context, data);
+        let written = Pin::new(self.tcp()).poll_write(context, data);
         self.check(context, written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        Pin::new(self.tcp()).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        Pin::new(self.tcp()).poll_shutdown(context)
     }
 }

@@ -12,8 +12,9 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
+use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -21,6 +22,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
+use super::unread;
 use crate::http::app::App;
 use crate::http::limits::connection::{BUFFER, HEAD, STALLED};
 
@@ -54,9 +56,9 @@ pub(crate) async fn converse(
 ) -> hyper::Result<()> {
     let requests = Arc::new(Requests::default());
     let routes = TowerToHyperService::new(routes);
-    let service = service_fn(|request| {
+    let service = service_fn(|request: hyper::Request<Incoming>| {
         let running = requests.begin();
-        let response = routes.call(request);
+        let response = unread::answer(&routes, request.map(Body::new));
         async move { Ok::<_, Infallible>(response.await?.map(|body| paced(body, running))) }
     });
     let mut http = Builder::new(TokioExecutor::new());

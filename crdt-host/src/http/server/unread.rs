@@ -1,0 +1,118 @@
+//! Reads and drops the data that a client still sends after its answer.
+//!
+//! The host can answer before it has read the body, for example to an expired token. If it then closed the socket, the
+//! system would reset the connection, and the client or its proxy would lose the answer (RFC 9112, section 9.6).
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::Request;
+use axum::http::{HeaderValue, Version, header};
+use axum::response::Response;
+use futures_util::stream::unfold;
+use futures_util::{Stream, StreamExt};
+use hyper::body::{Frame, SizeHint};
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// The host drops data for at most this time, until the client pauses for [`PAUSE`], and up to [`MOST_BYTES`].
+const LONGEST: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_secs(5);
+const MOST_BYTES: usize = 256 << 20;
+/// A connection with HTTP/1.1 stays open if at most this much of a body is unread.
+const KEPT_BYTES: u64 = 1 << 20;
+
+/// Answers a request. If the route leaves a part of the body, the host drops that part, or announces the end of the connection.
+pub(crate) fn answer(
+    routes: &TowerToHyperService<Router>,
+    request: Request,
+) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+    let is_http2 = request.version() == Version::HTTP_2;
+    // Such a client may or may not send its body after a refusal.
+    let may_wait = request.headers().contains_key(header::EXPECT);
+    let (owner, mut returned) = oneshot::channel();
+    let lend =
+        |body: Body| if body.is_end_stream() { body } else { Body::new(Lent { body, owner: Some(owner) }) };
+    let response = routes.call(request.map(lend));
+    async move {
+        let mut response = response.await?;
+        let Ok(rest) = returned.try_recv() else { return Ok(response) };
+        let is_short = rest.size_hint().exact().is_some_and(|bytes| bytes <= KEPT_BYTES);
+        if is_http2 || is_short && !may_wait && !response.status().is_informational() {
+            let parts = rest.into_data_stream().scan((), |(), part| ready(part.ok().map(|part| part.len())));
+            tokio::spawn(discard(parts));
+        } else {
+            response.headers_mut().entry(header::CONNECTION).or_insert(HeaderValue::from_static("close"));
+        }
+        Ok(response)
+    }
+}
+
+/// Closes a connection in stages: it ends the output, and then drops the input until the client closes too.
+pub(crate) async fn close(mut stream: TcpStream) {
+    // A failure shows at the next read.
+    let _ = stream.shutdown().await;
+    let parts = unfold((stream, vec![0; 16 << 10]), |(mut stream, mut buffer)| async move {
+        let bytes = stream.read(&mut buffer).await.ok().filter(|bytes| *bytes > 0)?;
+        Some((bytes, (stream, buffer)))
+    });
+    discard(parts).await;
+}
+
+/// Takes parts of these sizes until they end or reach a limit.
+async fn discard(parts: impl Stream<Item = usize>) {
+    let (mut parts, mut sum) = (pin!(parts), 0);
+    let all = async {
+        while sum < MOST_BYTES
+            && let Ok(Some(bytes)) = timeout(PAUSE, parts.next()).await
+        {
+            sum += bytes;
+        }
+    };
+    // The connection ends in both cases.
+    let _ = timeout(LONGEST, all).await;
+}
+
+/// A body that returns to its owner if a route drops it before its end.
+struct Lent {
+    body: Body,
+    owner: Option<oneshot::Sender<Body>>,
+}
+
+impl HttpBody for Lent {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        if matches!(frame, Poll::Ready(None)) {
+            self.owner = None;
+        }
+        frame
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        if let Some(owner) = self.owner.take() {
+            // Without an owner, the connection has ended.
+            let _ = owner.send(std::mem::take(&mut self.body));
+        }
+    }
+}
