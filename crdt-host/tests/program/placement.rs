@@ -187,6 +187,17 @@ fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
         (tokyo.ask_with(list, &as_ann, "").0, tokyo.ask_with(list, &as_bob, "")),
         (307, (200, json!([])))
     );
+    // Over plain HTTP, browsers send no `Sec-Fetch-Site`.
+    let (site, own_site) = ("Origin: https://app.example.org\r\n", format!("Origin: {}\r\n", tokyo.url()));
+    let line = format!("GET /documents/eu/1?token={ann}");
+    for (headers, status) in [
+        (format!("{as_ann}{site}"), 421),
+        (format!("{as_ann}Referer: {}/\r\n", tokyo.url()), 421),
+        (site.to_owned(), 421),
+        (own_site, 307),
+    ] {
+        assert_eq!(tokyo.ask_with(&line, &headers, "").0, status, "{headers}");
+    }
     let as_page = format!("{as_ann}Origin: https://app.example.org\r\nSec-Fetch-Site: same-site\r\n");
     let (head, body) = tokyo.exchange("GET /documents/eu/1", &as_page, "");
     assert!(

@@ -77,7 +77,7 @@ impl Detour {
     pub(crate) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
         let url = match self {
             Self::To(url) => url,
-            Self::Later(reason) => return ([(header::RETRY_AFTER, "1")], later(reason)).into_response(),
+            Self::Later(reason) => return later(reason).into_response(),
         };
         let location = format!("{url}{}", uri.path_and_query().map_or("/", |target| target.as_str()));
         let text = "another host holds this name; send the request to `location`, with the same headers";
@@ -108,9 +108,15 @@ impl From<Detour> for Refusal {
 }
 
 /// Returns `false` for a browser that would follow a redirect without its token, or with `Origin: null`. Its script could read
-/// neither the redirect nor the refusal after it. Only browsers send `Sec-Fetch-Site`.
+/// neither the redirect nor the refusal after it.
 fn can_follow(headers: &HeaderMap) -> bool {
-    let loses_origin = |site| site != "same-origin" && headers.contains_key(header::ORIGIN);
-    let site = headers.get("sec-fetch-site");
-    site.is_none_or(|site| !headers.contains_key(header::AUTHORIZATION) && !loses_origin(site))
+    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let (relation, origin) = (text("sec-fetch-site"), text("origin"));
+    // Over plain HTTP, browsers send no `Sec-Fetch-Site`, and a read of their own site has only `Referer`.
+    let is_browser = relation.or(origin).or(text("referer")).is_some();
+    let is_own_site = |origin: &str| match relation {
+        Some(relation) => relation == "same-origin",
+        None => origin.split_once("://").is_some_and(|(_, site)| Some(site) == text("host")),
+    };
+    !is_browser || !headers.contains_key(header::AUTHORIZATION) && origin.is_none_or(is_own_site)
 }
