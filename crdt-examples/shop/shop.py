@@ -31,7 +31,8 @@ class Shop:
             headers.setdefault("crdt-after", self.sessions[name])
         if method != "GET":
             headers.setdefault("Idempotency-Key", str(uuid.uuid4()))
-        url = f"{self.url}/documents/{quote(name)}"
+        # With plain slashes, the library would resolve a `..` in a visitor's text, and reach another document.
+        url = f"{self.url}/documents/{quote(name, safe='')}"
         for attempt in range(ATTEMPTS):
             try:
                 answer = self.http.request(method, url, query, json=body, headers=headers, timeout=TIMEOUT_SECONDS)

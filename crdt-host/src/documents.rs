@@ -35,7 +35,7 @@ pub struct Documents {
 /// The reason why a request cannot open a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// The name contains a control character.
+    /// The name contains a control character, or is new and has the segment `.` or `..`.
     Name,
     /// The host has this number of documents, which is its limit.
     Full(usize),
@@ -46,7 +46,9 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Name => f.write_str("a document name has no control characters"),
+            Self::Name => f.write_str(
+                "a document name has no control characters, and a new one has no segment `.` or `..`",
+            ),
             Self::Full(1) => f.write_str("this host has one document, which is its limit"),
             Self::Full(most) => write!(f, "this host has {most} documents, which is its limit"),
             Self::Host(error) => error.fmt(f),
@@ -89,6 +91,10 @@ impl Documents {
         check_name(name)?;
         if let Some(node) = self.open_listed(name).await? {
             return Ok(node);
+        }
+        // Clients resolve such segments in an address, and would reach another document.
+        if name.split('/').any(|segment| matches!(segment, "." | "..")) && !self.host.contains(name) {
+            return Err(Refused::Name);
         }
         if self.host.expires_at(name).is_some() && !self.host.contains(name) {
             // An expired name waits for other hosts. The creation of other documents must not.
