@@ -85,7 +85,12 @@ impl Conditions {
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {
     let mut tags = Vec::new();
     for value in headers.get_all(name) {
-        for tag in String::from_utf8_lossy(value.as_bytes()).split(',').map(str::trim) {
+        let (line, mut is_quoted) = (String::from_utf8_lossy(value.as_bytes()), false);
+        let items = line.split(|character| {
+            is_quoted ^= character == '"';
+            character == ',' && !is_quoted
+        });
+        for tag in items.map(str::trim).filter(|tag| !tag.is_empty()) {
             // A proxy that compresses an answer marks its tag as weak. The tag still stands for the JSON value.
             let tag = tag.strip_prefix("W/").unwrap_or(tag);
             if tag != "*" && !(tag.len() > 1 && tag.starts_with('"') && tag.ends_with('"')) {
@@ -95,5 +100,6 @@ fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, P
             tags.push(tag.to_owned());
         }
     }
-    Ok((!tags.is_empty()).then_some(tags))
+    // An empty list names no value, so an empty `If-Match` never holds.
+    Ok(headers.contains_key(name).then_some(tags))
 }
