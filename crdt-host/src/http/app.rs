@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::event_source::Feeds;
 use super::limits::backups::Backups;
 use super::limits::followers::Followers;
+use super::limits::memory::Budget;
 use super::limits::quotas::Quotas;
 use super::limits::rate::Rates;
 use super::options::{Limits, Options};
@@ -43,6 +44,7 @@ pub struct App {
     pub(crate) metrics: Figures,
     pub(crate) requests: RequestMetrics,
     pub(crate) rates: Rates,
+    pub(crate) memory: Arc<Budget>,
     /// Limits the warnings about refused pages, because any web site can cause them.
     pub(crate) refused_sites: Rates,
     pub(crate) options: Options,
@@ -88,6 +90,7 @@ impl App {
             metrics,
             requests,
             rates: Rates::new(limits.rate),
+            memory: Arc::default(),
             refused_sites: Rates::new(1),
             options: Options::default(),
             followers: Arc::new(followers),

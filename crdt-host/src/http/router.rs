@@ -11,7 +11,7 @@ use axum::routing::{any, get, post};
 
 use super::app::App;
 use super::auth::origin;
-use super::message::compression;
+use super::message::{compression, download};
 use super::routes::{
     admin, backup, batch, description, document, events, feed, files, listing, monitoring, replica,
 };
@@ -60,5 +60,5 @@ pub fn router(app: Arc<App>) -> Router {
 async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let answer = pin!(origin::check(&app, request, next));
-    app.requests.observe(&method, &uri, answer).await
+    download::count(app.requests.observe(&method, &uri, answer).await).await
 }

@@ -185,3 +185,38 @@ fn parameters_and_headers_that_do_not_fit_are_refused() {
     }
     assert_eq!(host.get("/documents"), json!(["other"]));
 }
+
+#[test]
+fn a_list_of_tags_can_have_empty_items_and_commas_in_tags() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change(PUT, "1");
+    let line = host.header(READ, "", "", ("etag", ""));
+    let tag = line[2..].trim();
+    for (list, has_tag) in [
+        (format!(", {tag},"), true),
+        (format!("\"a,b\", {tag}"), true),
+        ("\"a,*,b\"".into(), false),
+        (String::new(), false),
+    ] {
+        let read = host.ask_with(READ, &format!("If-None-Match: {list}\r\n"), "").0;
+        let written = host.ask_with(PUT, &format!("If-Match: {list}\r\n"), "1").0;
+        assert_eq!((read, written), if has_tag { (304, 200) } else { (200, 412) }, "{list}");
+    }
+}
+
+#[test]
+fn operations_with_crdt_seen_run_together_if_each_runs_alone() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let own = r#"[{"op": "set", "at": "/title", "value": "new"}, {"op": "insert", "at": "/list/-", "value": "c"},
+                  {"op": "add", "at": "/n", "amount": 1}, {"op": "remove", "at": "/card/no"}]"#;
+    let expected = json!({ "title": "new", "card": {}, "list": ["a", "b", "c"], "n": 11 });
+    assert_eq!(after_another(&host, (POST, ADD), (POST, own)), (200, expected));
+    for theirs in [r#"{"title": "theirs"}"#, r#"{"card": {"no": 2}}"#] {
+        assert_eq!(after_another(&host, (PATCH, theirs), (POST, own)).0, 409, "{theirs}");
+    }
+    let revives =
+        r#"[{"op": "set", "at": "/title", "value": "new"}, {"op": "add", "at": "/card/no", "amount": 1}]"#;
+    assert_eq!(after_another(&host, (PATCH, r#"{"card": null}"#), (POST, revives)).0, 409);
+}

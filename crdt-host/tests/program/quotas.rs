@@ -183,3 +183,40 @@ fn a_repeat_gets_its_first_answer_although_the_first_run_has_used_the_room() {
     };
     assert_eq!([send("first"), send("first"), send("second")], [(200, false), (200, true), (403, false)]);
 }
+
+#[test]
+fn a_key_or_a_deadline_counts_although_its_change_removes_nothing() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let host = start(&dir, &["--max-user-bytes", "0"]);
+    let backend = signed(&json!({ "sub": "backend", "rights": "*=write unlimited" }));
+    host.check(&backend, "PUT /documents/a", r#"{"a": 1, "b": 2, "c": {"d": 3}}"#, OK);
+    let send = |key: &str, line: &str, more: &str, body: &str| {
+        host.ask_with(line, &format!("Authorization: Bearer {ann}\r\nIdempotency-Key: {key}\r\n{more}"), body)
+            .0
+    };
+    let patch = "Content-Type: application/json-patch+json\r\n";
+    for (line, more, body) in [
+        ("PATCH /documents/a", "", r#"{"absent": null, "c": {"absent": null}}"#),
+        ("PATCH /documents/a", patch, r#"[{"op": "test", "path": "/a", "value": 1}]"#),
+        ("POST /documents/a", "", "[]"),
+    ] {
+        assert_eq!(send("k", line, more, body), 403, "{body}");
+    }
+    host.check(&ann, "PATCH /documents/a", r#"{"absent": null}"#, OK);
+    host.check(&ann, "POST /documents/a?expires=1000", "[]", BYTES);
+    assert_eq!(send("1", "PATCH /documents/a", "", r#"{"absent": null, "c": {"d": null}}"#), 200);
+    assert_eq!(send("1", "PATCH /documents/a", "", r#"{"absent": null, "c": {"d": null}}"#), 200);
+    assert_eq!(send("2", "DELETE /documents/a?at=/a", "", ""), 200);
+    assert_eq!(send("3", "DELETE /documents/a", "", ""), 200);
+
+    let operator = signed(&json!({ "sub": "operator", "rights": "operator *=read" }));
+    let backup_bytes = || {
+        let mut stream = host.send("GET /backup", &format!("Authorization: Bearer {operator}\r\n"), "");
+        std::io::copy(&mut stream, &mut std::io::sink()).unwrap()
+    };
+    let before = backup_bytes();
+    let absent: Vec<_> =
+        (0..300).map(|n| json!({ "method": "DELETE", "name": format!("absent/{n}") })).collect();
+    assert_eq!(send("4", "POST /batch", "", &json!(absent).to_string()), 200);
+    assert!(backup_bytes() < before + 300, "the deletion of an absent name stores nothing");
+}

@@ -16,9 +16,9 @@ fn the_links_of_the_pages_lead_through_all_readable_names_with_a_prefix() {
     for name in ["c", "b/z", "b/4", "b/3", "b/2%20%26%2B%C3%A4%3E", "b/", "b", "b/5", "a/1"] {
         assert_eq!(host.ask_with(&format!("PUT /documents/{name}"), &all, "1").0, 200);
     }
-    let (mut next, mut pages) = (Some("/documents?prefix=b/&limit=2".to_owned()), Vec::<Value>::new());
+    let (mut next, mut pages) = (Some("documents?prefix=b/&limit=2".to_owned()), Vec::<Value>::new());
     while let Some(path) = next {
-        let (head, body) = host.exchange(&format!("GET {path}"), &some, "");
+        let (head, body) = host.exchange(&format!("GET /{path}"), &some, "");
         pages.push(body.parse().unwrap());
         next =
             header(&head, "link").map(|link| link[1..].strip_suffix(r#">; rel="next""#).unwrap().to_owned());

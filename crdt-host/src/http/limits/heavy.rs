@@ -23,6 +23,9 @@ pub(crate) struct Nesting {
     /// About how many bytes a change takes while it is made. Each value gets a copy of the keys and levels above it.
     pub(crate) copied_bytes: usize,
     pub(crate) depth: usize,
+    /// About the number of values inside arrays and objects.
+    pub(crate) values: usize,
+    pub(crate) containers: usize,
 }
 
 /// Measures a text, which need not be valid.
@@ -30,6 +33,7 @@ pub(crate) fn nesting(json: &[u8]) -> Nesting {
     const LEVEL: usize = 128;
     let (mut levels, mut route, mut sum, mut depth) = (Vec::new(), 0, 0usize, 0);
     let (mut string, mut in_string, mut is_escaped) = (0, false, false);
+    let (mut values, mut containers) = (0, 0);
     for byte in json {
         if in_string {
             string += 1;
@@ -37,10 +41,12 @@ pub(crate) fn nesting(json: &[u8]) -> Nesting {
             is_escaped = !is_escaped && *byte == b'\\';
             continue;
         }
+        values += usize::from(matches!(byte, b',' | b']' | b'}'));
         match byte {
             b'"' => (in_string, string) = (true, 0),
             b':' => route = levels.last().map_or(0, |outer| outer + LEVEL + string),
             b'[' | b'{' => {
+                containers += 1;
                 levels.push(route);
                 route += LEVEL;
                 depth = levels.len().max(depth);
@@ -50,5 +56,5 @@ pub(crate) fn nesting(json: &[u8]) -> Nesting {
             _ => {}
         }
     }
-    Nesting { copied_bytes: sum, depth }
+    Nesting { copied_bytes: sum, depth, values, containers }
 }

@@ -8,11 +8,13 @@
 // - `rate`: requests per second
 // - `usage`: the documents and bytes of each user
 // - `quotas`: the limits for that usage
+// - `memory`: the budget for running requests
 
 pub(super) mod backups;
 pub(super) mod connection;
 pub(super) mod followers;
 pub(super) mod heavy;
+pub(super) mod memory;
 pub(super) mod quotas;
 pub(super) mod rate;
 pub(super) mod usage;

@@ -65,8 +65,8 @@ pub(crate) enum Exceeded {
 pub(crate) struct Growth {
     /// The body, which must fit.
     pub(crate) bytes: usize,
-    /// The most that the request copies inside the document. It counts until the next measurement.
-    pub(crate) copied: usize,
+    /// Bytes that count but need not fit: the most that the request copies, or the key of a removal.
+    pub(crate) deferred: usize,
 }
 
 impl Default for Quotas {
@@ -115,7 +115,7 @@ impl Quotas {
     /// # Errors
     /// If the change is beyond a limit. The text names the limit and its option. The same change can fit later.
     pub fn admit_change(&self, user: &User, document: &str, bytes: usize) -> Result<(), String> {
-        let admitted = self.admit(user, &document.into(), Growth { bytes, copied: 0 }, 0, false);
+        let admitted = self.admit(user, &document.into(), Growth { bytes, deferred: 0 }, 0, false);
         if let Err(Exceeded::Bytes(most)) = admitted
             && bytes <= most
         {
@@ -139,7 +139,7 @@ impl Quotas {
         &self,
         user: &User,
         name: &Arc<str>,
-        Growth { bytes, copied }: Growth,
+        Growth { bytes, deferred }: Growth,
         replaces: u64,
         is_pending: bool,
     ) -> Result<u64, Exceeded> {
@@ -160,7 +160,7 @@ impl Quotas {
                 return Err(Exceeded::Changes(rate));
             }
         }
-        let charged = if most.is_some() { bytes.saturating_add(copied) as u64 } else { 0 };
+        let charged = if most.is_some() { bytes.saturating_add(deferred) as u64 } else { 0 };
         usage.charge(name, &user.name, charged, is_pending);
         Ok(charged)
     }

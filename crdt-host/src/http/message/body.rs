@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::StatusCode;
+use futures_util::StreamExt;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -12,14 +13,17 @@ use super::media::{self, invalid};
 use super::numbers;
 use super::problem::Problem;
 use crate::http::limits::heavy;
+use crate::http::limits::memory::Share;
 
 /// The time for the body of a request.
 const BODY: Duration = Duration::from_secs(30);
+/// Deflate packs up to this many bytes into one.
+const DEFLATE: usize = 1032;
 /// `serde_json` gives up at this depth, which is twice that of a document.
 const PARSER_DEPTH: usize = 128;
 
-/// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that.
-pub(crate) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes, Problem> {
+/// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that. `share` gets its size.
+pub(crate) async fn decoded(request: Request<Body>, most: usize, share: &Share) -> Result<Bytes, Problem> {
     media::json_type(request.method(), request.headers())?;
     let is_gzip = media::is_gzip(request.headers())?;
     let too_large = |form: &str| {
@@ -27,14 +31,37 @@ pub(crate) async fn decoded(request: Request<Body>, most: usize) -> Result<Bytes
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     };
     let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time");
-    let bytes = timeout(BODY, to_bytes(request.into_body(), most)).await.map_err(late)?;
-    let bytes = bytes.map_err(|_| too_large(""))?;
+    let bytes = timeout(BODY, receive(request.into_body(), most, share)).await.map_err(late)??;
+    let bytes = bytes.ok_or_else(|| too_large(""))?;
+    if is_gzip {
+        share.resize(bytes.len().saturating_mul(DEFLATE).min(most).saturating_mul(3)).await?;
+    }
     let fitting = |bytes: Bytes, form| if bytes.len() > most { Err(too_large(form)) } else { Ok(bytes) };
-    // Deflate packs a thousand bytes into one.
-    heavy::run(bytes.len() > if is_gzip { heavy::BYTES >> 6 } else { heavy::BYTES << 4 }, || {
-        let bytes = if is_gzip { media::gunzip(&bytes, most.saturating_add(1))? } else { bytes };
-        fitting(media::utf8(fitting(bytes, " after unpacking")?)?, " as UTF-8")
-    })
+    let plain =
+        heavy::run(bytes.len() > if is_gzip { heavy::BYTES >> 6 } else { heavy::BYTES << 4 }, || {
+            let bytes = if is_gzip { media::gunzip(&bytes, most.saturating_add(1))? } else { bytes };
+            fitting(media::utf8(fitting(bytes, " after unpacking")?)?, " as UTF-8")
+        })?;
+    share.resize(plain.len()).await?;
+    Ok(plain)
+}
+
+/// Returns the bytes of a body, or `None` if it has more than `most`. Only bytes that have arrived count for `share`, so a
+/// slow client cannot reserve memory.
+async fn receive(body: Body, most: usize, share: &Share) -> Result<Option<Bytes>, Problem> {
+    if body.size_hint().lower() > most as u64 {
+        return Ok(None);
+    }
+    let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
+    while let Some(part) = parts.next().await {
+        let part = part.map_err(|error| invalid(error.to_string()))?;
+        if part.len() > most - bytes.len() {
+            return Ok(None);
+        }
+        share.resize(bytes.len() + part.len()).await?;
+        bytes.extend_from_slice(&part);
+    }
+    Ok(Some(bytes.into()))
 }
 
 /// Parses the body of a change at the pointer `at`. Refuses what a document cannot hold. `most` is the limit of a request.

@@ -7,10 +7,12 @@
 // - `body`: reads a body within its limits
 // - `conditions`: hashes of values, `ETag`, `If-Match` and `If-None-Match`
 // - `compression`: compressed answers
+// - `download`: large answers count for the memory budget
 
 pub(super) mod body;
 pub(super) mod compression;
 pub(super) mod conditions;
+pub(super) mod download;
 pub(super) mod media;
 pub(super) mod numbers;
 pub(super) mod problem;

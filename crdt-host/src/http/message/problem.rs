@@ -8,6 +8,7 @@ use crdt_sync::{DeleteError, NodeError, OpenError, TryError};
 use serde_json::json;
 
 use crate::documents::Refused;
+use crate::http::limits::memory::NoRoom;
 use crate::rules::Violation;
 
 /// The answer to a request that the host refuses: a status, and a JSON object with the text in `error`.
@@ -37,9 +38,6 @@ impl IntoResponse for Problem {
         if self.status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
-        if self.status == StatusCode::TOO_MANY_REQUESTS {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        }
         response
     }
 }
@@ -56,7 +54,30 @@ pub(crate) fn json_response(status: StatusCode, value: &impl serde::Serialize) -
 pub(crate) fn json_bytes(status: StatusCode, mut body: Vec<u8>) -> Response {
     body.push(b'\n');
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    (status, headers, body).into_response()
+    (status, headers, retry_after(status).map(|seconds| [(header::RETRY_AFTER, seconds)]), body)
+        .into_response()
+}
+
+/// Returns the header `Retry-After` for a status.
+pub(crate) fn retry_after(status: StatusCode) -> Option<&'static str> {
+    matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE).then_some("1")
+}
+
+impl From<NoRoom> for Problem {
+    fn from(full: NoRoom) -> Self {
+        let (status, cause) = match full {
+            NoRoom::User => {
+                (StatusCode::TOO_MANY_REQUESTS, "your running requests take all of your memory budget")
+            }
+            NoRoom::Host => {
+                (StatusCode::SERVICE_UNAVAILABLE, "running requests take the memory budget of this host")
+            }
+        };
+        Self::new(
+            status,
+            format!("nothing was written: {cause}; try again, with fewer large requests at once"),
+        )
+    }
 }
 
 impl From<Refused> for Problem {

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
-use crdt_core::json::Value;
+use crdt_core::json::{Value, pointer_steps};
 use crdt_core::{Doc, Dot, Json, JsonEditor, Observed};
 
 use super::session::{After, number};
@@ -203,13 +203,31 @@ fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
     by_id(present).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
 }
 
+/// Like [`changes_only_read`], but only at these pointers. In other places, the change only adds to counters and appends.
+pub(crate) fn changes_only_read_at(
+    places: &[String],
+    observed: &Value,
+    present: &Value,
+    new: &Value,
+) -> bool {
+    fn check(paths: &[Vec<String>], depth: usize, values: [Option<&Value>; 3]) -> bool {
+        let [observed, present, new] = values;
+        let are_maps = matches!((present, new), (Some(Value::Map(_)), Some(Value::Map(_))));
+        if !are_maps || paths.iter().any(|path| path.len() == depth) {
+            return changes_only_read(observed, present, new);
+        }
+        paths
+            .chunk_by(|a, b| a[depth] == b[depth])
+            .all(|group| check(group, depth + 1, values.map(|value| value?.get(&group[0][depth]))))
+    }
+    let mut paths: Vec<_> = places.iter().map(|at| pointer_steps(at).unwrap_or_default()).collect();
+    paths.sort_unstable();
+    !creates_object(Some(present), new) && check(&paths, 0, [observed, present, new].map(Some))
+}
+
 /// Returns whether a change from `present` to `new` replaces and removes only values that were read. `observed` is the part of
 /// `present` that was read.
-pub(crate) fn changes_only_read(
-    observed: Option<&Value>,
-    present: Option<&Value>,
-    new: Option<&Value>,
-) -> bool {
+fn changes_only_read(observed: Option<&Value>, present: Option<&Value>, new: Option<&Value>) -> bool {
     match (present, new) {
         _ if present == new => true,
         (Some(Value::Map(present)), Some(Value::Map(new))) => present.keys().chain(new.keys()).all(|key| {

@@ -18,9 +18,10 @@ use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
+use crate::http::limits::memory::Share;
 use crate::http::message::body;
 use crate::http::message::media::invalid;
-use crate::http::message::problem::{Problem, json_response};
+use crate::http::message::problem::{Problem, json_response, retry_after};
 use crate::http::options::Commit;
 use crate::http::request::call::{Call, Expires, Parameters};
 use crate::http::request::placement::{Detour, later};
@@ -33,6 +34,9 @@ use crate::http::write::idempotency::{KEY, Key};
 const MAX_CHANGES: usize = 1_000;
 /// The share of a request that each change after the first counts for the rate of the user.
 const SHARE: f64 = 0.1;
+/// The memory for each byte of a batch while it is parsed, and for each change until its answer.
+const PARSING: usize = 100;
+const ENTRY_BYTES: usize = 2 << 10;
 /// The longest wait for other hosts before the changes, and the time after which no further change begins.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
@@ -135,16 +139,19 @@ pub(crate) async fn perform(
     change::check_headers(&headers)?;
     let key = Key::from_headers(&headers)?;
     headers.remove(KEY);
-    let bytes = body::decoded(request, app.limits.request_bytes).await?;
+    let share = app.memory.share(&caller.0.name);
+    let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
+    share.resize(bytes.len().saturating_mul(PARSING)).await?;
     let is_large = bytes.len() > 4 * heavy::BYTES;
     let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
     let batch = Batch { app, caller, shared, headers, key };
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
+    share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
     let further = changes.len().saturating_sub(1) as f64;
     batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
 
     let refusals = prepare_all(&mut changes).await;
-    let pending = begin_all(changes.into_iter().zip(refusals).collect()).await;
+    let pending = begin_all(changes.into_iter().zip(refusals).collect(), &share).await;
     Ok(summarize(&reply_to_all(pending, batch.shared.copies).await))
 }
 
@@ -205,9 +212,9 @@ impl Batch {
 
 impl Entry<'_> {
     /// Makes the change in memory.
-    async fn begin(self) -> Result<Pending, Problem> {
+    async fn begin(self, share: &Share) -> Result<Pending, Problem> {
         let head = Head::new(self.call, self.method, &self.headers)?.in_batch(self.key, self.is_followed);
-        head.with_body(self.body.as_bytes()).await?.begin().await
+        head.with_body(self.body.as_bytes(), share).await?.begin().await
     }
 }
 
@@ -280,8 +287,12 @@ fn redirect(detour: Detour) -> Reply {
 }
 
 /// Makes the changes in memory. A failure ends those of its document, so that a second attempt keeps their order.
-async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>) -> Vec<Result<Pending, Reply>> {
+async fn begin_all(
+    changes: Vec<(Entry<'_>, Result<(), Reply>)>,
+    share: &Share,
+) -> Vec<Result<Pending, Reply>> {
     let (mut all, mut failed, begun) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
+    let batch_bytes = share.bytes();
     for (index, (change, prepared)) in changes.into_iter().enumerate() {
         let name = change.is_followed.then(|| change.call.name.clone());
         let pending = match (prepared, failed.get(&change.call.name)) {
@@ -294,8 +305,9 @@ async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>) -> Vec<Result<P
             (Ok(()), None) if begun.elapsed() > LIMIT => {
                 Err(late("the changes before this one took too long").into())
             }
-            (Ok(()), None) => change.begin().await.map_err(Reply::from),
+            (Ok(()), None) => change.begin(share).await.map_err(Reply::from),
         };
+        share.shrink_to(batch_bytes);
         if let Some(name) = name.filter(|_| !matches!(pending, Ok(Pending { applied: Ok(_), .. }))) {
             failed.entry(name).or_insert(index);
         }
@@ -351,7 +363,7 @@ fn summarize(replies: &[Reply]) -> Response {
         headers: Headers {
             session: session.as_deref(),
             etag: etag.as_deref(),
-            retry_after: (*status == StatusCode::TOO_MANY_REQUESTS).then_some("1"),
+            retry_after: retry_after(*status),
         },
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
     });

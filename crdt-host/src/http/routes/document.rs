@@ -5,13 +5,14 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::json::pointer_steps;
+use crdt_core::{Doc, Json};
 use tokio::time::Instant;
 
 use crate::access::Right;
 use crate::http::limits::heavy;
-use crate::http::message::body;
 use crate::http::message::conditions::{self, Conditions};
 use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::message::{body, download};
 use crate::http::request::call::Call;
 use crate::http::request::seen;
 use crate::http::request::session::{self, After};
@@ -27,7 +28,7 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
     let Some(node) = app.documents.find(name).await? else {
         return Ok(call.with_session(Err(Problem::absent())).await);
     };
-    let found = node.read(|doc| {
+    let look = |doc: &Doc<Json>| {
         let is_small =
             doc.live_len() < heavy::ENTRIES || doc.pointer(at).is_some_and(|json| json.size() == 0);
         heavy::run(!is_small, || {
@@ -37,7 +38,18 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
             };
             Some((conditions::digest(&body), body, doc.observe_live(), seen::items_at(doc, at)))
         })
-    })?;
+    };
+    let share = app.memory.share(&call.caller.0.name);
+    let found = loop {
+        let found = node.read(look)?;
+        let bytes = found.as_ref().map_or(0, |(_, body, ..)| body.len());
+        if share.try_resize(bytes).is_ok() {
+            break found;
+        }
+        // The wait must not keep the answer.
+        drop(found);
+        share.resize(bytes).await?;
+    };
     let Some((digest, body, observed, items)) = found else {
         return Ok(call.with_session(Err(Problem::absent())).await);
     };
@@ -60,15 +72,18 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
             [(header::ETAG, conditions::etag(&digest)), (header::CACHE_CONTROL, "no-store".to_owned())];
         (headers, seen.map(|seen| [(HeaderName::from_static(seen::SEEN), seen)]), answer)
     });
-    Ok(session::with_token(answer.into_response(), &token))
+    Ok(download::with_share(session::with_token(answer.into_response(), &token), share))
 }
 
 /// Changes a document, and answers when the change is as safe as the client wants.
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
     let most = call.app.limits.request_bytes;
+    let share = call.app.memory.share(&call.caller.0.name);
     let head = Head::new(call, request.method().clone(), request.headers())?;
-    let body = if head.has_body() { body::decoded(request, most).await? } else { Bytes::new() };
-    let change = head.with_body(&body).await?;
+    let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };
+    let change = head.with_body(&body, &share).await?;
     drop(body);
-    Ok(change.begin().await?.reply(Instant::now()).await.into_response())
+    let pending = change.begin().await?;
+    drop(share);
+    Ok(pending.reply(Instant::now()).await.into_response())
 }

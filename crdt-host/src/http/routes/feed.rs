@@ -24,7 +24,7 @@ use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{digest, json_at, json_of};
 use crate::http::message::problem::{Problem, json_bytes, json_response};
-use crate::http::message::{body, media};
+use crate::http::message::{body, download, media};
 
 /// The largest number of names in a page or a question.
 const MAX_NAMES: usize = 1000;
@@ -98,7 +98,10 @@ pub(crate) async fn list(
         FeedError::Restart => Problem::new(StatusCode::GONE, error.to_string()),
         error => unavailable(&error.to_string()),
     })?;
-    Ok(([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, page)).into_response())
+    let share = app.memory.share(&caller.0.name);
+    share.try_resize(page.len())?;
+    let answer = ([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, page));
+    Ok(download::with_share(answer.into_response(), share))
 }
 
 /// Tells why this host lacks documents, for a client that has started again.
@@ -107,7 +110,8 @@ pub(crate) async fn absent(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let bytes = body::decoded(request, app.limits.request_bytes).await?;
+    let share = app.memory.share(&caller.0.name);
+    let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
     let names: Vec<String> =
         serde_json::from_slice(&bytes).map_err(|error| media::invalid(error.to_string()))?;
     if names.len() > MAX_NAMES {

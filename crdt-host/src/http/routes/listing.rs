@@ -3,6 +3,7 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use axum::body::HttpBody;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
@@ -12,6 +13,7 @@ use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
+use crate::http::message::download;
 use crate::http::message::problem::{Problem, json_response};
 
 #[derive(Debug, Default, Deserialize)]
@@ -39,7 +41,11 @@ pub(crate) async fn list(
         return Ok(detour.answer(&uri, &headers));
     }
     let host = app.documents.host();
-    Ok(heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(&host.documents(), &caller)))
+    let answer =
+        heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(&host.documents(), &caller));
+    let share = app.memory.share(&caller.0.name);
+    share.try_resize(answer.body().size_hint().lower() as usize)?;
+    Ok(download::with_share(answer, share))
 }
 
 impl Page {
@@ -58,7 +64,8 @@ impl Page {
                     ("limit", &names.len().to_string()),
                 ])
                 .finish();
-            let link = HeaderValue::try_from(format!("</documents?{query}>; rel=\"next\""));
+            // A proxy can serve the host below a path, so the link is relative.
+            let link = HeaderValue::try_from(format!("<documents?{query}>; rel=\"next\""));
             response.headers_mut().insert(header::LINK, link.expect("an encoded query is visible ASCII"));
         }
         response

@@ -8,6 +8,7 @@ use super::edit_error::EditError;
 use super::json_patch::JsonPatch;
 use super::merge_patch::MergePatch;
 use super::operation::{self, Operation};
+use super::room::Room;
 use crate::http::message::body;
 use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
 use crate::http::message::problem::Problem;
@@ -65,14 +66,22 @@ impl Form {
 }
 
 impl Action {
-    /// Edits the value at the pointer `at`. `most` is the limit of a request.
-    pub(crate) fn perform(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), EditError> {
+    /// Edits the value at the pointer `at`.
+    pub(crate) fn perform(&self, json: JsonEditor<'_>, at: &str, room: &Room<'_>) -> Result<(), EditError> {
         match self {
             Self::Replace(value) => Ok(json.set_at(at, value.clone())?),
             Self::MergePatch(patch) => patch.apply(json, at),
-            Self::JsonPatch(patch) => patch.apply(json, at, most),
-            Self::Operations(operations) => operation::perform(json.at(at)?, at, operations),
+            Self::JsonPatch(patch) => patch.apply(json, at, room),
+            Self::Operations(operations) => operation::perform(json.at(at)?, at, operations, room),
             Self::Remove => Ok(json.remove_at(at)?),
+        }
+    }
+
+    /// Returns the pointers of the places whose change depends on an earlier read.
+    pub(crate) fn dependent_places(&self, at: &str) -> Vec<String> {
+        match self {
+            Self::Operations(operations) => operation::dependent_places(operations, at),
+            _ => vec![String::new()],
         }
     }
 

@@ -14,6 +14,7 @@ use super::action::Action;
 use super::change::Change;
 use super::edit_error::{Cause, EditError, refusal};
 use super::idempotency::{as_answer, from_answer};
+use super::room::Room;
 use super::{deletion, expiry};
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
@@ -36,7 +37,7 @@ struct Outcome {
     digest: Option<Digest>,
 }
 
-impl Change {
+impl Change<'_> {
     /// Makes the change in memory. [`Pending::reply`] then waits until it is as safe as the client wants.
     pub(crate) async fn begin(self) -> Result<Pending, Problem> {
         let applied = match &self.action {
@@ -223,7 +224,10 @@ impl Change {
             .map(|observed| json.observed_value(observed));
         let is_safe = present == new
             || dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
-            || observed.is_some() && seen::changes_only_read(observed.as_ref(), Some(&present), Some(&new));
+            || observed.is_some_and(|observed| {
+                let places = self.action.dependent_places(&self.call.parameters.at);
+                seen::changes_only_read_at(&places, &observed, &present, &new)
+            });
         if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }
 
@@ -263,8 +267,9 @@ impl Change {
     }
 
     fn perform(&self, json: JsonEditor<'_>) -> Result<(), EditError> {
-        let most = self.call.app.limits.request_bytes;
-        json.edit_at(&self.call.parameters.at, |json, at| self.action.perform(json, at, most))
+        let room = Room::new(self.call.app.limits.request_bytes, self.share, self.reserved);
+        room.enter_at(json, &self.call.parameters.at)?;
+        json.edit_at(&self.call.parameters.at, |json, at| self.action.perform(json, at, &room))
     }
 
     /// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails

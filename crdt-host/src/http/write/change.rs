@@ -9,6 +9,7 @@ use super::idempotency::{KEY, Key, Once};
 use crate::access::Right;
 use crate::documents::check_name;
 use crate::http::limits::heavy;
+use crate::http::limits::memory::{self, Share};
 use crate::http::message::conditions::Conditions;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
@@ -29,7 +30,7 @@ pub(crate) struct Head {
 }
 
 /// A valid change that the user may make, and that counts for the user's quotas.
-pub(crate) struct Change {
+pub(crate) struct Change<'a> {
     pub(super) call: Call,
     pub(super) action: Action,
     pub(super) conditions: Conditions,
@@ -43,6 +44,9 @@ pub(crate) struct Change {
     pub(super) is_followed: bool,
     /// Whether the change is large.
     pub(super) is_heavy: bool,
+    pub(super) share: &'a Share,
+    /// The size of `share` before the edit.
+    pub(super) reserved: usize,
 }
 
 /// Refuses a second value of a header that can have only one.
@@ -92,19 +96,33 @@ impl Head {
         self.form != Form::Removal
     }
 
-    /// Parses the body, which is UTF-8, and counts it for the limits of the user.
-    pub(crate) async fn with_body(self, body: &[u8]) -> Result<Change, Problem> {
+    /// Parses the body, which is UTF-8, and counts it for the limits of the user. `share` grows by the memory for the change.
+    pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Problem> {
         let Self { mut call, method, form, conditions, seen, kinds, key, is_followed } = self;
         let is_large = body.len() > heavy::BYTES;
+        let needed = heavy::run(is_large, || memory::of_change(body, call.parameters.at.len()));
+        share.resize(share.bytes().saturating_add(needed)).await?;
         let action =
             heavy::run(is_large, || form.parse(body, &call.parameters.at, call.app.limits.request_bytes))?;
         let once = key.map(|key| heavy::run(is_large, || key.once(&call, &method, body)));
-        call.hold = match (growth::admit(&call, &action, body.len()).await, &once) {
+        let admitted = growth::admit(&call, &action, body.len(), once.is_some(), seen.as_ref()).await;
+        call.hold = match (admitted, &once) {
             // The first run may have used the room. A repeat writes nothing, and gets the first answer.
             (Err(_), Some(once)) if once.has_run(&call).await => None,
             (hold, _) => hold?,
         };
         let is_heavy = is_large || matches!(&action, Action::JsonPatch(patch) if patch.copies());
-        Ok(Change { call, action, conditions, seen, kinds, once, is_followed, is_heavy })
+        Ok(Change {
+            call,
+            action,
+            conditions,
+            seen,
+            kinds,
+            once,
+            is_followed,
+            is_heavy,
+            share,
+            reserved: share.bytes(),
+        })
     }
 }

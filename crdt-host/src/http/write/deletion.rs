@@ -11,7 +11,7 @@ use crate::http::request::seen::Seen;
 
 /// Deletes a document on all hosts. Returns `None` if the request only removes a value: it names a part, a member cannot
 /// delete yet, the name is unknown, or the document has values that the client has not read.
-pub(crate) async fn delete(change: &Change) -> Result<Option<Applied>, Problem> {
+pub(crate) async fn delete(change: &Change<'_>) -> Result<Option<Applied>, Problem> {
     let Change { call, conditions, seen, .. } = change;
     if !call.parameters.at.is_empty() {
         return Ok(None);

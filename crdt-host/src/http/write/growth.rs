@@ -1,6 +1,7 @@
 //! The share of a request in the limits of its user.
 
 use axum::http::StatusCode;
+use crdt_core::Json;
 
 use super::action::Action;
 use super::operation::Operation;
@@ -8,35 +9,69 @@ use crate::http::accounting::Hold;
 use crate::http::limits::quotas::{Exceeded, Growth};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
+use crate::http::request::seen::Seen;
 
-/// Counts a change with a body of this size, or refuses it. A change that only removes is never refused.
-pub(crate) async fn admit(call: &Call, action: &Action, body_bytes: usize) -> Result<Option<Hold>, Problem> {
+/// About the bytes that a document stores for an idempotency key.
+const KEY_BYTES: usize = 64;
+
+/// The effect of a change on the values of its document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    MayAdd,
+    /// It removes at least one value and adds none, or it fails.
+    Removes,
+    /// It adds no value, and can succeed without removing one.
+    MayDoNothing,
+}
+
+/// Counts a change with a body of this size, or refuses it. A change that removes a value and adds none is never refused.
+pub(crate) async fn admit(
+    call: &Call,
+    action: &Action,
+    body_bytes: usize,
+    has_key: bool,
+    seen: Option<&Seen>,
+) -> Result<Option<Hold>, Problem> {
     let Some(mut hold) = Hold::new(&call.app, &call.name) else { return Ok(None) };
     let (user, at) = (&call.caller.0, &call.parameters.at);
-    if !only_removes(call, action).await? {
-        let duplicates = matches!(action, Action::JsonPatch(patch) if patch.duplicates());
-        let copied = if duplicates { call.app.limits.request_bytes } else { 0 };
-        // The keys of the pointer are stored too.
-        let growth = Growth { bytes: body_bytes + at.len(), copied };
-        hold.admit_document(user)?;
-        hold.admit_request(user, growth, matches!(action, Action::Replace(_)).then_some(at)).await?;
-    }
+    let key_bytes = if has_key { KEY_BYTES } else { 0 };
+    let growth = match effect(call, action).await? {
+        Effect::MayAdd => {
+            hold.admit_document(user)?;
+            let duplicates = matches!(action, Action::JsonPatch(patch) if patch.duplicates());
+            let deferred = if duplicates { call.app.limits.request_bytes } else { 0 };
+            // The keys of the pointer are stored too.
+            Growth { bytes: body_bytes + at.len() + key_bytes, deferred }
+        }
+        // With the header of version 0.1.1, a removal succeeds even if the client has read none of the values.
+        Effect::Removes if !matches!(seen, Some(Seen::Dots(_))) => Growth { bytes: 0, deferred: key_bytes },
+        // A deadline replaces the one before, so it mainly counts as a change.
+        _ => Growth { bytes: key_bytes + usize::from(call.parameters.expires.is_some()), deferred: 0 },
+    };
+    hold.admit_request(user, growth, matches!(action, Action::Replace(_)).then_some(at)).await?;
     Ok(Some(hold))
 }
 
-async fn only_removes(call: &Call, action: &Action) -> Result<bool, Problem> {
+async fn effect(call: &Call, action: &Action) -> Result<Effect, Problem> {
     let Call { app, name, parameters, .. } = call;
+    let of = |only_removes, has_removal| match (only_removes, has_removal) {
+        (false, _) => Effect::MayAdd,
+        (true, true) => Effect::Removes,
+        (true, false) => Effect::MayDoNothing,
+    };
     Ok(match action {
-        Action::Remove => true,
-        Action::Replace(_) => false,
-        _ if !app.documents.host().is_listed(name) => false,
-        Action::Operations(operations) => operations.iter().all(Operation::only_removes),
-        Action::JsonPatch(patch) => patch.only_removes(),
-        Action::MergePatch(patch) => app.documents.find(name).await?.is_some_and(|node| {
-            let removes =
-                node.read(|doc| doc.pointer(&parameters.at).is_some_and(|json| patch.only_removes(json)));
-            removes.unwrap_or(false)
-        }),
+        Action::Remove => Effect::Removes,
+        Action::Replace(_) => Effect::MayAdd,
+        _ if !app.documents.host().is_listed(name) => Effect::MayAdd,
+        Action::Operations(all) => of(all.iter().all(Operation::only_removes), !all.is_empty()),
+        Action::JsonPatch(patch) => of(patch.only_removes(), patch.has_removal()),
+        Action::MergePatch(patch) => {
+            let of_value = |json: &Json| of(patch.only_removes(json), patch.has_removal(json));
+            let node = app.documents.find(name).await?;
+            let effect =
+                node.and_then(|node| node.read(|doc| doc.pointer(&parameters.at).map(of_value)).ok()?);
+            effect.unwrap_or(Effect::MayAdd)
+        }
     })
 }
 

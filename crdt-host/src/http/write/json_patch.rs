@@ -8,6 +8,7 @@ use crdt_core::JsonEditor;
 use crdt_core::json::{self, Kind, Kinds, Value, pointer_steps, step_index};
 
 use super::edit_error::EditError;
+use super::room::Room;
 use crate::equality::canonical;
 use crate::http::limits::heavy;
 use crate::http::message::body::check_paths;
@@ -43,12 +44,11 @@ struct Pointer {
 }
 
 /// The value that a patch changes, and the work so far. A short patch can double a value many times.
-struct Target<'a> {
+struct Target<'a, 'b> {
     root: JsonEditor<'a>,
     /// The length of the parameter `at`.
     at_bytes: usize,
-    /// The limit of a request.
-    most: usize,
+    room: &'b Room<'b>,
     copied_bytes: usize,
     whole_bytes: usize,
     path_bytes: usize,
@@ -80,19 +80,23 @@ impl JsonPatch {
         self.0.iter().any(|operation| matches!(operation.action, Action::Copy(_)))
     }
 
+    pub(crate) fn has_removal(&self) -> bool {
+        self.0.iter().any(|operation| matches!(operation.action, Action::Remove))
+    }
+
     pub(crate) fn only_removes(&self) -> bool {
         self.0.iter().all(|operation| matches!(operation.action, Action::Remove | Action::Test(_)))
     }
 
     /// Performs the operations in their order on the value at `at`. After an error, the caller must cancel the change.
-    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, most: usize) -> Result<(), EditError> {
+    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, room: &Room<'_>) -> Result<(), EditError> {
         if self.0.is_empty() {
             return Ok(());
         }
         let mut target = Target {
             root: json.at(at)?,
             at_bytes: at.len(),
-            most,
+            room,
             copied_bytes: 0,
             whole_bytes: 0,
             path_bytes: 0,
@@ -151,7 +155,7 @@ impl Pointer {
     }
 }
 
-impl<'a> Target<'a> {
+impl<'a> Target<'a, '_> {
     fn perform(&mut self, Operation { path, action }: &Operation) -> Result<(), EditError> {
         match action {
             Action::Add(value) => self.add(path, value, &Shape::default()),
@@ -231,10 +235,12 @@ impl<'a> Target<'a> {
     fn copy(&mut self, from: &Pointer, to: &Pointer, is_move: bool) -> Result<(), EditError> {
         let source = self.find(from)?;
         let value = source.value();
-        self.copied_bytes += json_of(&value).len();
-        if self.copied_bytes > self.most {
-            return Err(too_much("copies and moves", self.most));
+        let json = json_of(&value);
+        self.copied_bytes += json.len();
+        if self.copied_bytes > self.room.most {
+            return Err(too_much("copies and moves", self.room.most));
         }
+        self.room.copy(&json, self.at_bytes + to.text.len())?;
         let shape = match source {
             Found::Place(place) => Shape::of(place, &value)?,
             Found::Part(_) => Shape::default(),
@@ -251,7 +257,7 @@ impl<'a> Target<'a> {
         let above = (json.len() / 2).saturating_mul(self.at_bytes + path.text.len());
         self.path_bytes =
             self.path_bytes.saturating_add(above).saturating_add(heavy::nesting(&json).copied_bytes);
-        Ok(check_paths(self.path_bytes, self.most)?)
+        Ok(check_paths(self.path_bytes, self.room.most)?)
     }
 
     /// Changes a value that exists.
@@ -277,13 +283,15 @@ impl<'a> Target<'a> {
         }
         let whole = place.value();
         if matches!(whole, Value::Map(_) | Value::List(_)) {
-            self.whole_bytes += json_of(&whole).len();
-            if self.whole_bytes / WHOLE > self.most {
+            let json = json_of(&whole);
+            self.whole_bytes += json.len();
+            if self.whole_bytes / WHOLE > self.room.most {
                 return Err(too_much(
                     "rewrites values of the kind `whole` with",
-                    self.most.saturating_mul(WHOLE),
+                    self.room.most.saturating_mul(WHOLE),
                 ));
             }
+            self.room.enter(&json)?;
         }
         if steps.len() == 0 {
             return Ok(Found::Place(place));

@@ -31,6 +31,16 @@ impl MergePatch {
     pub(crate) fn only_removes(&self, json: &Json) -> bool {
         removes_keys(&self.patch, json)
     }
+
+    /// Returns whether the patch has `null` for a key that exists.
+    pub(crate) fn has_removal(&self, json: &Json) -> bool {
+        removes_a_key(&self.patch, json)
+    }
+}
+
+fn removes_a_key(patch: &Value, json: &Json) -> bool {
+    let Value::Map(fields) = patch else { return *patch == Value::Null };
+    fields.iter().any(|(key, patch)| json.get(key).is_some_and(|json| removes_a_key(patch, json)))
 }
 
 fn removes_keys(patch: &Value, json: &Json) -> bool {

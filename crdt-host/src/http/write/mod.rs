@@ -2,6 +2,7 @@
 
 // The layers. Each one uses only those above it.
 // - `edit_error`: a failed edit, with its cause
+// - `room`: the memory of a change beyond its body
 // - `operation`: the operations of POST
 // - `json_patch`: JSON Patch
 // - `merge_patch`: JSON Merge Patch
@@ -26,3 +27,4 @@ pub(super) mod idempotency;
 mod json_patch;
 mod merge_patch;
 mod operation;
+mod room;

@@ -2,10 +2,11 @@
 
 use axum::http::StatusCode;
 use crdt_core::JsonEditor;
-use crdt_core::json::{Value, unescape_step};
+use crdt_core::json::{Value, step_index, unescape_step};
 use serde::Deserialize;
 
 use super::edit_error::EditError;
+use super::room::Room;
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
 use crate::http::request::seen::Dependence;
@@ -41,9 +42,16 @@ pub(crate) enum Operation {
 }
 
 /// Performs the operations in their order. An error names the operation. `base` is the pointer of `json`.
-pub(crate) fn perform(json: JsonEditor<'_>, base: &str, operations: &[Operation]) -> Result<(), EditError> {
+pub(crate) fn perform(
+    json: JsonEditor<'_>,
+    base: &str,
+    operations: &[Operation],
+    room: &Room<'_>,
+) -> Result<(), EditError> {
     let mut copied = 0;
     for (number, operation) in (1..).zip(operations) {
+        room.enter_at(json, operation.at())
+            .map_err(|problem| EditError::from(problem).in_operation(number))?;
         let done = match operation {
             Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
                 StatusCode::BAD_REQUEST,
@@ -82,6 +90,13 @@ pub(crate) fn dependence(operations: &[Operation], base: &str) -> Dependence {
         _ => Dependence::Nothing,
     };
     operations.iter().map(of).max().unwrap_or(Dependence::Nothing)
+}
+
+/// Returns the pointers of the operations that depend on an earlier read.
+pub(crate) fn dependent_places(operations: &[Operation], base: &str) -> Vec<String> {
+    let depends =
+        |operation: &&Operation| dependence(std::slice::from_ref(*operation), base) > Dependence::Nothing;
+    operations.iter().filter(depends).map(|operation| format!("{base}{}", operation.at())).collect()
 }
 
 impl Operation {
@@ -138,11 +153,11 @@ impl Operation {
 fn insert<'a>(list: JsonEditor<'a>, at: &str) -> Result<JsonEditor<'a>, EditError> {
     let index = at.rsplit_once('/').map_or("", |(_, index)| index);
     let index = match index {
-        "-" => Ok(list.size()),
-        _ if index.contains('=') => Ok(list.index(&unescape_step(index)?)?),
-        _ => index.parse(),
+        "-" => Some(list.size()),
+        _ if index.contains('=') => Some(list.index(&unescape_step(index)?)?),
+        _ => step_index(index),
     };
     let text = "an insertion takes the index of a list item, such as `/cards/0`, or `/cards/-` for the end";
-    let index = index.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, text))?;
+    let index = index.ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, text))?;
     Ok(list.insert(index)?)
 }
