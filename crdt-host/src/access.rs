@@ -73,6 +73,11 @@ impl User {
         self.rights.reading()
     }
 
+    /// Returns whether the user may read some name with this prefix.
+    pub(crate) fn reads_below(&self, prefix: &str) -> bool {
+        self.rights.reads_below(prefix)
+    }
+
     /// Returns whether the user may read all documents.
     #[must_use]
     pub fn reads_all(&self) -> bool {

@@ -134,6 +134,14 @@ impl Rights {
         matching.max_by_key(|(rank, _)| *rank).map_or(Right::None, |(_, right)| right)
     }
 
+    pub(super) fn reads_below(&self, prefix: &str) -> bool {
+        let grants = |(pattern, right): &(Pattern, Right)| {
+            let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
+            *right >= Right::Read && text.starts_with(prefix)
+        };
+        self.to(prefix) >= Right::Read || self.patterns.iter().any(grants)
+    }
+
     pub(super) fn reads_all(&self) -> bool {
         self.to("") >= Right::Read && self.patterns.iter().all(|(_, right)| *right >= Right::Read)
     }

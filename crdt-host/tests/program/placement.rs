@@ -157,8 +157,8 @@ fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
     const RULES: &str = "eu/ = paris oslo";
     let cluster = Cluster::new();
     let tokens = cluster.0.join("tokens");
-    let [ann, bob] =
-        [("ann", "*=write"), ("bob", "as/=write")].map(|(name, right)| token(&tokens, name, &[right]));
+    let [ann, bob, eve] = [("ann", "*=write"), ("bob", "as/=write"), ("eve", "eu/eve/=read")]
+        .map(|(name, right)| token(&tokens, name, &[right]));
     let [as_ann, as_bob] = [&ann, &bob].map(|token| format!("Authorization: Bearer {token}\r\n"));
     let paris = cluster.start("paris", RULES, &[], &["--tokens", &tokens]);
     let tokyo = cluster.start(
@@ -187,6 +187,9 @@ fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
         (tokyo.ask_with(list, &as_ann, "").0, tokyo.ask_with(list, &as_bob, "")),
         (307, (200, json!([])))
     );
+    for line in [list, "GET /changes?prefix=eu/"] {
+        assert_eq!(tokyo.ask_with(line, &format!("Authorization: Bearer {eve}\r\n"), "").0, 307, "{line}");
+    }
     // Over plain HTTP, browsers send no `Sec-Fetch-Site`.
     let (site, own_site) = ("Origin: https://app.example.org\r\n", format!("Origin: {}\r\n", tokyo.url()));
     let line = format!("GET /documents/eu/1?token={ann}");

@@ -10,7 +10,6 @@ use crdt_web::server::Refusal;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
@@ -47,7 +46,7 @@ impl App {
             let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
             file.placement.rules().any(|(rule, _)| rule != prefix && rule.starts_with(prefix))
         };
-        if is_split || caller.0.right(prefix) < Right::Read { None } else { self.route(prefix).await.err() }
+        if is_split || !caller.0.reads_below(prefix) { None } else { self.route(prefix).await.err() }
     }
 
     /// Refuses a wait for more copies than the other holders can have.
