@@ -64,6 +64,8 @@ fn a_backup_that_is_older_than_the_tombstones_returns_as_new() {
         refused.exchange("GET /metrics", "", "").1.contains("store_refused{node=\"oslo\"} 1")
     });
     expect(&["backup", "--url", &refused.url(), &dir.join("again")], 1, "--as-new");
+    let (status, answer) = refused.ask("PUT /documents/lost", "1");
+    assert!(status == 503 && answer.to_string().contains("refuse the store"), "{status} {answer}");
     drop(refused);
 
     expect(&["restore", "--data", &new, "eu/", &backup], 2, "need --as-new");

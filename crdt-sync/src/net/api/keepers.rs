@@ -55,6 +55,13 @@ impl Host {
         self.hub().review().is_complete()
     }
 
+    /// Returns whether the peers refuse the store of this host, as in [`Reason::StoreRefused`](crate::Reason::StoreRefused).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        self.hub().placed.certainty.read().is_refused()
+    }
+
     /// Returns whether all members have announced version 0.1.3 or later, and link to each other for an agreement.
     #[doc(hidden)]
     #[must_use]
