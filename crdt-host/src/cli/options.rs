@@ -157,9 +157,9 @@ pub(crate) const COMMANDS: &[Opt] = options! {
     "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default those of the system";
     "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
     "token-file" "FILE", token_file = path, "a file with this token";
-    "database" "URL", mirror.database = text, "postgresql://USER@HOST/DATABASE, without a password";
-    "database-password-file" "FILE", mirror.password_file = path, "a file with the password; default PGPASSWORD";
-    "database-ca" "FILE", mirror.authorities = path, "the authorities of the database; default as for --url-ca";
+    "database" "URL", mirror.database = text, "a URL or key=value pairs as for psql, without a password";
+    "database-password-file" "FILE", mirror.password_file = path, "a file with the password; default PGPASSWORD or ~/.pgpass";
+    "database-ca" "FILE", mirror.authorities = path, "the authorities of the database; default sslrootcert, or the system's";
     "table" "NAME", mirror.table = text, "the table, or SCHEMA.TABLE; default documents";
     "prefix" "START", mirror.prefix = text, "only documents whose names have this beginning";
     "force" "", is_forced = flag, "copy a host even if it may lack data";

@@ -30,8 +30,8 @@ const READY_POLL: Duration = Duration::from_millis(100);
 /// # Errors
 /// If the file cannot be read.
 pub fn revoked_in(file: &std::path::Path) -> Result<BTreeSet<String>, String> {
-    match std::fs::read_to_string(file) {
-        Ok(text) => Ok(text.trim_start_matches('\u{feff}').split_whitespace().map(str::to_owned).collect()),
+    match crate::file::read_text(file) {
+        Ok(text) => Ok(text.split_whitespace().map(str::to_owned).collect()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(format!("cannot read {}: {error}", file.display())),
     }

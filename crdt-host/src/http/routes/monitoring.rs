@@ -63,7 +63,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
 
 fn keys_warning(app: &App) -> Option<String> {
     let error = app.jwt.as_ref()?.error()?;
-    Some(format!("cannot read the keys for signed tokens, so only earlier keys work: {error}"))
+    Some(format!("the keys for signed tokens are missing or out of date: {error}"))
 }
 
 fn reload_warnings(app: &App) -> Vec<Value> {
