@@ -53,6 +53,25 @@ fn documents_count_for_their_creator_until_they_are_deleted_also_after_a_restart
 }
 
 #[test]
+fn emptied_documents_count_beyond_a_second_limit() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let host = start(&dir, &["--max-user-documents", "2"]);
+    let empty =
+        |name| host.check(&ann, &format!("POST /documents/{name}"), r#"[{"op": "remove", "at": ""}]"#, OK);
+    for name in ["a", "b", "c", "d"] {
+        host.check(&ann, &format!("PUT /documents/{name}"), "1", OK);
+        empty(name);
+    }
+    host.check(&ann, "PUT /documents/e", "1", DOCUMENTS);
+    for name in ["a", "b"] {
+        host.check(&ann, &format!("PUT /documents/{name}"), "1", OK);
+    }
+    host.check(&ann, "PUT /documents/c", "1", DOCUMENTS);
+    host.check(&ann, "DELETE /documents/a", "", OK);
+    host.check(&ann, "PUT /documents/e", "1", OK);
+}
+
+#[test]
 fn a_page_without_a_change_takes_a_document_only_while_it_is_open() {
     let (dir, [ann, _]) = (Dir::new(), users());
     let host = start(&dir, &["--max-user-documents", "1"]);

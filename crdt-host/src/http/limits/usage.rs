@@ -54,6 +54,8 @@ struct Row {
 #[derive(Debug, Default)]
 struct Account {
     documents: usize,
+    /// The user's documents that had no value at the last look. The host still stores them.
+    emptied: HashSet<Name>,
     bytes: u64,
     /// The rows that name the user.
     rows: HashSet<Name>,
@@ -105,11 +107,17 @@ impl Usage {
     }
 
     /// Makes a user the creator of a held document, unless it has one. Returns false if the user has `most` documents.
+    /// Up to `most` emptied documents do not count.
     pub(crate) fn create(&mut self, name: &Name, user: &Name, most: usize) -> bool {
-        if self.documents.get(name).is_some_and(|row| row.charges.creator.is_some()) {
+        let creator = self.documents.get(name).and_then(|row| row.charges.creator.as_ref());
+        if creator.is_some_and(|creator| !self.accounts[creator].emptied.contains(name)) {
             return true;
         }
-        let has_room = self.accounts.get(user).map_or(0, |account| account.documents) < most;
+        let counted = |account: &Account| {
+            let again = usize::from(account.emptied.contains(name));
+            account.documents - again - (account.emptied.len() - again).min(most)
+        };
+        let has_room = self.accounts.get(user).map_or(0, counted) < most;
         if has_room {
             self.set_creator(name, Some(user.clone()));
         }
@@ -148,17 +156,22 @@ impl Usage {
         }
     }
 
-    /// Frees the place of a document without a value, and the bytes of one that is gone. The caller has looked at the host
+    /// Notes whether a document has a value, and frees the usage of one that is gone. The caller has looked at the host
     /// after [`idle_turn`](Self::idle_turn). If a hold came in between, that look is outdated.
     pub(crate) fn release(&mut self, name: &Name, turn: u64, is_listed: bool, exists: bool) {
         if self.idle_turn(name) != Some(turn) {
             return;
         }
-        if !is_listed {
-            self.set_creator(name, None);
-        }
         if !exists {
+            self.set_creator(name, None);
             self.measure(name, 0, Instant::now());
+        }
+        let creator = self.documents.get(name).and_then(|row| row.charges.creator.as_ref());
+        if let Some(account) = creator.and_then(|creator| self.accounts.get_mut(creator)) {
+            match is_listed {
+                true => account.emptied.remove(name),
+                false => account.emptied.insert(name.clone()),
+            };
         }
         if self.documents.get(name).is_some_and(|row| row.charges.is_empty()) {
             self.documents.remove(name);
@@ -200,7 +213,10 @@ impl Usage {
     fn set_creator(&mut self, name: &Name, creator: Option<Name>) {
         let Some(row) = self.documents.get_mut(name) else { return };
         if let Some(old) = std::mem::replace(&mut row.charges.creator, creator.clone()) {
-            self.update_account(name, &old, |account| account.documents -= 1);
+            self.update_account(name, &old, |account| {
+                account.documents -= 1;
+                account.emptied.remove(name);
+            });
         }
         if let Some(new) = creator {
             self.update_account(name, &new, |account| account.documents += 1);
