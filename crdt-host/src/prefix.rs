@@ -9,7 +9,9 @@ pub(crate) fn check(place: &str, prefix: &str) {
 
 /// Works like [`check`] for a pattern of rights or rules.
 pub(crate) fn check_pattern(place: &str, pattern: &str) {
-    if !pattern.starts_with("exact:") && mistake(&pattern.replace("{user}", "user")).is_some() {
+    if !pattern.starts_with("exact:")
+        && mistake(&pattern.replace("${user}", "{").replace("{user}", "user")).is_some()
+    {
         check(place, pattern);
     }
 }

@@ -52,7 +52,11 @@ fn a_near_miss_in_a_placement_starts_a_host_with_a_warning() {
 fn the_doctor_warns_of_near_misses_in_rights_rules_and_options() {
     let dir = Dir::new();
     let [data, tokens, rules, secret] = ["data", "tokens", "rules", "secret"].map(|name| dir.join(name));
-    token(&tokens, "ann", &["*=read", "/secret/=none", "users/{user}/=write", "exact:a,b=read"]);
+    token(
+        &tokens,
+        "ann",
+        &["*=read", "/secret/=none", "users/{user}/=write", "u/${user}/=read", "exact:a,b=read"],
+    );
     fs::write(&rules, r#"{"documents": {"a/ b/": {}, "users/{user}/": {}, "exact:a b": {}, "c/*": {}}}"#)
         .unwrap();
     fs::write(&secret, [b'x'; 32]).unwrap();
@@ -71,5 +75,5 @@ fn the_doctor_warns_of_near_misses_in_rights_rules_and_options() {
     ] {
         assert!(report.contains(part), "{part}: {report}");
     }
-    assert_eq!(report.matches(WARNING).count(), 3, "{report}");
+    assert_eq!(report.matches(WARNING).count(), 4, "{report}");
 }
