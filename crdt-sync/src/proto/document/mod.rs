@@ -98,6 +98,12 @@ pub(crate) trait Document {
     /// Merges the staged delta. Returns whether it changed the document.
     fn merge(&mut self) -> bool;
 
+    /// Merges the staged delta, whose checked bytes these are. It may free the delta first, and read the bytes.
+    #[cfg(not(crdt_guest))]
+    fn merge_encoded(&mut self, _bytes: &[u8]) {
+        self.merge();
+    }
+
     /// Checks that these bytes are a delta of the document's type within these limits.
     fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError>;
 

@@ -155,6 +155,27 @@ impl<T: Wire> Typed<T> {
         self.transfers.len()
     }
 
+    /// Takes the staged delta for its merge, and shows it to all that follow the changes.
+    fn take_staged(&mut self) -> Delta<T> {
+        let delta = mem::take(&mut self.staged);
+        for passage in self.transfers.iter_mut().filter(|passage| !passage.is_overflown) {
+            passage.is_overflown = passage.transfer.before_merge(&self.doc, &delta).is_err();
+        }
+        if let Some(journal) = &mut self.journal {
+            journal.note(&self.doc, &delta);
+        }
+        if CAN_BE_MEMBER && !self.watched.is_empty() {
+            self.watched.retain(|(watcher, _)| watcher.strong_count() > 0);
+            for (_, journal) in &mut self.watched {
+                journal.note(&self.doc, &delta);
+            }
+        }
+        if CAN_BE_MEMBER && T::IS_STRUCT {
+            self.ledger.note(&self.doc, &delta);
+        }
+        delta
+    }
+
     fn passage(&self, transfer: TransferId) -> &Passage<T> {
         let passage = self.transfers.iter().find(|passage| passage.id == transfer);
         passage.expect("the state transfer is still running")
@@ -259,23 +280,19 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn merge(&mut self) -> bool {
-        let delta = mem::take(&mut self.staged);
-        for passage in self.transfers.iter_mut().filter(|passage| !passage.is_overflown) {
-            passage.is_overflown = passage.transfer.before_merge(&self.doc, &delta).is_err();
-        }
-        if let Some(journal) = &mut self.journal {
-            journal.note(&self.doc, &delta);
-        }
-        if CAN_BE_MEMBER && !self.watched.is_empty() {
-            self.watched.retain(|(watcher, _)| watcher.strong_count() > 0);
-            for (_, journal) in &mut self.watched {
-                journal.note(&self.doc, &delta);
-            }
-        }
-        if CAN_BE_MEMBER && T::IS_STRUCT {
-            self.ledger.note(&self.doc, &delta);
-        }
+        let delta = self.take_staged();
         self.doc.merge(delta)
+    }
+
+    #[cfg(not(crdt_guest))]
+    fn merge_encoded(&mut self, bytes: &[u8]) {
+        // The values of other types need not come back unchanged from their bytes.
+        if self.json().is_some() && is_tree(bytes) {
+            drop(self.take_staged());
+            self.doc.merge_tree(bytes, &Limits::TRUSTED, &mut |_| {}).expect("the bytes were checked");
+        } else {
+            self.merge();
+        }
     }
 
     fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {

@@ -11,7 +11,7 @@ use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
 pub(super) use self::head::Head;
-use super::config::Config;
+use super::config::{CAN_BE_MEMBER, Config};
 use super::error::RecoverError;
 use super::frame::group;
 use super::log::{Log, Position, Update};
@@ -313,6 +313,11 @@ impl Disk {
         self.awaited > self.cursor || is_wanted
     }
 
+    /// Returns whether the store lacks none of these updates, and none that another node has asked for.
+    pub(super) fn has_caught_up(&self, held: &CausalContext) -> bool {
+        self.wanted.is_empty() && self.holds(held)
+    }
+
     /// Returns whether the store lacks one of the latest updates, and another node wrote it.
     pub(super) fn lacks_others(&self, log: &Log) -> bool {
         let last = log.end().saturating_sub(LAST).max(self.cursor);
@@ -410,6 +415,10 @@ impl Disk {
         let (records, bytes) = records(log, flight.cursor, usize::MAX, &mut flight.updates);
         flight.updates.union_with(&state.head.updates);
         (flight.cursor, flight.bytes) = (log.end(), flight.bytes + bytes);
+        if CAN_BE_MEMBER && log.end() == state.head.end {
+            // The state includes these records, so they are no reason for the next one.
+            flight.bytes = 0;
+        }
         flight.whole = Some((state.claims, state.bytes, state.head.is_compact));
         let changes_format = self.is_compact && !state.head.is_compact;
         let keep_from = if changes_format { state.head.end } else { keep_from(log, state, config) };

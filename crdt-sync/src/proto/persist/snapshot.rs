@@ -3,7 +3,7 @@
 use crdt_core::clock::CausalContext;
 
 use super::{Head, Whole};
-use crate::proto::config::Config;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, MaxChunk, TransferId};
 
 /// The state at the start of the saving, in pieces, while writes continue. It works like a state transfer to
@@ -18,6 +18,8 @@ pub(in crate::proto) struct Saving {
     /// Whether a part of the state cannot be encoded, because a value of the application refuses. The other
     /// parts alone would be a different state.
     is_unwritable: bool,
+    /// The whole state, if it is encoded already. It is empty after its piece.
+    encoded: Option<Vec<u8>>,
 }
 
 /// The next step of the saving.
@@ -30,10 +32,21 @@ pub(in crate::proto) enum Saved {
 }
 
 impl Saving {
-    pub(in crate::proto) fn begin(doc: &mut dyn Document, head: Head, claims: u64, config: &Config) -> Self {
+    pub(in crate::proto) fn begin(
+        doc: &mut dyn Document,
+        (head, encoded): (Head, Option<Vec<u8>>),
+        claims: u64,
+        config: &Config,
+    ) -> Self {
         let most = MaxChunk { bytes: usize::MAX, entries: usize::MAX, is_compact: head.is_compact };
         let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash, most);
-        Self { transfer, whole: Whole { head, claims, bytes: 0 }, seen: doc.context(), is_unwritable: false }
+        Self {
+            transfer,
+            whole: Whole { head, claims, bytes: 0 },
+            seen: doc.context(),
+            is_unwritable: false,
+            encoded,
+        }
     }
 
     /// Returns the next piece, starting with the head. Returns `None` after the last piece, or if the saving
@@ -44,6 +57,8 @@ impl Saving {
         }
         let piece = if self.whole.bytes == 0 {
             self.whole.head.encode(&std::mem::take(&mut self.seen), config)
+        } else if CAN_BE_MEMBER && let Some(encoded) = &mut self.encoded {
+            Some(std::mem::take(encoded)).filter(|piece| !piece.is_empty())?
         } else {
             match doc.next_chunk(self.transfer, config.walk_entries, config.batch_bytes)? {
                 Ok(chunk) => chunk.bytes,

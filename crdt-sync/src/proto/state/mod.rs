@@ -14,6 +14,7 @@ use crdt_core::{Dot, Replica, ReplicaId, Span};
 
 use self::deferred::Frozen;
 pub(super) use self::recover::Loaded;
+use super::config::CAN_BE_MEMBER;
 use super::config::Config;
 use super::document::{Document, MaxChunk, is_tree};
 use super::error::UpdateError;
@@ -26,6 +27,9 @@ use super::state::compaction::Compaction;
 use super::time::{Now, Steps};
 use super::transfer::sender::{OutgoingTransfer, Start};
 use super::wire::vector::{self, Packing};
+
+/// The size in bytes above which a write is merged from its bytes.
+const LARGE_UPDATE: usize = 64 << 10;
 
 /// Passes timestamps of a document to a function.
 type Stamps<'a> = &'a mut dyn FnMut(&mut dyn Document, &mut dyn FnMut(Stamp));
@@ -57,6 +61,9 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     /// The size of the largest chunk in a state transfer to a peer, in bytes.
     largest_chunk: usize,
     saving: Option<Saving>,
+    has_store: bool,
+    /// The bytes of a large first write, while they are the whole document and wait for their snapshot.
+    only_update: Option<Vec<u8>>,
     /// Set while the node is frozen and applies nothing.
     frozen: Option<Frozen>,
     writer: Option<Writer>,
@@ -105,6 +112,8 @@ impl<D> State<D> {
             outgoing_transfers: Vec::new(),
             largest_chunk: 0,
             saving: None,
+            has_store: false,
+            only_update: None,
             frozen: None,
             writer: None,
             wall: Wall::default(),
@@ -139,7 +148,12 @@ impl State {
         let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
         let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
         self.stop_saving();
-        self.saving = Some(Saving::begin(&mut self.doc, head, self.claims, config));
+        let encoded = self.take_only_update();
+        self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.claims, config));
+    }
+
+    fn take_only_update(&mut self) -> Option<Vec<u8>> {
+        if CAN_BE_MEMBER { self.only_update.take() } else { None }
     }
 
     pub(super) fn is_saving(&self) -> bool {
@@ -202,7 +216,17 @@ impl State {
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
         let number = Dot::new(writer.replica.id(), writer.next);
         writer.next += 1;
+        let is_large = CAN_BE_MEMBER && bytes.len() > LARGE_UPDATE && is_tree(&bytes);
+        let is_all = is_large && self.applied.is_empty() && self.doc.context().is_empty();
+        #[cfg(not(crdt_guest))]
+        if is_large {
+            // The delta takes more memory than its part of the document. It leaves an empty one for `commit`.
+            self.doc.merge_encoded(&bytes);
+        }
         self.commit(Update { number, group: None, bytes: &bytes, at: now.mono, own: true });
+        if is_all && self.has_store && bytes.len() > config.store_log_bytes {
+            self.only_update = Some(bytes);
+        }
         Ok(Some(number))
     }
 
@@ -236,6 +260,7 @@ impl State {
     }
 
     fn commit(&mut self, update: Update<'_>) {
+        self.take_only_update();
         self.doc.merge();
         update.add_to(Arc::make_mut(&mut self.applied));
         self.log.push(update);
@@ -244,6 +269,7 @@ impl State {
 
     /// Merges a staged part of a state transfer. It has no update id, so no update is marked as applied.
     pub(super) fn merge_part(&mut self) -> bool {
+        self.take_only_update();
         self.doc.merge()
     }
 

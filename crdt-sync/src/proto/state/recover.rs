@@ -30,6 +30,7 @@ impl State {
         now: Now,
         config: &Config,
     ) -> Result<Option<Content>, RecoverError> {
+        self.has_store = true;
         let mut records = records.peekable();
         let start = records.peek().map(|record| record.index);
         let Some(first) = pieces.next() else {
