@@ -16,6 +16,7 @@ mod nested;
 mod outages;
 mod push;
 mod reconcile;
+mod reports;
 mod requests;
 mod retire;
 mod rights;

@@ -163,6 +163,7 @@ impl Machine {
         self.counters.duplicates += numbers.len() - news;
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.holdings.reported(&numbers);
+        peer.await_store();
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         Ok(())
     }
@@ -291,6 +292,7 @@ impl Machine {
     fn received(&mut self, from: PeerId, run: Option<Run>) {
         if let (Some(peer), Some(run)) = (self.peers.get_mut(&from), run) {
             peer.holdings.received(run);
+            peer.await_store();
         }
     }
 
@@ -356,7 +358,10 @@ impl Machine {
             }
             Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
             Frame::Rest(rest) => self.handle_rest(id, &rest),
-            Frame::Save(updates) => self.save_soon(&updates),
+            Frame::Save(updates) => {
+                peer.await_store();
+                self.save_soon(&updates);
+            }
             Frame::Prune(origins) => peer.relay.prune(&origins, &self.config),
             Frame::Writer { id: writer, leaving } => self.handle_writer(id, (writer, leaving))?,
             Frame::Want(wants) => self.handle_wants(id, wants, now)?,

@@ -1,6 +1,7 @@
 //! Batches for the store, and the record of its content.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 
@@ -262,13 +263,28 @@ impl Machine {
         self.roster.saved(true);
         // The store of a page counts for no node.
         if self.disk.as_mut().is_some_and(Disk::written) && self.offering.is_none() {
-            for peer in self.peers.values_mut() {
-                peer.waiting.durable = true;
-                peer.waiting.applied |= peer.is_patient_guest();
-            }
+            self.report_commit(now);
         }
         for peer in self.peers.values_mut().filter(|_| CAN_BE_MEMBER) {
             peer.waiting.answers |= peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty());
+        }
+    }
+
+    /// Reports a commit to the peers. A guest that only reads gets one report for all commits of [`LATE_REPORT`].
+    ///
+    /// It needs that one, because a page also counts updates as unsent that it has from the host and from another tab.
+    fn report_commit(&mut self, now: Now) {
+        let gathers = CAN_BE_MEMBER && self.durable().is_some();
+        let is_done = gathers && self.disk.as_ref().is_some_and(|disk| disk.has_caught_up(self.state.held()));
+        for peer in self.peers.values_mut() {
+            if gathers && peer.is_patient_guest() && !peer.awaits_store {
+                peer.late_report.get_or_insert(now.mono.saturating_add(LATE_REPORT));
+                continue;
+            }
+            peer.report_store();
+            if is_done && peer.is_live() {
+                peer.awaits_store = false;
+            }
         }
     }
 
@@ -281,6 +297,9 @@ impl Machine {
         }
     }
 }
+
+/// The time after a commit at which a guest that only reads gets its report.
+const LATE_REPORT: Duration = Duration::from_secs(20);
 
 /// The largest number of runs in a request to store updates. The others are stored a moment later.
 const SAVED_RUNS: u64 = 256;

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
+use crdt_core::guest::Ledger;
 
 use super::{Content, Machine};
+use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::membership::stability::{Keepers, NEXT, PAUSE, RETRY, Round};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
@@ -26,6 +28,9 @@ impl Machine {
     pub(super) fn check_stability_within(&mut self, pause: Duration, now: Now) {
         let soon = now.mono.saturating_add(pause);
         self.stability.due = self.stability.due.map(|due| due.min(soon));
+        if CAN_BE_MEMBER {
+            self.stability.idle_at = None;
+        }
     }
 
     /// Returns whether the host must tell this machine the [keepers](Self::set_keepers) of its document.
@@ -52,6 +57,7 @@ impl Machine {
 
     pub(super) fn check_stability(&mut self, now: Now) {
         if self.stability.due.is_some_and(|due| due <= now.mono) {
+            self.stability.idle_at = None;
             let pause = self.seek_stability(now);
             self.stability.due = Some(now.mono.saturating_add(pause));
         }
@@ -82,6 +88,7 @@ impl Machine {
         if self.stability.round.is_none() && !self.needs_stability() {
             if self.stability.keepers != Keepers::Roster {
                 self.stability.keepers = Keepers::Unknown;
+                self.stability.idle_at = self.has_nothing_to_agree().then(|| self.progress_mark());
             }
             return self.stability_pause();
         }
@@ -128,6 +135,28 @@ impl Machine {
         let collects = self.is_collector() || self.collects_receipts() || self.requests_need_stability();
         self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| collects);
         NEXT
+    }
+
+    /// Returns the time of the next look. An unchanged named document without peers needs none.
+    pub(super) fn stability_due(&self) -> Option<Duration> {
+        let is_idle = CAN_BE_MEMBER
+            && self.stability.idle_at == Some(self.progress_mark())
+            && self.peers.is_empty()
+            && self.roster.retirements().is_empty()
+            && !self.has_guest_receipts();
+        if is_idle { None } else { self.stability.due }
+    }
+
+    fn progress_mark(&self) -> (u64, u64) {
+        (self.state.log().end(), self.state.claims())
+    }
+
+    /// Returns whether the document has no work for an agreement, whatever the members are.
+    fn has_nothing_to_agree(&self) -> bool {
+        let doc = self.state.doc();
+        let has_requests = doc.json().is_some_and(|json| json.repeats() > 0 || json.has_held_units());
+        let has_receipts = self.has_guest_receipts() || doc.ledger().is_some_and(Ledger::may_void);
+        !has_requests && !has_receipts && !doc.has_rights() && !doc.has_tombstones()
     }
 
     fn stability_pause(&self) -> Duration {

@@ -22,7 +22,7 @@ impl Machine {
         let awaits_report = |peer: &Peer| peer.is_live() && !(has_store && peer.is_patient_guest());
         let report = self.report_at.filter(|_| self.peers.values().any(awaits_report));
         let members = self.members.due().into_iter().chain(self.roster.addresses_due()).min();
-        let stability = self.stability.due;
+        let stability = self.stability_due();
         let own =
             [live.then(|| self.exchange.due()), report, rights, self.transfer_due(), members, stability];
         let outgoing_transfers =
@@ -41,7 +41,9 @@ impl Machine {
             Phase::Greeting { deadline } => Some(deadline),
             Phase::Live => {
                 let offer = self.may_offer(id, peer).then_some(peer.transfers.offer_at);
-                offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min()
+                let due =
+                    offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min();
+                if CAN_BE_MEMBER { due.into_iter().chain(peer.late_report).min() } else { due }
             }
             Phase::Failed => None,
         }
@@ -70,6 +72,9 @@ impl Machine {
         }
         let log = self.state.log();
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
+            if CAN_BE_MEMBER && peer.late_report.take_if(|at| *at <= now.mono).is_some() {
+                peer.report_store();
+            }
             peer.gathers_until.take_if(|until| *until <= now.mono);
             peer.relay.woken |= peer.relay_due(log).is_some_and(|due| due <= now.mono);
         }

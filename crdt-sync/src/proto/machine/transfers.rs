@@ -122,6 +122,7 @@ impl Machine {
         self.counters.walks_in_complete += 1;
         if let Some(peer) = self.peers.get_mut(&donor) {
             peer.holdings.reported(updates);
+            peer.await_store();
             peer.advance_reported(self.state.log());
             peer.transfers.diverged = false;
         }

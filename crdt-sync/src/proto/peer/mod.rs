@@ -15,6 +15,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId, Span};
 
+use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
 use super::frame::{AbortReason, Parts, Stems};
 use super::log::{Log, Position, Update};
@@ -84,6 +85,10 @@ pub(super) struct Peer {
     pub(super) told: CausalContext,
     /// The updates that this node has reported as durable to the peer.
     pub(super) told_durable: CausalContext,
+    /// Whether it may wait for the next report of the store: it is new, has sent updates, or has asked.
+    pub(super) awaits_store: bool,
+    /// The time of that report for a guest that does not wait for it.
+    pub(super) late_report: Option<Duration>,
     /// The peer has every update in the log before this position.
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
@@ -271,6 +276,8 @@ impl Peer {
             holdings: Holdings::default(),
             told: CausalContext::default(),
             told_durable: CausalContext::default(),
+            awaits_store: true,
+            late_report: None,
             cursor,
             relay,
             undurable_from: Position::MAX,
@@ -297,6 +304,21 @@ impl Peer {
     /// Returns whether this is a guest that lets the store gather its updates. It needs no report before their commit.
     pub(super) fn is_patient_guest(&self) -> bool {
         self.asks_to_save && !self.is_member()
+    }
+
+    /// Notes that the peer has sent updates or has asked for the store. The store may have these updates already.
+    pub(super) fn await_store(&mut self) {
+        if CAN_BE_MEMBER
+            && !std::mem::replace(&mut self.awaits_store, true)
+            && self.late_report.take().is_some()
+        {
+            self.report_store();
+        }
+    }
+
+    pub(super) fn report_store(&mut self) {
+        self.waiting.durable = true;
+        self.waiting.applied |= self.is_patient_guest();
     }
 
     /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.

@@ -1,0 +1,134 @@
+//! The reports of a store to guests, and the snapshot of a large first write.
+
+use std::time::Duration;
+
+use crdt_core::{Json, OrSet};
+use crdt_sync::proto::{Config, Engine, Now, PeerId, Stored};
+
+type Set = Engine<OrSet<u8>>;
+
+/// A node with a store, and two guests.
+struct Site {
+    host: Set,
+    guests: [Set; 2],
+    now: Now,
+}
+
+impl Site {
+    fn new() -> Self {
+        let (config, now) = (Config::new("c"), Now::default());
+        let mut host = Engine::recover(config.clone(), [9; 32], now, &Stored::default()).unwrap();
+        host.will_ask_to_save();
+        let guests = [0, 1].map(|id| {
+            let mut guest = Engine::new(config.clone(), [id; 32], now).unwrap();
+            guest.will_ask_to_save();
+            guest.connected(PeerId(0), "host", now);
+            host.connected_guest(PeerId(id.into()), &id.to_string(), true, now);
+            guest
+        });
+        let mut site = Self { host, guests, now };
+        site.exchange();
+        site.write(0);
+        site
+    }
+
+    fn exchange(&mut self) {
+        for _ in 0..8 {
+            for (id, guest) in (0..).map(PeerId).zip(&mut self.guests) {
+                while let Some(bytes) = guest.poll_message(PeerId(0), 1 << 20, self.now) {
+                    self.host.handle_message(id, &bytes, self.now).unwrap();
+                }
+                while let Some(bytes) = self.host.poll_message(id, 1 << 20, self.now) {
+                    guest.handle_message(PeerId(0), &bytes, self.now).unwrap();
+                }
+            }
+        }
+    }
+
+    /// The first guest writes, and the host commits.
+    fn write(&mut self, element: u8) {
+        self.guests[0].update(self.now, |set| set.insert(element)).unwrap();
+        self.wait(1);
+        while self.host.poll_persist().is_some() {
+            self.host.persisted(self.now);
+        }
+        self.exchange();
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.exchange();
+        self.now.mono += Duration::from_secs(seconds);
+        for engine in self.guests.iter_mut().chain([&mut self.host]) {
+            if engine.poll_timeout().is_some_and(|due| due <= self.now.mono) {
+                engine.handle_timeout(self.now);
+            }
+        }
+        self.exchange();
+    }
+
+    /// Returns for each guest whether it knows that the store has all updates.
+    fn told(&self) -> [bool; 2] {
+        self.guests.each_ref().map(|guest| guest.replicas_covering(&self.host.token()) > 0)
+    }
+}
+
+#[test]
+fn a_reader_gets_a_report_if_it_asks_or_later() {
+    let mut site = Site::new();
+    assert_eq!(site.told(), [true, true]);
+    site.write(1);
+    assert_eq!(site.told(), [true, false]);
+    let token = site.host.token();
+    site.guests[1].ask_to_save(&token, site.now);
+    site.exchange();
+    assert_eq!(site.told(), [true, true]);
+
+    site.write(2);
+    site.write(3);
+    assert_eq!(site.told(), [true, false]);
+    site.wait(20);
+    assert_eq!(site.told(), [true, true]);
+}
+
+#[test]
+fn a_large_first_write_is_its_own_snapshot_unless_another_write_follows() {
+    let mut config = Config::new("c");
+    (config.store_log_bytes, config.batch_bytes) = (1 << 10, 1 << 10);
+    let now = Now::default();
+    for writes in [1, 2] {
+        let mut stored = Stored::default();
+        let mut engine = Engine::<Json>::recover(config.clone(), [1; 32], now, &stored).unwrap();
+        let value = |key: usize| format!("{key:04} ").repeat(40);
+        for write in 0..writes {
+            let keys = write * 1_000..(write + 1) * 1_000;
+            engine
+                .update(now, |json| {
+                    keys.for_each(|key| {
+                        json.entry("records")
+                            .unwrap()
+                            .entry(&key.to_string())
+                            .unwrap()
+                            .set(value(key))
+                            .unwrap()
+                    })
+                })
+                .unwrap();
+        }
+        while let Some(batch) = engine.poll_persist() {
+            stored.apply(&batch);
+            engine.persisted(now);
+        }
+        assert_eq!(stored.state.len() == 2, writes == 1, "{} pieces", stored.state.len());
+        let loaded = Engine::<Json>::recover(config.clone(), [2; 32], now, &stored).unwrap();
+        for key in 0..writes * 1_000 {
+            assert_eq!(
+                loaded.doc().get("records").unwrap().get(&key.to_string()).unwrap().value(),
+                crdt_core::json::Value::from(value(key))
+            );
+        }
+        assert_eq!(
+            (loaded.doc().fingerprint(), loaded.token()),
+            (engine.doc().fingerprint(), engine.token())
+        );
+    }
+}
