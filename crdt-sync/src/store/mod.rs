@@ -21,6 +21,7 @@
 // - `root`: the tables of the document without a name
 // - `named`: the tables of named documents
 // - `tombstones`: the table of deleted names
+// - `summaries`: the table of facts about stored states
 // - `feed`: the tables of changed documents
 // - `starts`: the starts from one file, and whether the file is a copy
 // - `source`: reads entries from a database or a backup
@@ -73,6 +74,8 @@ mod root;
 mod source;
 #[cfg(feature = "redb")]
 mod starts;
+#[cfg(feature = "redb")]
+mod summaries;
 #[cfg(feature = "redb")]
 mod tombstones;
 
@@ -327,6 +330,28 @@ pub trait Store: Send {
     /// The store may still contain the document.
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
         let _ = name;
+        Ok(())
+    }
+
+    /// Returns the rows of [`commit_summaries`](Store::commit_summaries), by the names of their documents.
+    ///
+    /// Default none: a host that [counts conflicts](crate::HostBuilder::count_conflicts) reads each document after a start.
+    ///
+    /// # Errors
+    ///
+    /// If the data cannot be read.
+    fn summaries(&mut self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Keeps a few bytes for each of these documents, until it is removed. Only the host can read them. They are a cache, so
+    /// lost and outdated rows do no harm. Default: nothing happens.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    fn commit_summaries(&mut self, rows: &BTreeMap<String, Vec<u8>>) -> Result<(), StoreError> {
+        let _ = rows;
         Ok(())
     }
 

@@ -21,7 +21,7 @@ use super::source::Source;
 use super::starts::{self, FileIdentity, Unlisted};
 use super::{
     Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, feed,
-    named, tombstones,
+    named, summaries, tombstones,
 };
 use crate::proto::{Batch, Stored};
 
@@ -504,6 +504,15 @@ impl Store for RedbStore {
         Ok(())
     }
 
+    fn summaries(&mut self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.read(summaries::list)
+    }
+
+    fn commit_summaries(&mut self, rows: &BTreeMap<String, Vec<u8>>) -> Result<(), StoreError> {
+        let is_stored = self.read(|read| summaries::has(read, rows))?;
+        if is_stored { Ok(()) } else { self.write(&Batch::default(), |write| summaries::write(write, rows)) }
+    }
+
     fn tombstones(&mut self) -> Result<Option<Vec<TombstoneRow>>, StoreError> {
         self.read(tombstones::list).map(Some)
     }
@@ -570,6 +579,7 @@ impl Store for RedbStore {
 /// Removes a document and the list of its starts. Returns its size in bytes.
 fn forget(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
     starts::forget_all(write, name)?;
+    summaries::forget(write, name)?;
     named::forget(write, name)
 }
 

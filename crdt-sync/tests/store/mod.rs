@@ -8,6 +8,7 @@ mod feed;
 pub(crate) mod file;
 mod full;
 mod gather;
+mod idle;
 mod journal;
 mod kill;
 #[cfg(unix)]

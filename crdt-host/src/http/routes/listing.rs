@@ -7,6 +7,7 @@ use axum::body::HttpBody;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
+use crdt_sync::Host;
 use serde::Deserialize;
 
 use crate::access::Right;
@@ -15,6 +16,9 @@ use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::message::download;
 use crate::http::message::problem::{Problem, json_response};
+
+/// The number of names that one look at the documents copies. Other requests wait meanwhile.
+const CHUNK: usize = 256;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -41,17 +45,18 @@ pub(crate) async fn list(
         return Ok(detour.answer(&uri, &headers));
     }
     let host = app.documents.host();
-    let answer =
-        heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(&host.documents(), &caller));
+    let answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
     let share = app.memory.share(&caller.0.name);
     share.try_resize(answer.body().size_hint().lower() as usize)?;
     Ok(download::with_share(answer, share))
 }
 
 impl Page {
-    fn of(&self, sorted: &[String], caller: &Caller) -> Response {
-        let start = sorted.partition_point(|name| *name < self.prefix || *name <= self.after);
-        let matching = sorted[start..].iter().take_while(|name| name.starts_with(&self.prefix));
+    fn of(&self, host: &Host, caller: &Caller) -> Response {
+        let chunk = |after: &str| {
+            Some(host.documents_after(&self.prefix, after, CHUNK)).filter(|names| !names.is_empty())
+        };
+        let matching = std::iter::successors(chunk(&self.after), |names| chunk(names.last()?)).flatten();
         let mut readable = matching.filter(|name| caller.0.right(name) >= Right::Read);
         let names: Vec<_> =
             readable.by_ref().take(self.limit.map_or(usize::MAX, NonZeroUsize::get)).collect();

@@ -14,6 +14,7 @@ use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
+use crate::net::document::summary::Summaries;
 use crate::net::document::tombstones::SharedTombstones;
 use crate::net::document::typed::ValueCheck;
 use crate::net::document::typed::{Document, Make};
@@ -23,7 +24,7 @@ use crate::net::error::StartError;
 use crate::net::hub::{Hub, Parts, Running, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
-use crate::net::tasks::count_conflicts::count_conflicts;
+use crate::net::tasks::count_conflicts::{self, count_conflicts};
 use crate::net::tasks::dial::dial_too;
 #[cfg(feature = "mdns")]
 use crate::net::tasks::dial::lan::Lan;
@@ -75,7 +76,7 @@ pub(in crate::net) struct Settings {
     /// The type for documents that only peers open, and whether it is a struct.
     pub(in crate::net) kept_type: Option<(Make, bool)>,
     pub(in crate::net) must_join: bool,
-    pub(in crate::net) assumed_type: Option<Make>,
+    pub(in crate::net) assumed_type: Option<Summaries>,
     pub(in crate::net) access: Option<Rule>,
     pub(in crate::net) placement: Placement,
     pub(in crate::net) value_check: Option<ValueCheck>,
@@ -315,7 +316,9 @@ impl Settings {
         recover_certainty(&hub, start, &history).await;
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
         hub.documents.assume(self.kept_type, self.value_check);
-        if let Some(make) = self.assumed_type {
+        if let Some(summaries) = self.assumed_type {
+            let make = hub.documents.summaries.get_or_init(|| summaries).make;
+            count_conflicts::recall(&hub).await;
             spawn(&hub, count_conflicts(hub.clone(), make));
         }
         hub.recall_lags();

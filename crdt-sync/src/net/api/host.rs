@@ -185,7 +185,14 @@ impl Host {
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
     #[must_use]
     pub fn documents(&self) -> Vec<String> {
-        self.hub().documents.listed(&self.hub().expired())
+        self.documents_after("", "", usize::MAX)
+    }
+
+    /// Returns one page of [`documents`](Host::documents): the first `limit` names that begin with `prefix` and follow
+    /// `after`. That name need not exist, and is empty for the first page. The call does not read the names of other pages.
+    #[must_use]
+    pub fn documents_after(&self, prefix: &str, after: &str, limit: usize) -> Vec<String> {
+        self.hub().documents.listed((prefix, after), limit, &self.hub().expired())
     }
 
     /// Like [`documents`](Host::documents), with those that have expired or have [no value](crate::HostBuilder::list_only).

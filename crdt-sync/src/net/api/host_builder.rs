@@ -7,6 +7,7 @@ use super::builder::Builder;
 use super::host::Host;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Access;
+use crate::net::document::summary::Summaries;
 use crate::net::document::typed::{make, value_check};
 use crate::net::env;
 use crate::net::error::StartError;
@@ -111,10 +112,11 @@ impl HostBuilder {
 
     /// Also counts the open conflicts of documents that no program has opened since the start, if they have this type.
     ///
-    /// The host reads each stored document once after the start, and again when it has left memory. This takes up to a
-    /// tenth of one core, and loads no document. The result is part of [`ConflictCounts::open`](crate::ConflictCounts::open).
+    /// The store keeps the count of each document. If a document has changed without a new count, for example before a crash,
+    /// the host reads a copy of it. This takes up to a tenth of one core.
+    /// The result is part of [`ConflictCounts::open`](crate::ConflictCounts::open).
     pub fn count_conflicts<T: Replicated>(mut self) -> Self {
-        self.node.settings.assumed_type = Some(make::<T>);
+        self.node.settings.assumed_type = Some(Summaries::of::<T>());
         self
     }
 
@@ -122,7 +124,8 @@ impl HostBuilder {
     /// stores and exchanges them. `has_value` runs after each change, so it must answer quickly.
     ///
     /// After a start, a resting document is listed until it is loaded, or until
-    /// [`count_conflicts`](Self::count_conflicts) has read it.
+    /// [`count_conflicts`](Self::count_conflicts) has its result. The store keeps that result, so `has_value` must
+    /// give the same answers after a restart.
     pub fn list_only<T: Replicated>(mut self, has_value: fn(&T) -> bool) -> Self {
         self.node.settings.value_check = Some(value_check(has_value));
         self

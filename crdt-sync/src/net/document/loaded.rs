@@ -11,6 +11,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
+use super::activity::Alarm;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::replicated::SharedMachine;
@@ -47,6 +48,8 @@ pub(in crate::net) struct Loaded {
     /// Whether the node had data when it started, or has since received all data of its peers.
     pub(in crate::net) joined: AtomicBool,
     pub(in crate::net) engine: Arc<SharedMachine>,
+    /// Rings at each input, access and end of a handle.
+    pub(in crate::net) alarm: Alarm,
     /// The number of uses that keep the document in memory: handles, substreams and tasks.
     uses: AtomicUsize,
     /// The number of handles that the application has, without their clones.
@@ -121,6 +124,7 @@ impl Loaded {
             conflicts: Arc::default(),
             joined: AtomicBool::new(false),
             engine,
+            alarm: Alarm::default(),
             uses: AtomicUsize::new(0),
             handles: AtomicUsize::new(0),
             opened: AtomicU64::new(0),
@@ -188,6 +192,7 @@ impl Loaded {
     /// Counts the end of a handle.
     pub(in crate::net) fn dropped(&self) {
         self.handles.fetch_sub(1, Ordering::AcqRel);
+        self.alarm.ring();
     }
 
     /// Returns whether the engine has peers.
@@ -232,6 +237,7 @@ impl Loaded {
     /// Notes that a peer has the document with this state hash.
     pub(in crate::net) fn compared(&self, state: u64) {
         self.compared.store(state, Ordering::Relaxed);
+        self.alarm.ring();
         self.progressed();
     }
 
@@ -370,6 +376,7 @@ impl Loaded {
     /// Counts an access of the user to the engine, for a write or a read.
     pub(in crate::net) fn visited(&self) {
         self.visits.fetch_add(1, Ordering::Relaxed);
+        self.alarm.ring();
     }
 
     /// Returns the number of accesses so far.

@@ -10,10 +10,12 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use super::activity::{Activity, Dormant};
 use super::loaded::Loaded;
+use super::summary::{Summaries, Summary};
 use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
 use crate::net::env;
-use crate::net::status::totals::Totals;
+use crate::net::status::totals::{Figures, Totals};
 use crate::proto::{Digest, Key, Machine, ParkedWriter, Terms, key_of};
 use crate::store::DocumentInfo;
 
@@ -24,7 +26,7 @@ const CONFLICT_BYTES: usize = 16 << 20;
 #[derive(Default)]
 pub(in crate::net) struct Documents {
     table: Mutex<Table>,
-    /// Tells that a document waits for the count of its conflicts.
+    /// Tells that a document waits for the count of its conflicts, or a summary for the store.
     pub(in crate::net) has_uncounted: Notify,
     /// One document is loaded at a time, because there is one store.
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
@@ -34,6 +36,8 @@ pub(in crate::net) struct Documents {
     pub(in crate::net) has_forgotten: AtomicBool,
     /// Set if the host lists only documents with a value.
     pub(in crate::net) value_check: OnceLock<ValueCheck>,
+    /// Set if the host counts the conflicts of resting documents.
+    pub(in crate::net) summaries: OnceLock<Summaries>,
 }
 
 /// All documents by their keys. A document is in one of the two maps.
@@ -41,6 +45,9 @@ pub(in crate::net) struct Documents {
 struct Table {
     loaded: BTreeMap<Key, Entry>,
     evicted: BTreeMap<Key, Evicted>,
+    /// The keys of both maps by name.
+    names: BTreeMap<Arc<str>, Key>,
+    activity: Activity,
     /// The loaded documents that are drafts. Neither the store nor the peers know of them.
     drafts: BTreeSet<Key>,
     /// The documents and drafts that are known to have no value.
@@ -62,7 +69,7 @@ struct Table {
 
 /// A document in the store.
 struct Evicted {
-    name: Box<str>,
+    name: Arc<str>,
     info: DocumentInfo,
     /// The right to write under the last replica id of this start.
     parked: Option<Box<ParkedWriter>>,
@@ -90,6 +97,19 @@ impl Table {
 
     fn is_listed(&self, key: &Key) -> bool {
         self.contains(key) && !self.valueless.contains(key)
+    }
+
+    /// Removes a document from the indexes. Call it before its removal from the maps.
+    fn unlist(&mut self, key: &Key) {
+        let loaded = self.loaded.get(key).map(|entry| entry.loaded.name.as_str());
+        if let Some(name) = loaded.or_else(|| self.evicted.get(key).map(|evicted| &*evicted.name)) {
+            self.names.remove(name);
+        }
+        self.activity.remove(key);
+    }
+
+    fn guard(&self, key: &Key) -> Option<DocumentGuard> {
+        self.loaded.get(key).map(|entry| DocumentGuard::new(entry.loaded.clone()))
     }
 
     fn set_valued(&mut self, key: Key, has_value: bool) {
@@ -205,6 +225,7 @@ impl Documents {
         });
         let mut table = self.table();
         table.evicted = evicted.collect();
+        table.names = table.evicted.iter().map(|(key, evicted)| (evicted.name.clone(), *key)).collect();
         table.counts_conflicts = counts_conflicts;
         if counts_conflicts {
             table.uncounted = table.evicted.keys().copied().collect();
@@ -232,6 +253,23 @@ impl Documents {
         }
     }
 
+    /// Takes a summary from the store instead of a count, if it is that of the stored state.
+    pub(in crate::net) fn recall(&self, key: Key, summary: Summary) {
+        let mut table = self.table();
+        if table.evicted.get(&key).is_some_and(|evicted| evicted.info.state == summary.state) {
+            table.set_counted(key, summary.open_conflicts);
+            table.set_valued(key, summary.has_value);
+        }
+    }
+
+    /// Lets the store keep the summary of a loaded document.
+    pub(in crate::net) fn summarize(&self, key: &Key) {
+        let Some(summaries) = self.summaries.get() else { return };
+        let Some((loaded, typed)) = self.find_typed(key) else { return };
+        summaries.note(&loaded, &*typed, self.value_check.get());
+        self.has_uncounted.notify_one();
+    }
+
     /// Notes whether a loaded document has a value, if the host lists only such ones.
     pub(in crate::net) fn check_value(&self, key: impl FnOnce() -> Key) {
         let Some(check) = self.value_check.get() else { return };
@@ -249,7 +287,7 @@ impl Documents {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Notes how much memory the documents take.
+    /// Notes how much memory the documents take, in bytes.
     pub(in crate::net) fn measured(&self, bytes: usize) {
         self.bytes.store(bytes, Ordering::Relaxed);
     }
@@ -272,6 +310,8 @@ impl Documents {
         if is_new && self.value_check.get().is_some() {
             table.valueless.insert(key);
         }
+        table.names.insert(entry.loaded.name.as_str().into(), key);
+        table.activity.insert(key, &entry.loaded.alarm);
         table.loaded.insert(key, entry);
         drop(table);
         self.check_value(|| key);
@@ -309,6 +349,7 @@ impl Documents {
         let is_unused = table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used());
         if is_unused && table.drafts.remove(key) {
             table.valueless.remove(key);
+            table.unlist(key);
             let entry = table.loaded.remove(key);
             drop(table);
             drop(entry);
@@ -346,7 +387,7 @@ impl Documents {
 
     /// Returns a loaded document.
     pub(in crate::net) fn find(&self, key: &Key) -> Option<DocumentGuard> {
-        self.table().loaded.get(key).map(|entry| DocumentGuard::new(entry.loaded.clone()))
+        self.table().guard(key)
     }
 
     /// Returns a document that is loaded with its type.
@@ -416,16 +457,20 @@ impl Documents {
         table.loaded.len() - table.drafts.len() + table.evicted.len() - valueless - excepted
     }
 
-    /// Returns the names of the documents with a value, without these.
-    pub(in crate::net) fn listed(&self, except: &BTreeSet<Key>) -> Vec<String> {
+    /// Returns the first names with a prefix after a name, of the documents with a value and without these.
+    pub(in crate::net) fn listed(
+        &self,
+        (prefix, after): (&str, &str),
+        limit: usize,
+        except: &BTreeSet<Key>,
+    ) -> Vec<String> {
         let table = self.table();
-        let loaded = table.loaded.iter().map(|(key, entry)| (key, entry.loaded.name.as_str()));
-        let all = loaded.chain(table.evicted.iter().map(|(key, evicted)| (key, &*evicted.name)));
-        let listed = all.filter(|(key, _)| table.is_listed(key) && !except.contains(*key));
-        let mut names: Vec<String> = listed.map(|(_, name)| name.to_owned()).collect();
-        drop(table);
-        names.sort_unstable();
-        names
+        let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+        let names = table.names.range::<str, _>((from, Bound::Unbounded));
+        let names = names.take_while(|(name, _)| name.starts_with(prefix));
+        let hidden = [&table.drafts, &table.valueless, except];
+        let listed = names.filter(|(_, key)| !hidden.iter().any(|keys| keys.contains(*key)));
+        listed.take(limit).map(|(name, _)| name.to_string()).collect()
     }
 
     pub(in crate::net) fn len(&self) -> usize {
@@ -438,20 +483,35 @@ impl Documents {
         self.table().loaded.values().map(|entry| DocumentGuard::new(entry.loaded.clone())).collect()
     }
 
-    /// Returns the loaded documents, and the figures of all others at the same moment.
-    pub(in crate::net) fn survey(&self) -> (Vec<DocumentGuard>, Totals) {
-        let table = self.table();
-        (
-            table.loaded.values().map(|entry| DocumentGuard::new(entry.loaded.clone())).collect(),
-            table.past.clone(),
-        )
+    /// Returns the active documents, and the figures of all others at the same moment.
+    pub(in crate::net) fn survey(&self) -> (Vec<DocumentGuard>, Figures) {
+        let mut table = self.table();
+        table.activity.wake_due(env::instant());
+        let mut others = table.activity.figures().clone();
+        others.totals.add(&table.past);
+        (table.activity.active().filter_map(|key| table.guard(key)).collect(), others)
     }
 
-    /// Returns the document in memory with the first key from this bound on.
-    pub(in crate::net) fn next_loaded(&self, from: Bound<Key>) -> Option<(Key, DocumentGuard)> {
-        let table = self.table();
-        let (key, entry) = table.loaded.range((from, Bound::Unbounded)).next()?;
-        Some((*key, DocumentGuard::new(entry.loaded.clone())))
+    /// Wakes the documents that are due, or all. Returns the keys of the active ones, and the memory of the others in bytes.
+    pub(in crate::net) fn wake(&self, all: bool) -> (Vec<Key>, usize) {
+        let activity = &mut self.table().activity;
+        if all {
+            activity.wake_all();
+        }
+        activity.wake_due(env::instant());
+        (activity.active().copied().collect(), activity.bytes())
+    }
+
+    /// Lets periodic tasks skip a document, unless its alarm has rung.
+    pub(in crate::net) fn suspend(&self, key: &Key, dormant: Dormant) {
+        let table = &mut *self.table();
+        if let Some(entry) = table.loaded.get(key) {
+            table.activity.suspend(&entry.loaded.alarm, dormant);
+        }
+    }
+
+    pub(in crate::net) fn loaded_len(&self) -> usize {
+        self.table().loaded.len()
     }
 
     pub(in crate::net) fn evicted(&self) -> usize {
@@ -461,12 +521,12 @@ impl Documents {
     /// Returns the names of all documents.
     pub(in crate::net) fn names(&self) -> Vec<String> {
         let table = self.table();
-        let loaded = table.loaded.iter().filter(|(key, _)| !table.drafts.contains(*key));
-        let loaded = loaded.map(|(_, entry)| entry.loaded.name.clone());
-        let mut names: Vec<String> =
-            loaded.chain(table.evicted.values().map(|evict| evict.name.to_string())).collect();
-        names.sort_unstable();
-        names
+        table
+            .names
+            .iter()
+            .filter(|(_, key)| !table.drafts.contains(*key))
+            .map(|(name, _)| name.to_string())
+            .collect()
     }
 
     /// Removes a document. Returns whether there was one, or `None` if it has handles and is not deleted.
@@ -487,6 +547,7 @@ impl Documents {
     }
 
     fn remove_from(mut table: MutexGuard<'_, Table>, key: &Key) -> bool {
+        table.unlist(key);
         let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
@@ -506,12 +567,14 @@ impl Documents {
         let Some(entry) = table.loaded.get(key).filter(|entry| !entry.loaded.is_used()) else { return false };
         let Some((state, parked)) = entry.loaded.evict() else { return false };
         let info = DocumentInfo::new(state, entry.loaded.is_struct);
-        let (name, make) = (entry.loaded.name.as_str().into(), Some(entry.make));
+        let Some((name, _)) = table.names.get_key_value(entry.loaded.name.as_str()) else { return false };
+        let (name, make) = (name.clone(), Some(entry.make));
         let is_typed = !entry.is_untyped;
         if !is_typed && table.counts_conflicts {
             table.uncounted.insert(*key);
             self.has_uncounted.notify_one();
         }
+        table.activity.remove(key);
         let entry = table.loaded.remove(key);
         let share = entry.as_ref().map(|entry| Box::new(table.add_past(entry)));
         table

@@ -53,7 +53,13 @@ impl<T: Replicated> Document<T> {
 
 impl<T: Replicated> AnyDocument for Document<T> {
     fn examine_conflicts(&self) -> bool {
-        look_at_some(&self.loaded.conflicts, || self.loaded.read_lock(&self.engine), &self.journal)
+        let before = self.loaded.conflicts.counts();
+        let has_more =
+            look_at_some(&self.loaded.conflicts, || self.loaded.read_lock(&self.engine), &self.journal);
+        if self.loaded.conflicts.counts() != before {
+            self.loaded.alarm.ring();
+        }
+        has_more
     }
 
     fn park_conflicts(&self) -> Option<(Box<dyn Any + Send>, usize)> {

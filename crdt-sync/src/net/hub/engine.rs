@@ -116,6 +116,7 @@ impl Loaded {
         unlock: Unlock,
         input: impl FnOnce(&mut Machine<D>, Now) -> R,
     ) -> R {
+        self.alarm.ring();
         let now = hub.now();
         let result = input(&mut engine, now);
         let effects = self.effects(hub, untyped(&mut engine), now);
@@ -192,6 +193,7 @@ impl Loaded {
         mut guard: WriteLock<'_>,
         output: impl FnOnce(&mut Machine, Now) -> R,
     ) -> R {
+        self.alarm.ring();
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());
         self.publish(hub, engine);

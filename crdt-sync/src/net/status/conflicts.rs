@@ -294,6 +294,11 @@ impl ConflictCounts {
     }
 }
 
+/// Returns the number of open conflicts that a search of the whole document lists.
+pub(in crate::net) fn count_open<T: Replicated>(doc: &Doc<T>) -> usize {
+    doc.find_conflicts().iter().flat_map(|conflict| &conflict.others).take(KEPT).count()
+}
+
 /// Describes a conflict.
 fn look<T: Replicated>(doc: &Doc<T>, (update, dot): (Dot, Dot)) -> Record<T::Entry> {
     let writes = doc.conflict_of(dot);

@@ -55,6 +55,44 @@ impl Totals {
     }
 }
 
+/// The figures of loaded documents that have no peer and nothing to do.
+#[derive(Clone, Debug, Default)]
+pub(in crate::net) struct Figures {
+    pub(in crate::net) totals: Totals,
+    replicas: usize,
+    log_len: u64,
+    log_bytes: usize,
+}
+
+impl Figures {
+    /// Returns `None` if these figures would lack a part of the status.
+    pub(in crate::net) fn of(totals: Totals, status: &Status) -> Option<Self> {
+        let Status { replicas, log_len, log_bytes, .. } = *status;
+        let is_busy = status.partial || status.frozen || status.held > 0 || status.donor_walks > 0;
+        let is_alone = status.peers.is_empty() && status.guests.is_empty();
+        let is_stored = status.durable.is_none_or(|durable| durable >= status.updates);
+        (!is_busy && is_alone && is_stored).then_some(Self { totals, replicas, log_len, log_bytes })
+    }
+
+    pub(in crate::net) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
+        let mut sum = Self::default();
+        for other in all {
+            sum.totals.add(&other.totals);
+            sum.replicas = sum.replicas.max(other.replicas);
+            sum.log_len += other.log_len;
+            sum.log_bytes += other.log_bytes;
+        }
+        sum
+    }
+
+    /// Does the same as [`add_loaded`].
+    pub(in crate::net) fn add_to(&self, sum: &mut Status) {
+        sum.replicas = sum.replicas.max(self.replicas);
+        sum.log_len += self.log_len;
+        sum.log_bytes += self.log_bytes;
+    }
+}
+
 /// Adds the figures of a loaded document that end with its engine.
 pub(in crate::net) fn add_loaded(sum: &mut Status, document: Status) {
     sum.replicas = sum.replicas.max(document.replicas);

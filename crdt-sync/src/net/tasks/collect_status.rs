@@ -176,7 +176,9 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
 /// Adds the named documents to the status of the document without a name. Returns the counts of all conflicts, and
 /// for how long a document has been locked.
 pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duration) {
-    let (loaded, mut totals) = hub.documents.survey();
+    let (loaded, others) = hub.documents.survey();
+    others.add_to(sum);
+    let mut totals = others.totals;
     totals.add(&Totals::of(sum, hub.root.conflicts.counts()));
     let unstored_of =
         |status: &Status| status.durable.map_or(0, |durable| status.updates.saturating_sub(durable));

@@ -1,24 +1,64 @@
 //! Counts the open conflicts of resting documents that no program has opened.
 //!
 //! Only a type can tell which entries conflict. So the task reads a copy of the stored document with the type that the
-//! program has named. The document itself stays at rest.
+//! program has named. The document itself stays at rest. The store keeps the result, so a start reads changed documents only.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::net::document::typed::Make;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::proto::Machine;
 use crate::proto::residence::named_config;
+use crate::store::Store;
 
 /// The pause after a document, as a multiple of the time for its count.
 const PAUSE: u32 = 9;
+/// The time for which summaries gather for one commit.
+const GATHER: Duration = Duration::from_secs(5);
 
-/// Counts each document after the start, and again whenever it has left memory.
+/// Takes the counts of unchanged documents from the store. After an error, all documents are counted.
+pub(in crate::net) async fn recall(hub: &Hub) {
+    let Some(summaries) = hub.documents.summaries.get() else { return };
+    let Some(Ok(rows)) = hub.store_handle.with(|store| store.summaries()).await else { return };
+    for (name, row) in rows {
+        if let Some(summary) = summaries.read(&row, hub.documents.value_check.get().is_some()) {
+            hub.documents.recall(hub.key_of(&name), summary);
+        }
+    }
+}
+
+/// Stores the summaries of the loaded documents, after their last commit.
+pub(super) async fn save_all(hub: &Arc<Hub>) {
+    if hub.documents.summaries.get().is_some() {
+        for document in hub.documents.loaded() {
+            hub.documents.summarize(&hub.key_of(&document.name));
+        }
+        save(hub).await;
+    }
+}
+
+async fn save(hub: &Arc<Hub>) {
+    let here = hub.clone();
+    let write = move |store: &mut dyn Store| {
+        let Some(summaries) = here.documents.summaries.get() else { return };
+        let mut rows = std::mem::take(&mut *summaries.unsaved.lock());
+        rows.retain(|name, _| here.documents.contains(&here.key_of(name)));
+        if !rows.is_empty() {
+            // After an error, the next start counts these documents again.
+            let _ = store.commit_summaries(&rows);
+        }
+    };
+    hub.store_handle.with(write).await;
+}
+
+/// Counts each document that has no summary at the start, or that has left memory without its type.
 pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
+    let mut saved = env::instant();
     loop {
         while let Some((key, name, info)) = hub.documents.next_uncounted() {
             let begun = env::instant();
@@ -26,8 +66,19 @@ pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
             let found = count(&hub, name, info.is_struct, make).await.unwrap_or((0, true));
             hub.documents.counted(key, info, found);
             sleep(begun.elapsed() * PAUSE).await;
+            if saved.elapsed() >= GATHER {
+                save(&hub).await;
+                saved = env::instant();
+            }
         }
-        hub.documents.has_uncounted.notified().await;
+        let has_rows = hub.documents.summaries.get().is_some_and(|all| !all.unsaved.lock().is_empty());
+        let pause = GATHER.saturating_sub(saved.elapsed());
+        if !has_rows {
+            hub.documents.has_uncounted.notified().await;
+        } else if pause.is_zero() || timeout(pause, hub.documents.has_uncounted.notified()).await.is_err() {
+            save(&hub).await;
+            saved = env::instant();
+        }
     }
 }
 
@@ -45,6 +96,7 @@ async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Opt
         if let Some(check) = hub.documents.value_check.get() {
             check(&*copy.typed, &mut |found| has_value = found);
         }
+        hub.documents.summaries.get()?.note(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
         Some((copy.loaded.conflicts.counts().open, has_value))
     };
     spawn_blocking(search).await.ok()?

@@ -1,41 +1,51 @@
 //! Ends idle substreams, and moves unused documents out of memory.
 
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::net::document::activity::Dormant;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
+use crate::net::env;
 use crate::net::hub::Hub;
+use crate::net::status::totals::Figures;
 use crate::proto::Machine;
 use crate::proto::keepers::Survey;
 use crate::proto::policy;
 use crate::proto::residence::{SWEEP, Usage};
 
-/// The pause for each loaded document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
+/// The pause for each active document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
+/// A document becomes dormant after this time without a use.
+const DORMANT_AFTER: Duration = Duration::from_secs(1);
+/// The keepers of a dormant document are named again after this time, because the rule of access can change.
+const KEEPERS_AGAIN: Duration = Duration::from_secs(10);
 
 /// Ends substreams in which both sides are silent, and moves unused documents out of memory.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
+    let mut known = None;
     loop {
-        let (mut from, mut count, mut bytes) = (Bound::Unbounded, 0, 0);
-        let mut survey = None;
-        while let Some((key, document)) = hub.documents.next_loaded(from) {
-            from = Bound::Excluded(key);
-            count += 1;
+        if hub.documents.loaded_len() == 0 {
+            hub.documents.measured(0);
+            hub.documents_changed.notified().await;
+            sleep(SWEEP).await;
+        }
+        let survey = hub.survey();
+        let members = Some((survey.basis(), hub.retired().len()));
+        let (active, mut bytes) = hub.documents.wake(members != known);
+        known = members;
+        for key in &active {
+            let Some(document) = hub.documents.find(key) else { continue };
             bytes += document.measure();
-            name_keepers(&hub, survey.get_or_insert_with(|| hub.survey()), &document);
+            name_keepers(&hub, &survey, &document);
             evict_if_idle(&hub, document);
             tokio::task::coop::consume_budget().await;
         }
         hub.documents.measured(bytes);
-        if count == 0 {
-            hub.documents_changed.notified().await;
-        }
-        sleep(SWEEP.max(SWEEP_EACH * count)).await;
+        sleep(SWEEP.max(SWEEP_EACH * active.len() as u32)).await;
     }
 }
 
@@ -45,6 +55,7 @@ pub(super) fn name_keepers(hub: &Hub, survey: &Survey, document: &DocumentGuard)
 }
 
 fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
+    document.alarm.set();
     let retired = hub.retired().clone();
     if document.read(|engine| engine.lacks_retired(&retired)) {
         document.input(hub, |engine, now| engine.retire_all(&retired, now));
@@ -75,10 +86,33 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
         document.input(hub, Machine::count_stranded);
     }
     let (key, is_draft) = (hub.key_of(name), document.is_draft.load(Ordering::Acquire));
+    if !is_draft
+        && !usage.evicts()
+        && let Some(dormant) = as_dormant(hub, &document, &usage)
+    {
+        hub.documents.suspend(&key, dormant);
+    }
+    let can_evict = usage.evicts() && document.read(Machine::can_evict);
     drop(document);
     if is_draft {
         hub.documents.discard(&key);
     } else if usage.evicts() {
+        if can_evict {
+            hub.documents.summarize(&key);
+        }
         hub.documents.evict(&key);
     }
+}
+
+/// Returns the facts about a document that stays in memory, if nothing changes them before its next use.
+fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dormant> {
+    if usage.idle < DORMANT_AFTER || document.has_peers() {
+        return None;
+    }
+    let (totals, status) = document.survey(Duration::ZERO, hub.started.elapsed());
+    let figures = Figures::of(totals, &status?)?;
+    let rest = usage.rest_after.checked_sub(usage.idle);
+    let keepers = document.read(Machine::needs_keepers).then_some(KEEPERS_AGAIN);
+    let until = rest.into_iter().chain(keepers).min().and_then(|wait| env::instant().checked_add(wait));
+    Some(Dormant { figures, bytes: document.measure(), until })
 }

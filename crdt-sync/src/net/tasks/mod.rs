@@ -2,6 +2,7 @@
 //!
 //! - `timers`: the timer and the conflicts of one loaded document
 //! - `wait`: the calls that wait for updates, peers or the store
+//! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `persist`: writes to the store
 //! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
@@ -18,7 +19,6 @@
 //! - `dial`: outgoing connections
 //! - `admin`: the actions of operators
 //! - `evict`: ends idle substreams and evicts documents
-//! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `stock`: visits the documents with stock, for their shares, their handover and stranded units
 //! - `shutdown`: the orderly stop
 //! - `collect_status`: builds the status

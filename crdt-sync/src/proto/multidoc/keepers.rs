@@ -150,6 +150,15 @@ impl Survey {
         })
     }
 
+    /// Returns a value that changes if [`instruct`](Self::instruct) can come to other results with the same rule of access.
+    pub(crate) fn basis(&self) -> impl PartialEq + Send + use<> {
+        let traits = |(name, member): (&String, &Member)| {
+            (name.clone(), member.link.is_some(), member.is_device(), member.is_relayed)
+        };
+        let members: Vec<_> = self.members.iter().map(traits).collect();
+        (members, self.cleared(), self.unreached.clone(), self.is_in_doubt, self.placement.clone())
+    }
+
     /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
     pub(crate) fn instruct(&self, site: &mut impl Site, name: &str, needs: Needs) {
         let members = self.members.iter().take_while(|_| !self.placement.is_empty());

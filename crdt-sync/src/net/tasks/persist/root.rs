@@ -17,6 +17,7 @@ use crate::net::env::{self, spread_below};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
+use crate::net::tasks::count_conflicts;
 use crate::proto::{Machine, Now};
 use crate::store::{Store, StoreError, inherit};
 
@@ -82,6 +83,7 @@ async fn write_until_end(hub: &Arc<Hub>) {
         }
     };
     tokio::join!(root, named::keep(hub));
+    count_conflicts::save_all(hub).await;
     deletions::shrink(hub).await;
     hub.store_handle.close().await;
 }

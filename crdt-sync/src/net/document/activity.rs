@@ -1,0 +1,135 @@
+//! Tells the loaded documents that periodic tasks must visit from those that they can skip.
+//!
+//! A *dormant* document has no peer and nothing to do. Its figures are kept here, until a use or its deadline wakes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::net::status::totals::Figures;
+use crate::proto::Key;
+
+/// The keys of the documents whose alarm has rung. No other lock is taken under this one.
+type Rung = Arc<Mutex<BTreeSet<Key>>>;
+
+/// Reports the next use of one document.
+#[derive(Default)]
+pub(in crate::net) struct Alarm {
+    is_set: AtomicBool,
+    to: OnceLock<(Key, Rung)>,
+}
+
+impl Alarm {
+    /// Call it before you examine the document, so that no later change is missed.
+    pub(in crate::net) fn set(&self) {
+        self.is_set.swap(true, Ordering::AcqRel);
+    }
+
+    /// Call it after a change, or under the lock that protects the change.
+    pub(in crate::net) fn ring(&self) {
+        if self.is_set.swap(false, Ordering::AcqRel)
+            && let Some((key, rung)) = self.to.get()
+        {
+            rung.lock().insert(*key);
+        }
+    }
+}
+
+/// A document that periodic tasks skip.
+pub(in crate::net) struct Dormant {
+    pub(in crate::net) figures: Figures,
+    /// Its memory in bytes.
+    pub(in crate::net) bytes: usize,
+    pub(in crate::net) until: Option<Instant>,
+}
+
+/// The dormant documents whose keys have the same first byte. A maximum cannot be subtracted, so a change sums them again.
+#[derive(Default)]
+struct Bucket {
+    documents: BTreeMap<Key, Dormant>,
+    sum: Option<Figures>,
+}
+
+/// The loaded documents. Each one is active or dormant.
+#[derive(Default)]
+pub(super) struct Activity {
+    rung: Rung,
+    active: BTreeSet<Key>,
+    dormant: BTreeMap<u8, Bucket>,
+    deadlines: BTreeSet<(Instant, Key)>,
+    /// The figures of all dormant documents, unless one has come or gone since.
+    sum: Option<Figures>,
+    bytes: usize,
+}
+
+impl Activity {
+    pub(super) fn insert(&mut self, key: Key, alarm: &Alarm) {
+        alarm.to.get_or_init(|| (key, self.rung.clone()));
+        self.remove(&key);
+        self.active.insert(key);
+    }
+
+    /// Returns whether the document was known.
+    pub(super) fn remove(&mut self, key: &Key) -> bool {
+        let Some(bucket) = self.dormant.get_mut(&key[0]) else { return self.active.remove(key) };
+        let Some(dormant) = bucket.documents.remove(key) else { return self.active.remove(key) };
+        (bucket.sum, self.sum) = (None, None);
+        self.bytes -= dormant.bytes;
+        if let Some(until) = dormant.until {
+            self.deadlines.remove(&(until, *key));
+        }
+        true
+    }
+
+    /// Makes a document dormant, unless its alarm has rung since it was set.
+    pub(super) fn suspend(&mut self, alarm: &Alarm, dormant: Dormant) {
+        let Some((key, _)) = alarm.to.get() else { return };
+        if !alarm.is_set.load(Ordering::Acquire) || !self.active.remove(key) {
+            return;
+        }
+        self.bytes += dormant.bytes;
+        self.deadlines.extend(dormant.until.map(|until| (until, *key)));
+        let bucket = self.dormant.entry(key[0]).or_default();
+        (bucket.sum, self.sum) = (None, None);
+        bucket.documents.insert(*key, dormant);
+    }
+
+    /// Wakes the documents that were used, or whose deadline has come.
+    pub(super) fn wake_due(&mut self, now: Instant) {
+        let mut keys = std::mem::take(&mut *self.rung.lock());
+        keys.extend(self.deadlines.iter().take_while(|(until, _)| *until <= now).map(|(_, key)| *key));
+        for key in keys {
+            if self.remove(&key) {
+                self.active.insert(key);
+            }
+        }
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        let buckets = std::mem::take(&mut self.dormant).into_values();
+        self.active.extend(buckets.flat_map(|bucket| bucket.documents.into_keys()));
+        self.deadlines.clear();
+        (self.sum, self.bytes) = (None, 0);
+    }
+
+    /// Returns the figures of the dormant documents.
+    pub(super) fn figures(&mut self) -> &Figures {
+        self.sum.get_or_insert_with(|| {
+            Figures::sum(self.dormant.values_mut().map(|Bucket { documents, sum }| {
+                &*sum.get_or_insert_with(|| Figures::sum(documents.values().map(|dormant| &dormant.figures)))
+            }))
+        })
+    }
+
+    /// Returns the memory of the dormant documents in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn active(&self) -> impl Iterator<Item = &Key> {
+        self.active.iter()
+    }
+}

@@ -1,0 +1,81 @@
+//! The results of a count of conflicts in the store, so that the next start need not read the document.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use super::loaded::Loaded;
+use super::store::is_volatile;
+use super::typed::{AnyDocument, Document, Make, ValueCheck, make};
+use crate::net::replicated::Replicated;
+use crate::net::status::conflicts::count_open;
+use crate::proto::{Key, Machine, key_of};
+
+/// The facts about one state of a document that only its type can tell.
+#[derive(Clone, Copy)]
+pub(in crate::net) struct Summary {
+    /// The hash of that state.
+    pub(in crate::net) state: u64,
+    pub(in crate::net) open_conflicts: usize,
+    pub(in crate::net) has_value: bool,
+}
+
+/// Makes the summaries for one type.
+pub(in crate::net) struct Summaries {
+    pub(in crate::net) make: Make,
+    /// A hash of the type and of the version of this library. Summaries with another one do not count.
+    reader: Key,
+    count: fn(&dyn AnyDocument) -> Option<usize>,
+    /// The rows that wait for the store, by name.
+    pub(in crate::net) unsaved: Mutex<BTreeMap<String, Vec<u8>>>,
+}
+
+impl Summaries {
+    pub(in crate::net) fn of<T: Replicated>() -> Self {
+        let reader = key_of(env!("CARGO_PKG_VERSION"), &format!("{:?}", T::shape().to_bytes()));
+        Self { make: make::<T>, reader, count: count::<T>, unsaved: Mutex::default() }
+    }
+
+    /// Notes the summary of a document in memory, if it has the type and does not change meanwhile.
+    pub(in crate::net) fn note(&self, loaded: &Loaded, typed: &dyn AnyDocument, check: Option<&ValueCheck>) {
+        let hash = || {
+            let hash = |engine: &Machine| (!engine.is_partial()).then(|| engine.state_hash());
+            loaded.try_read(std::time::Duration::ZERO, hash).flatten()
+        };
+        let Some(state) = hash() else { return };
+        let Some(open) = (self.count)(typed) else { return };
+        let mut flags = 0;
+        if let Some(check) = check {
+            check(typed, &mut |has_value| flags = if has_value { HAS_VALUE } else { HAS_NO_VALUE });
+        }
+        if hash() == Some(state) && !is_volatile(&loaded.name) {
+            let row =
+                [&self.reader[..], &state.to_le_bytes(), &(open as u64).to_le_bytes(), &[flags]].concat();
+            self.unsaved.lock().insert(loaded.name.clone(), row);
+        }
+    }
+
+    /// Reads a row. Returns `None` if it is of another type, or lacks the result of a check for values.
+    pub(in crate::net) fn read(&self, row: &[u8], checks_values: bool) -> Option<Summary> {
+        let (state, rest) = row.strip_prefix(&self.reader[..])?.split_first_chunk()?;
+        let (open, flags) = rest.split_first_chunk()?;
+        let has_value = match flags {
+            [_] if !checks_values => true,
+            [HAS_VALUE] => true,
+            [HAS_NO_VALUE] => false,
+            _ => return None,
+        };
+        let open_conflicts = u16::try_from(u64::from_le_bytes(*open)).ok()?.into();
+        Some(Summary { state: u64::from_le_bytes(*state), open_conflicts, has_value })
+    }
+}
+
+const HAS_VALUE: u8 = 1;
+const HAS_NO_VALUE: u8 = 2;
+
+/// Returns the number of open conflicts, if the document has this type. It searches, because an import adds conflicts
+/// without an event.
+fn count<T: Replicated>(document: &dyn AnyDocument) -> Option<usize> {
+    let document = (document as &dyn std::any::Any).downcast_ref::<Document<T>>()?;
+    Some(count_open(document.loaded.read_lock(&document.engine).doc()))
+}
