@@ -4,6 +4,7 @@ mod cli;
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use cli::args::{self, Invocation};
 use cli::commands::Task;
@@ -67,7 +68,10 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
     let done = match task {
         Task::Help(text) => print(&text),
         Task::Version => print(concat!("crdt-host ", env!("CARGO_PKG_VERSION"), "\n")),
-        Task::Serve => run::run(settings),
+        Task::Serve => {
+            release_freed_memory();
+            run::run(settings)
+        }
         Task::Doctor => doctor::examine(settings),
         Task::Certificates { names } => {
             let dir = settings.certs.as_ref().ok_or(Failure::Usage("certs needs --dir DIR"))?;
@@ -110,6 +114,21 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         Task::Admin { command, argument } => remote::command(settings, &command, argument.as_deref()),
     };
     done.map_err(Failure::Task)
+}
+
+/// Lets an idle host return freed memory to the system.
+///
+/// The allocator returns memory a second after it was freed, but only when it frees a further page. A large block has a
+/// page of its own, and its memory is never touched.
+fn release_freed_memory() {
+    let release = || {
+        loop {
+            std::thread::sleep(Duration::from_secs(1));
+            drop(std::hint::black_box(Vec::<u8>::with_capacity(4 << 20)));
+        }
+    };
+    // Without the thread, the memory returns with later requests.
+    let _ = std::thread::Builder::new().name("release-memory".to_owned()).spawn(release);
 }
 
 /// Prints a new token. A second token of one user is allowed, because the first one must work until its clients have changed.
