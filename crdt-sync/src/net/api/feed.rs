@@ -88,6 +88,14 @@ impl Host {
 }
 
 impl<'a> Feed<'a> {
+    /// Returns the position after the last stored change. A reader that begins there skips the existing documents.
+    ///
+    /// # Errors
+    /// If the store fails or the host was shut down.
+    pub async fn end(self) -> Result<FeedPosition, FeedError> {
+        feed::end(self.host.hub()).await
+    }
+
     /// Continues after an earlier page with the same prefix and filter. Its position survives restarts of the host.
     pub fn after(self, position: impl Into<Option<FeedPosition>>) -> Self {
         Self { after: position.into(), ..self }

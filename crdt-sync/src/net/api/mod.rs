@@ -13,6 +13,7 @@
 //! - `feed`: the feed of changed documents
 //! - `placement`: placement of named documents on some of the hosts
 //! - `keepers`: the waits for the answers of other members
+//! - `prefixes`: the waits for all documents below a prefix
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests
 //! - `presence`: the presence of guests
@@ -28,6 +29,7 @@ pub(super) mod keepers;
 pub(super) mod node;
 pub(super) mod pipe;
 pub(super) mod placement;
+pub(super) mod prefixes;
 pub(super) mod presence;
 pub(super) mod retire;
 pub(super) mod subscription;

@@ -161,6 +161,12 @@ pub(in crate::net) async fn last(hub: &Hub) -> Result<u64, FeedError> {
     Ok(list(hub, 0, 0).await?.last)
 }
 
+/// Returns the position after the last stored change.
+pub(in crate::net) async fn end(hub: &Hub) -> Result<FeedPosition, FeedError> {
+    let last = last(hub).await?;
+    Ok(FeedPosition { start: hub.store_handle.start, after: last, since: last, seen: last })
+}
+
 /// Waits until the store has these states. Returns the places and numbers of those that it still lacks.
 pub(in crate::net) async fn await_store(
     hub: &Hub,

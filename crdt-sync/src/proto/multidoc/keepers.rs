@@ -159,6 +159,17 @@ impl Survey {
         (members, self.cleared(), self.unreached.clone(), self.is_in_doubt, self.placement.clone())
     }
 
+    /// Returns the other members that are no devices, and can be keepers of a name with this beginning.
+    pub(super) fn hosts_below<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a String, &'a Member)> {
+        self.members.iter().filter(move |(other, member)| {
+            let lines = self.placement.rules().map(|(line, _)| line).filter(|line| line.starts_with(prefix));
+            !member.is_device() && lines.chain([prefix]).any(|name| !self.is_excused(other, member, name))
+        })
+    }
+
     /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
     pub(crate) fn instruct(&self, site: &mut impl Site, name: &str, needs: Needs) {
         let members = self.members.iter().take_while(|_| !self.placement.is_empty());

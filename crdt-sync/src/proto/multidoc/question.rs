@@ -30,6 +30,8 @@ pub(crate) struct Question {
     document: Option<String>,
     /// Whether they must bring the updates of all documents.
     is_about_all: bool,
+    /// The beginning of the names of these documents.
+    prefix: String,
     times: Times,
     /// By the id of the link.
     asked: BTreeMap<u64, Asked>,
@@ -69,7 +71,12 @@ impl Question {
 
     /// Returns a question for all changes of all documents.
     pub(crate) fn about_all() -> Self {
-        Self { is_about_all: true, ..Self::default() }
+        Self::below("")
+    }
+
+    /// Returns a question for all changes of the documents whose names have this beginning.
+    pub(crate) fn below(prefix: &str) -> Self {
+        Self { is_about_all: true, prefix: prefix.to_owned(), ..Self::default() }
     }
 
     pub(super) fn with_times(times: Times) -> Self {
@@ -110,7 +117,9 @@ impl Question {
                 }
                 is_due = !asked.is_heard && link.mux.is_synced(asked.last);
                 if is_due && asked.looks > 0 && asked.looked < asked.last {
-                    asked.exchanged.extend(link.mux.names().cloned());
+                    asked
+                        .exchanged
+                        .extend(link.mux.names().filter(|it| it.starts_with(&self.prefix)).cloned());
                     (asked.looks, asked.looked) = (asked.looks - 1, asked.last);
                 }
                 is_due &= asked.looks > 0 || now.mono >= asked.at + AGAIN;
@@ -181,6 +190,11 @@ impl Answers {
     /// Checks that each member that keeps all documents has answered.
     pub(crate) fn check_hosts(&self) -> Result<(), Silent> {
         self.check(self.survey.members.iter().filter(|(_, member)| !member.is_device()), true)
+    }
+
+    /// Checks that each such member has answered, unless it is no keeper of any name with this beginning.
+    pub(crate) fn check_hosts_below(&self, prefix: &str) -> Result<(), Silent> {
+        self.check(self.survey.hosts_below(prefix), false)
     }
 
     /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`Survey::keepers`].

@@ -1,0 +1,71 @@
+//! The waits that precede a look at all documents below a prefix.
+
+use std::time::Duration;
+
+use super::host::Host;
+use crate::net::env::{self, Boxed};
+use crate::net::error::WaitError;
+use crate::net::hub::Hub;
+use crate::net::tasks::keepers::until;
+use crate::proto::question::Question;
+use crate::proto::{Machine, Silent};
+
+impl Host {
+    /// Waits like [`try_catch_up`](Host::try_catch_up) for all names with this beginning, also for names that this host does not
+    /// know yet. It asks only members that [keep all documents](crate::HostBuilder::keep_all), and takes two round trips or more.
+    ///
+    /// # Errors
+    /// The members that have not answered within the limit.
+    pub async fn catch_up_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
+        catch_up(self.hub(), prefix, false, limit).await
+    }
+
+    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members without a link.
+    #[doc(hidden)]
+    pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
+        catch_up(self.hub(), prefix, true, limit).await
+    }
+
+    /// Waits until the store has the present state of all documents with this beginning, so that the [feed](Host::feed) has it.
+    ///
+    /// # Errors
+    /// As [`Node::durable`](crate::Node::durable). Volatile documents and stores are no error.
+    pub async fn durable_below(&self, prefix: &str, limit: Duration) -> Result<(), WaitError> {
+        let (hub, begun) = (self.hub(), env::instant());
+        let left = || limit.saturating_sub(begun.elapsed());
+        let mut unstored = Vec::new();
+        for document in hub.documents.loaded().into_iter().filter(|it| it.name.starts_with(prefix)) {
+            if let Some(token) = document.read(|engine| (!Machine::is_stored(engine)).then(|| engine.token()))
+            {
+                // All documents share the next commit.
+                document.input(hub, |engine, now| engine.flush_store(&token, now));
+                unstored.push((document, token));
+            }
+        }
+        let needed = |result| match result {
+            Err(WaitError::Volatile) => Ok(()),
+            result => result,
+        };
+        for (document, token) in unstored {
+            match document.durable(hub, &token, left()).await {
+                Err(_) if !self.contains(&document.name) => {}
+                result => needed(result)?,
+            }
+        }
+        needed(self.deletions_durable(left()).await)
+    }
+}
+
+#[inline(never)]
+fn catch_up<'a>(
+    hub: &'a Hub,
+    prefix: &'a str,
+    links_only: bool,
+    limit: Duration,
+) -> Boxed<'a, Result<(), Silent>> {
+    let mut question = Question::below(prefix);
+    hub.boxed(until(hub, limit, move |site| {
+        let answers = question.poll(site);
+        if links_only && !answers.are_pending() { Ok(()) } else { answers.check_hosts_below(prefix) }
+    }))
+}
