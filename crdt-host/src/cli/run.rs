@@ -19,7 +19,7 @@ use crdt_sync::{Host, Identity, OpenError};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use super::settings::Settings;
+use super::settings::{DOCUMENTS, Settings};
 use super::{certs, counted, print, text};
 
 /// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
@@ -145,7 +145,7 @@ fn app(settings: &Settings, host: &Host, users: Users, metrics: Figures) -> App 
     options.config = settings.config.clone();
     options.store_file = Some(settings.store_file());
     options.revoked_file = Some(settings.revoked_file());
-    let documents = Documents::new(host.clone(), settings.documents);
+    let documents = Documents::new(host.clone(), settings.documents.unwrap_or(DOCUMENTS));
     let backups = Backups::new(&settings.data);
     App::new(
         documents,

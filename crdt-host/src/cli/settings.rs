@@ -18,6 +18,10 @@ use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
 /// The cluster in new certificates.
 pub(crate) const CLUSTER: &str = "crdt-host";
+/// The default of `--max-documents`: half of what a peer accepts.
+pub(crate) const DOCUMENTS: usize = 500_000;
+/// The default of `--max-user-documents`, unless `--max-documents` is set.
+const USER_DOCUMENTS: usize = 1000;
 
 /// The values of all options. `options.rs` describes them.
 #[derive(Clone, Debug)]
@@ -48,7 +52,7 @@ pub(crate) struct Settings {
     pub(crate) certs: Option<PathBuf>,
     pub(crate) revoked: Vec<String>,
     pub(crate) allowed: Vec<String>,
-    pub(crate) documents: usize,
+    pub(crate) documents: Option<usize>,
     pub(crate) limits: Limits,
     pub(crate) user_limits: UserLimits,
     /// Its cluster is replaced with that of the certificate.
@@ -113,7 +117,7 @@ impl Default for Settings {
             certs: None,
             revoked: Vec::new(),
             allowed: Vec::new(),
-            documents: 10_000,
+            documents: None,
             limits: Limits::default(),
             user_limits: UserLimits::default(),
             config: Config::new(CLUSTER),
@@ -272,7 +276,8 @@ impl Settings {
 
     /// Returns the limits for each user, with the usage of the last run.
     pub(crate) fn quotas(&self) -> Result<Quotas, String> {
-        Quotas::load(self.user_limits, &self.data.join("usage.json"))
+        let quotas = Quotas::load(self.user_limits, &self.data.join("usage.json"))?;
+        Ok(if self.documents.is_some() { quotas } else { quotas.default_documents(USER_DOCUMENTS) })
     }
 
     /// Returns the users. Without tokens, only this machine may connect.

@@ -191,6 +191,16 @@ fn the_defaults_limit_signed_tokens_and_not_the_token_file() {
 }
 
 #[test]
+fn a_user_creates_1000_documents_on_a_host_without_options() {
+    let (dir, [ann, _]) = (Dir::new(), users());
+    let host = start(&dir, &["--commit", "gathered", "--max-rate", "100000", "--max-user-changes", "100000"]);
+    for n in 0..1000 {
+        host.check(&ann, &format!("PUT /documents/{n}"), "1", OK);
+    }
+    host.check(&ann, "PUT /documents/more", "1", DOCUMENTS);
+}
+
+#[test]
 fn a_repeat_gets_its_first_answer_although_the_first_run_has_used_the_room() {
     let (dir, [ann, _]) = (Dir::new(), users());
     let host = start(&dir, &["--max-user-bytes", "1500"]);

@@ -41,6 +41,8 @@ pub struct UserLimits {
 #[derive(Debug)]
 pub struct Quotas {
     pub(crate) limits: UserLimits,
+    /// Replaces the share of the host's documents.
+    default_documents: Option<usize>,
     /// The file that keeps the usage for the next start.
     file: Option<PathBuf>,
     pub(crate) usage: Mutex<Usage>,
@@ -97,9 +99,16 @@ impl Quotas {
         Ok(Self::new(limits, Some(file.to_owned()), Usage::restore(stored)))
     }
 
+    /// Sets the default of [`UserLimits::documents`].
+    #[must_use]
+    pub fn default_documents(self, most: usize) -> Self {
+        Self { default_documents: Some(most), ..self }
+    }
+
     fn new(limits: UserLimits, file: Option<PathBuf>, usage: Usage) -> Self {
         Self {
             limits,
+            default_documents: None,
             file,
             usage: Mutex::new(usage),
             changes: Rates::new(limits.changes.unwrap_or(CHANGES)),
@@ -131,7 +140,7 @@ impl Quotas {
 
     /// Returns the number of documents that a user may create, of `all` that the host can have.
     pub(crate) fn documents(&self, user: &User, all: usize) -> Option<usize> {
-        limit(user, self.limits.documents, all.div_ceil(SHARE))
+        limit(user, self.limits.documents, self.default_documents.unwrap_or(all.div_ceil(SHARE)))
     }
 
     /// Checks and charges a change. It `replaces` a value of this size. Returns the charged bytes.
