@@ -4,7 +4,7 @@
 //! event costs about the size of the change, and the document is locked only for the difference.
 //!
 //! The id of an event is `HASH` or, in a stream of changes, `HASH.PLACE.VERSION`. The hash of the value is equal on all
-//! hosts. The rest names a position in one feed of one process.
+//! hosts. The rest names a position in one feed of one process. The route appends a session token.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};

@@ -8,13 +8,13 @@ use crate::{Dir, Host};
 
 /// The id, the name and the data of an event. A comment has no id.
 #[derive(Debug, Default)]
-struct Event {
-    id: String,
-    name: String,
-    data: Value,
+pub(crate) struct Event {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) data: Value,
 }
 
-fn follow(host: &Host, path: &str, last_id: &str) -> impl Iterator<Item = Event> + use<> {
+pub(crate) fn follow(host: &Host, path: &str, last_id: &str) -> impl Iterator<Item = Event> + use<> {
     let header = if last_id.is_empty() { String::new() } else { format!("Last-Event-ID: {last_id}\r\n") };
     let lines = BufReader::new(host.send(&format!("GET /events/{path}"), &header, "")).lines();
     let mut event = Event::default();

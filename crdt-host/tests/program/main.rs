@@ -18,6 +18,7 @@ mod limits;
 mod memory;
 mod monitoring;
 mod names;
+mod overviews;
 mod patches;
 mod placement;
 mod quotas;

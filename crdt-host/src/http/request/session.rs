@@ -24,13 +24,13 @@ pub(crate) const SESSION: &str = "crdt-session";
 /// The header of a request. The name of the answer's header works too, so that a client can send it back unchanged.
 pub(crate) const AFTER: &str = "crdt-after";
 /// The token that stands for the updates of all members.
-const ALL: &str = "all";
+pub(super) const ALL: &str = "all";
 
 /// A token lists at most this many writers, and so has less than 200 characters.
 const MAX_WRITERS: usize = 5;
 const MAX_TOKENS: usize = 32;
 /// The time that a request waits for the state of its token.
-const LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const LIMIT: Duration = Duration::from_secs(10);
 /// The interval in which a request checks whether a peer has brought its document.
 const POLL: Duration = Duration::from_millis(5);
 
@@ -48,11 +48,7 @@ pub(crate) enum After {
 
 impl After {
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
-        let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
-        // A client without a token can send an empty header.
-        let tokens =
-            values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
-        let tokens = tokens.filter(|token| !token.is_empty()).take(MAX_TOKENS + 1);
+        let tokens = tokens(headers).take(MAX_TOKENS + 1);
         let states = tokens.map(|token| Self::parse(token, name)).collect::<Result<Vec<_>, _>>()?;
         if states.len() > MAX_TOKENS {
             return Err(Problem::new(
@@ -142,12 +138,20 @@ impl After {
     }
 }
 
+pub(super) fn tokens(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
+    let tokens =
+        values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+    // A client without a token can send an empty header.
+    tokens.filter(|token| !token.is_empty())
+}
+
 /// Returns a big-endian number, unless it is 0.
 pub(crate) fn number(bytes: &[u8]) -> Option<u64> {
     Some(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))).filter(|number| *number > 0)
 }
 
-fn late(cause: &str) -> Problem {
+pub(super) fn late(cause: &str) -> Problem {
     let text =
         format!("nothing was read or written: {cause}; try again, use another host, or leave out {AFTER}");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)

@@ -12,7 +12,7 @@ use crdt_core::Json;
 use crdt_core::json::pointer_steps;
 use crdt_sync::{Node, Subscription};
 use futures_util::stream::unfold;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::access::Right;
 use crate::documents::check_name;
@@ -22,6 +22,7 @@ use crate::http::event_source::{Cursor, News};
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
+use crate::http::request::session::After;
 
 /// The shortest time between two events. Changes in between become one event.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -31,9 +32,12 @@ const SHARE: u32 = 10;
 const BYTE: Duration = Duration::from_micros(1);
 /// The interval of comments that keep a quiet connection open.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+/// Separates the id of an event from the session token at its end.
+const TOKEN: &str = ".~";
 
 /// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
-/// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has.
+/// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has,
+/// and begins only when this host has the state of that event.
 pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
     call.caller.check(&call.name, Right::Read)?;
     check_name(&call.name)?;
@@ -47,9 +51,14 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, P
             NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
         })?;
     let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
-    let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
+    let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).unwrap_or_default();
+    let (last_id, token) = last_id.split_once(TOKEN).unwrap_or((last_id, ""));
+    let last_id = Some(last_id.to_owned()).filter(|id| !id.is_empty());
     let follower = Follower {
         document,
+        // Like an unknown id, a token of another document starts the stream anew.
+        awaited: After::parse(token.as_bytes(), &name).ok(),
+        has_waited: false,
         name: name.clone(),
         cursor: app.feeds.follow(&name, parameters.at, parameters.changes, last_id),
         pause: Duration::ZERO,
@@ -80,6 +89,9 @@ struct Follower {
     app: Arc<App>,
     /// `None` while the host does not have the document.
     document: Option<(Subscription<Json>, Node<Json>)>,
+    /// The state of the client's last event, until this host has it.
+    awaited: Option<After>,
+    has_waited: bool,
     name: String,
     cursor: Cursor,
     /// The time until the next event.
@@ -91,6 +103,14 @@ struct Follower {
 impl Follower {
     /// Returns the next event, or `None` when the stream ends.
     async fn next(&mut self) -> Option<Event> {
+        if self.awaited.is_some() {
+            // `EventSource` never connects again after a 503, so the stream opens and stays quiet.
+            let patience = if std::mem::replace(&mut self.has_waited, true) { Duration::MAX } else { PAUSE };
+            match timeout(patience, self.catch_up()).await {
+                Ok(result) => result?,
+                Err(_) => return Some(Event::default().comment("waiting for the state of the last event")),
+            }
+        }
         loop {
             let is_first = self.pause.is_zero();
             if !is_first {
@@ -106,12 +126,35 @@ impl Follower {
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             self.pause = PAUSE.max(SHARE * begun.elapsed()).max(bytes * BYTE);
             match news {
-                Some(News { id, name, data }) => return Some(Event::default().id(id).event(name).data(data)),
+                Some(News { id, name, data }) => {
+                    let node = self.document.as_ref().map(|(_, node)| node.clone());
+                    let token = After::now(&self.app, &self.name, node).await.encode(&self.name);
+                    return Some(Event::default().id(format!("{id}{TOKEN}{token}")).event(name).data(data));
+                }
                 // Some clients and proxies report an open stream only after its first bytes.
                 None if is_first => return Some(Event::default().comment("unchanged")),
                 None => {}
             }
         }
+    }
+
+    /// Waits until this host has the awaited state, or all that the cluster still has. Returns `None` when the stream ends.
+    async fn catch_up(&mut self) -> Option<()> {
+        let (app, name) = (&self.app, &self.name);
+        let reach = async |state: &After| {
+            while state.wait(app, name).await.is_err() {
+                sleep(PAUSE).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = &mut self.end => return None,
+            () = reach(self.awaited.as_ref()?) => {}
+            () = reach(&After::All) => {}
+        }
+        self.document = app.documents.find(name).await.ok()?.map(|node| (node.subscribe(), node));
+        self.awaited = None;
+        Some(())
     }
 
     /// Waits for a change, and then for the pause. Returns `None` when the stream ends.

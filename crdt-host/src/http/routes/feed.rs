@@ -25,9 +25,13 @@ use crate::http::limits::heavy;
 use crate::http::message::conditions::{digest, json_at, json_of};
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, media};
+use crate::http::request::overview::wait_below;
+use crate::http::request::session::LIMIT;
 
 /// The largest number of names in a page or a question.
 const MAX_NAMES: usize = 1000;
+/// The value of `after` for the present position.
+const NOW: &str = "now";
 /// The longest wait in seconds.
 const MAX_WAIT: u64 = 50;
 /// A page ends when its values have this many bytes.
@@ -68,12 +72,22 @@ pub(crate) async fn list(
     }
     let hash = digest(&json_of(&(&asked.prefix, caller.0.reading())));
     let scope: Scope = std::array::from_fn(|place| hash[place]);
-    let after = asked.after.as_deref().map(|text| decode(text, scope)).transpose()?;
+    let after =
+        asked.after.as_deref().filter(|text| *text != NOW).map(|text| decode(text, scope)).transpose()?;
     let host = app.documents.host();
+    if wait_below(&app, &asked.prefix, &headers).await? {
+        host.durable_below(&asked.prefix, LIMIT).await.map_err(|error| unavailable(&error.to_string()))?;
+    }
     let is_behind = |reason: &Reason| matches!(reason, Reason::Joining | Reason::Behind { .. });
     if after.is_none() && host.readiness().reasons.iter().any(is_behind) {
         return Err(unavailable("this host still gets the documents of its peers; try again"));
     }
+    let after = match asked.after.as_deref() {
+        Some(NOW) => {
+            Some(host.feed(&asked.prefix).end().await.map_err(|error| unavailable(&error.to_string()))?)
+        }
+        _ => after,
+    };
     let _place = (asked.wait > 0).then(|| admit(&app, &caller)).transpose()?;
     let is_readable = |name: &str| caller.0.right(name) >= Right::Read;
     let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
@@ -110,13 +124,14 @@ pub(crate) async fn absent(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let share = app.memory.share(&caller.0.name);
+    let (share, headers) = (app.memory.share(&caller.0.name), request.headers().clone());
     let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
     let names: Vec<String> =
         serde_json::from_slice(&bytes).map_err(|error| media::invalid(error.to_string()))?;
     if names.len() > MAX_NAMES {
         return Err(invalid(format!("ask for at most {MAX_NAMES} names")));
     }
+    wait_below(&app, "", &headers).await?;
     let host = app.documents.host();
     let is_complete = is_complete(host);
     let (mut deleted, mut unknown) = (Vec::new(), Vec::new());
@@ -180,7 +195,7 @@ fn decode(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
             StatusCode::GONE,
             "the position is for another prefix or for other rights; start again without a position",
         )),
-        _ => Err(invalid("`after` must be the `position` of an earlier answer".to_owned())),
+        _ => Err(invalid("`after` must be `now`, or the `position` of an earlier answer".to_owned())),
     }
 }
 

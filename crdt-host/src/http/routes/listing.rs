@@ -16,6 +16,7 @@ use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::message::download;
 use crate::http::message::problem::{Problem, json_response};
+use crate::http::request::overview::wait_below;
 
 /// The number of names that one look at the documents copies. Other requests wait meanwhile.
 const CHUNK: usize = 256;
@@ -44,6 +45,7 @@ pub(crate) async fn list(
     if let Some(detour) = app.route_list(&page.prefix, &caller).await {
         return Ok(detour.answer(&uri, &headers));
     }
+    wait_below(&app, &page.prefix, &headers).await?;
     let host = app.documents.host();
     let answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
     let share = app.memory.share(&caller.0.name);
