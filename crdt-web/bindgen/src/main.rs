@@ -1,7 +1,13 @@
 //! Writes the JavaScript bindings of a WebAssembly module: `crdt-web-bindgen MODULE.wasm FOLDER`.
 //!
-//! The tool `wasm-bindgen` does the same, but it takes minutes to install.
+//! The tool `wasm-bindgen` does the same, but it takes minutes to install. This program also makes the compressed module
+//! smaller.
 
+mod order;
+
+use std::error::Error;
+use std::fs;
+use std::path::Path;
 use std::process::ExitCode;
 
 use wasm_bindgen_cli_support::Bindgen;
@@ -12,12 +18,17 @@ fn main() -> ExitCode {
         eprintln!("usage: crdt-web-bindgen MODULE.wasm FOLDER");
         return ExitCode::from(2);
     };
-    let mut bindgen = Bindgen::new();
-    let made =
-        bindgen.web(true).and_then(|bindgen| bindgen.input_path(&module).typescript(true).generate(&folder));
-    if let Err(error) = made {
+    if let Err(error) = bind(&module, Path::new(&folder)) {
         eprintln!("cannot bind {module}: {error:#}");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
+}
+
+fn bind(module: &str, folder: &Path) -> Result<(), Box<dyn Error>> {
+    let mut bindgen = Bindgen::new();
+    bindgen.web(true)?.input_path(module).typescript(true).remove_producers_section(true);
+    bindgen.generate(folder).map_err(|error| format!("{error:#}"))?;
+    let file = folder.join(format!("{}_bg.wasm", bindgen.stem()?));
+    Ok(fs::write(&file, order::reordered(&fs::read(&file)?)?)?)
 }
