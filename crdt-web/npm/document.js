@@ -4,7 +4,7 @@ import { Handle } from "./handle.js";
 import { Mirror } from "./mirror.js";
 import { Replica } from "./replica.js";
 import { UndoManager } from "./undo.js";
-import { checked, initialOperations, known } from "./values.js";
+import { checked, initialOperations, known, savedBytes } from "./values.js";
 import { NOT_ASYNC, Writer } from "./writer.js";
 
 export class Document extends Replica {
@@ -100,10 +100,7 @@ export class Document extends Replica {
 
   import(bytes) {
     this.#writer.refuseInChange("`import`");
-    if (!ArrayBuffer.isView(bytes) && !(bytes instanceof ArrayBuffer)) {
-      throw new TypeError("a saved document is a Uint8Array or an ArrayBuffer");
-    }
-    const view = ArrayBuffer.isView(bytes) ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength) : new Uint8Array(bytes);
+    const view = savedBytes(bytes);
     this.#writer.write((core) => core.importBytes(view), { isLocal: false });
   }
 

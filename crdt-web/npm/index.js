@@ -3,7 +3,7 @@
 import { Document } from "./document.js";
 import { opened, storageName } from "./replica.js";
 import { deleteStorage } from "./storage.js";
-import { initialOperations, known } from "./values.js";
+import { initialOperations, known, savedBytes } from "./values.js";
 import init, { JsonReplica } from "./wasm/crdt_web.js";
 
 export { Document } from "./document.js";
@@ -78,7 +78,7 @@ export async function create(value, options = {}) {
 }
 
 /** Makes a document without a server from the bytes of `save`. */
-export const load = (bytes, options = {}) => local(options, (document) => document.import(bytes));
+export const load = (bytes, options = {}) => local(options, (document) => document.edit((core) => core.loadBytes(savedBytes(bytes))));
 
 /** Closes a document in all tabs, and deletes its local copies, for example when a user signs out. */
 export const forget = (url) => deleteStorage(storageName(url));

@@ -218,3 +218,14 @@ export function changedPart(before, after) {
  */
 export const initialOperations = (initial) =>
   initial === undefined ? undefined : JSON.stringify([["set", "", ...written(initial, "")]]);
+
+/**
+ * Returns the bytes of a saved document without a copy.
+ * @param {unknown} bytes
+ */
+export function savedBytes(bytes) {
+  if (!ArrayBuffer.isView(bytes) && !(bytes instanceof ArrayBuffer)) {
+    throw new TypeError("a saved document is a Uint8Array or an ArrayBuffer");
+  }
+  return ArrayBuffer.isView(bytes) ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength) : new Uint8Array(bytes);
+}

@@ -30,6 +30,13 @@ impl<T: Wire> Client<T> {
         Ok(written.value)
     }
 
+    /// Fills a client that will never have a link or a store: see [`Engine::load_saved`](crdt_sync::proto::Engine::load_saved).
+    #[cfg(target_arch = "wasm32")]
+    pub(crate) fn load(&mut self, now: Now, bytes: &[u8]) -> Result<bool, crdt_core::codec::DecodeError> {
+        let now = self.time(now);
+        self.engine.load_saved(now, bytes)
+    }
+
     /// Merges a saved copy of the document. The node gets its new part as a change of this replica.
     ///
     /// # Errors

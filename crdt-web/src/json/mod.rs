@@ -8,7 +8,7 @@ mod text_copy;
 mod tree;
 mod undo;
 
-use crdt_core::codec::Limits;
+use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Anchor, Delta, Json, JsonEditor, Side};
 use crdt_sync::proto::TryUpdateError;
 use wasm_bindgen::prelude::*;
@@ -169,9 +169,18 @@ impl JsonReplica {
     /// If the bytes are no JSON document.
     #[wasm_bindgen(js_name = importBytes)]
     pub fn import(&mut self, bytes: &[u8]) -> Result<(), JsError> {
-        let delta = Delta::decode(bytes, &Limits::default())
-            .map_err(|error| JsError::new(&format!("the bytes are no saved document: {error}")))?;
+        let delta = Delta::decode(bytes, &Limits::default()).map_err(not_saved)?;
         Ok(self.page.0.import(crate::now(), delta)?)
+    }
+
+    /// Works like [`import`](Self::import) in less time and memory. It is for a new replica that never gets a link or a store.
+    /// Another replica can [adopt](Self::adopt) this one.
+    ///
+    /// # Errors
+    /// As [`import`](Self::import). The replica can then have a part of the bytes, and must be dropped.
+    #[wasm_bindgen(js_name = loadBytes)]
+    pub fn load(&mut self, bytes: &[u8]) -> Result<(), JsError> {
+        if self.page.0.load(crate::now(), bytes).map_err(not_saved)? { Ok(()) } else { self.import(bytes) }
     }
 
     /// Merges a replica without a server, and takes its keys.
@@ -191,4 +200,8 @@ impl JsonReplica {
             Err(error) => Err(JsError::new(&error.to_string())),
         }
     }
+}
+
+fn not_saved(error: DecodeError) -> JsError {
+    JsError::new(&format!("the bytes are no saved document: {error}"))
 }

@@ -27,7 +27,7 @@ const COMPACT_CHUNK: usize = 256;
 pub(crate) struct Typed<T: Wire> {
     form: Form,
     is_compact: bool,
-    pub(super) doc: Doc<T>,
+    pub(in crate::proto) doc: Doc<T>,
     pub(super) staged: Delta<T>,
     pub(super) ledger: Ledger,
     /// The merges since the application has last asked, if it does.

@@ -3,6 +3,7 @@
 mod checked;
 mod guests;
 mod retire;
+mod saved;
 mod undo;
 
 use std::fmt;

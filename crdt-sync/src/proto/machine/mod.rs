@@ -18,6 +18,7 @@ mod persist;
 mod query;
 mod rights;
 mod roster;
+mod saved;
 mod stability;
 mod stock;
 mod stranded;

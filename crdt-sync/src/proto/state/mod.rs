@@ -302,7 +302,7 @@ impl State {
     }
 
     /// Does the same for the timestamps that `stamps` passes on.
-    fn observe_by(&mut self, now: Now, config: &Config, stamps: Stamps<'_>) -> Option<Duration> {
+    pub(super) fn observe_by(&mut self, now: Now, config: &Config, stamps: Stamps<'_>) -> Option<Duration> {
         self.read_clock(now, config);
         let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
         let bound = now.wall_ms.saturating_add(drift);
