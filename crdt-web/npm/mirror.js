@@ -128,7 +128,7 @@ export class Mirror {
     }
     [this.#core, this.#version, this.#hidesFragments] = [core, version, hidesFragments];
     if (!this.#root) {
-      this.#root = round.build(node, "");
+      this.#root = round.buildRoot(node);
       return;
     }
     round.update(this.#root, node, "");

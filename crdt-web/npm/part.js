@@ -9,13 +9,24 @@ const NO_CHILDREN = new Map();
 /** @type {Part[]} */
 const NO_ITEMS = [];
 
+/**
+ * Returns the kind of a node. `crdt-web/src/json/tree.rs` defines its form.
+ * @type {(node: any) => Kind}
+ */
+export const kindOf = (node) => (Array.isArray(node) ? (node[0]?.toLowerCase() ?? "none") : "value");
+
 export class Part {
   /** @type {Part | undefined} */
   parent;
   /** The key in a map, or the id in a list. */
   key = "";
-  children = NO_CHILDREN;
-  items = NO_ITEMS;
+  #children = NO_CHILDREN;
+  #items = NO_ITEMS;
+  /**
+   * The whole node of a map or a list, until its children are needed. It takes far less memory than their parts.
+   * @type {any[] | undefined}
+   */
+  #node;
   /**
    * The object that applications get, until the part changes. The part never reads it.
    * @type {any}
@@ -50,9 +61,47 @@ export class Part {
   constructor(kind, data) {
     this.kind = kind;
     this.data = data;
-    if (kind === "map" || kind === "list") {
-      this.children = new Map();
-      this.items = kind === "list" ? [] : NO_ITEMS;
+  }
+
+  /**
+   * Returns the part of a whole node. The parts of its children are made at their first use.
+   * @param {any} node
+   */
+  static of(node) {
+    const kind = kindOf(node);
+    if (kind !== "map" && kind !== "list") {
+      return new Part(kind, kind === "value" ? node : node[1]);
+    }
+    const part = new Part(kind);
+    part.#node = node;
+    return part;
+  }
+
+  get children() {
+    this.#expand();
+    return this.#children;
+  }
+
+  get items() {
+    this.#expand();
+    return this.#items;
+  }
+
+  #expand() {
+    if (this.#children !== NO_CHILDREN || (this.kind !== "map" && this.kind !== "list")) {
+      return;
+    }
+    const node = this.#node ?? [];
+    this.#node = undefined;
+    this.#children = new Map();
+    this.#items = this.kind === "list" ? [] : NO_ITEMS;
+    for (let next = 1; next < node.length; next += 2) {
+      const child = Part.of(node[next + 1]);
+      if (this.kind === "list") {
+        this.#items.push(this.adopt(node[next], child));
+      } else if (child.kind !== "none") {
+        this.adopt(node[next], child);
+      }
     }
   }
 
@@ -115,9 +164,9 @@ export class Part {
    * @param {Part} other
    */
   become(other) {
-    ({ kind: this.kind, data: this.data, children: this.children, items: this.items } = other);
+    ({ kind: this.kind, data: this.data, children: this.#children, items: this.#items } = other);
     this.children.forEach((child) => (child.parent = this));
-    this.#halves = undefined;
+    this.#halves = this.#node = undefined;
     this.reordered();
     this.outdate();
   }
@@ -134,7 +183,7 @@ export class Part {
   /** Drops the objects that an application has changed, such as a list that it has sorted. */
   verify() {
     let isIntact = this.kind !== "whole" || isEqual(this.#view, this.data);
-    this.children.forEach((child) => child.verify());
+    this.#children.forEach((child) => child.verify());
     const view = this.#view;
     if (view && this.kind === "list") {
       isIntact = view.length === this.items.length && this.items.every((item, at) => view[at] === item.value);

@@ -2,14 +2,12 @@
 //
 // `crdt-web/src/json/tree.rs` defines the form of a node.
 
-import { Part } from "./part.js";
+import { Part, kindOf } from "./part.js";
 import { changedPart, escape, isEqual } from "./values.js";
 
 /** @typedef {import("./index.js").Patch} Patch */
 /** @typedef {{ id: string, index: number, isPlaced: boolean, node: any }} Item */
 
-/** @type {(node: any) => import("./part.js").Kind} */
-const kindOf = (node) => (Array.isArray(node) ? (node[0]?.toLowerCase() ?? "none") : "value");
 /** @type {(node: any) => boolean} */
 const isWhole = (node) => node[0] !== kindOf(node);
 
@@ -26,6 +24,14 @@ export class Round {
   /** @param {(pointer: string) => any} read Returns the whole node at a pointer. */
   constructor(read) {
     this.#read = read;
+  }
+
+  /**
+   * Returns the first part of a document. No item can follow an earlier one, so the parts below it can wait.
+   * @param {any} node
+   */
+  buildRoot(node) {
+    return Array.isArray(node) && isWhole(node) ? Part.of(node) : this.build(node, "");
   }
 
   /**
