@@ -52,6 +52,8 @@ PARTS = {
     "engines": Part(["cargo build --release --locked --manifest-path benches/engines/Cargo.toml"], ENGINES),
     "redis": Part([BUILD_HOST], f"cargo run --release --locked -p crdt-bench-servers -- --host {HOST}", REDIS),
     "pages": Part([BUILD_HOST, *BUILD_PAGES], f"node benches/web/servers.mjs --host {HOST}", NODE),
+    "records": Part(BUILD_PAGES, "node benches/web/records.mjs", NODE),
+    "live": Part([BUILD_HOST, *BUILD_PAGES], f"node benches/web/live.mjs --host {HOST}", NODE),
     "paper": Part([], "cargo run --release --locked -p crdt-models --bin transmission --", has_quick=False),
 }
 
