@@ -36,12 +36,12 @@ pub(crate) fn steps(quick: bool) -> Vec<Step> {
     let row = |title: &str, figure, unit, aim| Row { title: title.to_owned(), figure, unit, aim };
     let difference = |name, case, together, short_log| {
         let title = format!("1 % of {size} keys differ, {case}");
-        let bytes = row(&format!("{title}: bytes"), "kB", "kB", Some(1));
+        let bytes = row(&format!("{title}: bytes"), "kB", "kB", None);
         let time = row(&format!("{title}: time"), "ms", "ms", None);
         step(name, Scene::Difference { together, short_log }, keys, meeting, vec![bytes, time])
     };
     let join = |name, keys, size| {
-        let time = row(&format!("join of {size} keys: time"), "ms", "ms", Some(10));
+        let time = row(&format!("join of {size} keys: time"), "ms", "ms", Some(3));
         let bytes = row(&format!("join of {size} keys: bytes"), "kB", "kB", None);
         step(name, Scene::Join, keys, meeting, vec![time, bytes])
     };

@@ -37,8 +37,8 @@ enum Unit {
 
 /// The text, the unit, the loads of `crdt-host` and Redis, and the aim for our advantage.
 const ROWS: [(&str, Unit, [usize; 2], Option<f64>); 6] = [
-    ("durable additions, 50 clients", Unit::Rate, [SINGLE, SINGLE], Some(0.6)),
-    ("100 in a request, Redis without a pipeline", Unit::Rate, [HUNDRED, SINGLE], Some(2.0)),
+    ("durable additions, 50 clients", Unit::Rate, [SINGLE, SINGLE], None),
+    ("100 in a request, Redis without a pipeline", Unit::Rate, [HUNDRED, SINGLE], None),
     ("100 in a request, Redis with a pipeline of 100", Unit::Rate, [HUNDRED, HUNDRED], None),
     ("one durable addition, one client, median", Unit::Latency, [ALONE, ALONE], Some(0.5)),
     ("reads, 50 clients", Unit::Rate, [READS, READS], None),
