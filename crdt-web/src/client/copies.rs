@@ -32,9 +32,14 @@ impl<T: Wire> Client<T> {
 
     /// Fills a client that will never have a link or a store: see [`Engine::load_saved`](crdt_sync::proto::Engine::load_saved).
     #[cfg(target_arch = "wasm32")]
-    pub(crate) fn load(&mut self, now: Now, bytes: &[u8]) -> Result<bool, crdt_core::codec::DecodeError> {
+    pub(crate) fn load(
+        &mut self,
+        now: Now,
+        bytes: &[u8],
+        progress: &mut dyn FnMut(),
+    ) -> Result<bool, crdt_core::codec::DecodeError> {
         let now = self.time(now);
-        self.engine.load_saved(now, bytes)
+        self.engine.load_saved(now, bytes, progress)
     }
 
     /// Merges a saved copy of the document. The node gets its new part as a change of this replica.

@@ -2,6 +2,7 @@
 //!
 //! Arguments and results cross the border as JSON. `crdt-web/npm/document.js` is the other side.
 
+mod headroom;
 mod integers;
 mod operation;
 mod text_copy;
@@ -180,7 +181,8 @@ impl JsonReplica {
     /// As [`import`](Self::import). The replica can then have a part of the bytes, and must be dropped.
     #[wasm_bindgen(js_name = loadBytes)]
     pub fn load(&mut self, bytes: &[u8]) -> Result<(), JsError> {
-        if self.page.0.load(crate::now(), bytes).map_err(not_saved)? { Ok(()) } else { self.import(bytes) }
+        let is_loaded = self.page.0.load(crate::now(), bytes, &mut headroom::keeper()).map_err(not_saved)?;
+        if is_loaded { Ok(()) } else { self.import(bytes) }
     }
 
     /// Merges a replica without a server, and takes its keys.

@@ -7,13 +7,19 @@ use crate::proto::document::{Typed, is_tree};
 use crate::proto::time::Now;
 
 impl<T: Wire> Machine<Typed<T>> {
-    pub(crate) fn load_saved(&mut self, now: Now, bytes: &[u8]) -> Result<bool, DecodeError> {
+    pub(crate) fn load_saved(
+        &mut self,
+        now: Now,
+        bytes: &[u8],
+        progress: &mut dyn FnMut(),
+    ) -> Result<bool, DecodeError> {
         let typed = self.state.doc_mut();
         if !(T::SHARES_PATHS && is_tree(bytes) && typed.doc.is_new() && typed.journal.is_none()) {
             return Ok(false);
         }
         let mut stamps = Vec::new();
         typed.doc.merge_tree(bytes, &Limits::default(), &mut |stamp| {
+            progress();
             if stamps.last() != Some(&stamp) {
                 stamps.push(stamp);
             }
