@@ -8,6 +8,9 @@ use core::ops::RangeInclusive;
 
 use crate::clock::{BLOCK, Bits};
 
+/// The callback of [`Blocks::give_out`], for dots of the type `D`.
+pub(super) type NewSlots<'a, D, S> = dyn FnMut(D, u64, S, &mut dyn FnMut(u64, S)) + 'a;
+
 /// Blocks by number. Empty blocks are removed.
 ///
 /// Sequence numbers of writes ascend, so nearly all writes go to the last block. It is stored outside the
@@ -97,19 +100,21 @@ impl<S: Copy> Blocks<S> {
         }
     }
 
-    /// Replaces the slots. Calls `slot` for each run of dots with one slot, with the first dot and their number. The
-    /// result must be the same for all runs that share a slot.
-    pub(super) fn give_out(&mut self, mut slot: impl FnMut(u64, u64, S) -> S) {
+    /// Replaces the slots. Calls `slots` for each run of dots with one slot, with the first dot and their number. It passes
+    /// the new slots to its last argument, in order, each with its number of dots.
+    pub(super) fn give_out(&mut self, slots: &mut NewSlots<'_, u64, S>, is_same: impl Fn(S, S) -> bool) {
         let earlier = self.earlier.iter_mut().map(|(number, block)| (*number, block));
         let last = self.last.iter_mut().map(|(number, block)| (*number, block));
         for (number, block) in earlier.chain(last) {
-            let runs = block.runs(block.bits);
-            let new: Vec<_> =
-                runs.map(|(bit, count, old)| (bit, slot(number * BLOCK + bit, count, old))).collect();
-            for (bit, new) in new {
-                let place = block.place(bit);
-                block.slots[place] = new;
+            let mut new = Block::with_room(0);
+            for (mut bit, count, old) in block.runs(block.bits) {
+                slots(number * BLOCK + bit, count, old, &mut |count, slot| {
+                    new.add_run(bit, count, slot, &is_same);
+                    bit += count;
+                });
             }
+            new.slots.shrink_to_fit();
+            (block.slots, block.starts) = (new.slots, new.starts);
         }
     }
 
@@ -156,10 +161,23 @@ impl<S: Copy> Block<S> {
     fn add_within(&mut self, bit: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
         let place = self.starts.rank(bit);
         let before = place.checked_sub(1).map(|before| self.slots[before]);
-        if before.is_some_and(|before| is_same(before, slot)) {
+        let next = self.read().first_from(bit);
+        let joins_before = before.is_some_and(|before| is_same(before, slot));
+        if let Some(next) =
+            next.filter(|next| self.starts.contains(*next) && is_same(slot, self.slots[place]))
+        {
+            // The dot begins the next run. It may also join it to the one before.
+            self.starts.clear(next);
+            if joins_before {
+                self.slots.remove(place);
+            } else {
+                self.starts.set(bit);
+            }
             return;
         }
-        let next = self.read().first_from(bit);
+        if joins_before {
+            return;
+        }
         if let Some((next, before)) = next.zip(before)
             && !self.starts.contains(next)
         {
@@ -201,10 +219,26 @@ impl<S: Copy> Block<S> {
 
     /// Adds `count` dots from `bit` on. They must come after all others.
     #[cfg(feature = "codec")]
-    pub(super) fn extend(&mut self, bit: u64, count: u64, slots: impl Iterator<Item = S>) {
+    pub(super) fn extend(
+        &mut self,
+        bit: u64,
+        count: u64,
+        slots: impl Iterator<Item = S>,
+        is_same: impl Fn(S, S) -> bool,
+    ) {
         self.bits.set_range(bit, bit + (count - 1));
         self.starts.set_range(bit, bit + (count - 1));
-        self.slots.extend(slots.take(count as usize));
+        self.slots.reserve(count as usize);
+        for (bit, slot) in (bit..bit + count).zip(slots) {
+            if self.slots.last().is_some_and(|last| is_same(*last, slot)) {
+                self.starts.clear(bit);
+            } else {
+                self.slots.push(slot);
+            }
+        }
+        if self.slots.len() < self.slots.capacity() / 2 {
+            self.slots.shrink_to_fit();
+        }
     }
 
     /// Adds `count` dots from `bit` on, with one slot. They must come after all others.

@@ -108,7 +108,12 @@ impl<'a, T: Crdt> Filling<'a, T> {
         for (place, (_, seqs)) in (0u32..).zip(live) {
             for (first, last) in seqs.iter() {
                 let (run, rest) = slots.split_at((last - first) as usize + 1);
-                doc.index.extend(place, first, run.iter().map(|slot| slot.expect("every entry was added")));
+                doc.index.extend(
+                    place,
+                    first,
+                    run.iter().map(|slot| slot.expect("every entry was added")),
+                    T::is_same_slot,
+                );
                 slots = rest;
             }
         }

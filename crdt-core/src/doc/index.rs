@@ -6,7 +6,7 @@ use core::ops::RangeInclusive;
 
 use siphasher::sip128::SipHasher24;
 
-use super::blocks::{Block, Blocks};
+use super::blocks::{Block, Blocks, NewSlots};
 use super::digest::Digest;
 use super::ended::Ended;
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
@@ -137,10 +137,16 @@ impl<S: Copy> Index<S> {
     /// Adds consecutive live dots from `first` on, with these slots. They must come after all dots of their
     /// replica.
     #[cfg(feature = "codec")]
-    pub(super) fn extend(&mut self, place: u32, first: u64, slots: impl ExactSizeIterator<Item = S>) {
+    pub(super) fn extend(
+        &mut self,
+        place: u32,
+        first: u64,
+        slots: impl ExactSizeIterator<Item = S>,
+        is_same: impl Fn(S, S) -> bool,
+    ) {
         self.live += slots.len();
         self.peak = self.peak.max(self.live);
-        self.replicas[place as usize].live_mut().extend(&self.key, first, slots);
+        self.replicas[place as usize].live_mut().extend(&self.key, first, slots, is_same);
     }
 
     /// Removes a live dot and returns its slot.
@@ -208,11 +214,14 @@ impl<S: Copy> Index<S> {
         self.replicas.iter().filter(|replica| replica.is_idle()).count() >= many
     }
 
-    /// Replaces the slots of all live dots. Calls `slot` for runs of dots, with the first dot and their number.
-    pub(super) fn give_out(&mut self, mut slot: impl FnMut(LocalDot, u64, S) -> S) {
+    /// Replaces the slots of all live dots. See [`Blocks::give_out`].
+    pub(super) fn give_out(&mut self, slots: &mut NewSlots<'_, LocalDot, S>, is_same: impl Fn(S, S) -> bool) {
         for (place, replica) in (0u32..).zip(&mut self.replicas) {
             let Some(live) = &mut replica.live else { continue };
-            live.blocks.give_out(|first, count, old| slot(LocalDot::new(place, first), count, old));
+            live.blocks.give_out(
+                &mut |first, count, old, new| slots(LocalDot::new(place, first), count, old, new),
+                &is_same,
+            );
         }
         self.peak = self.live;
     }
@@ -253,13 +262,19 @@ impl<S: Copy> Live<S> {
     }
 
     #[cfg(feature = "codec")]
-    fn extend(&mut self, key: &[u8; 16], first: u64, mut slots: impl ExactSizeIterator<Item = S>) {
+    fn extend(
+        &mut self,
+        key: &[u8; 16],
+        first: u64,
+        mut slots: impl ExactSizeIterator<Item = S>,
+        is_same: impl Fn(S, S) -> bool,
+    ) {
         let mut next = first;
         while slots.len() > 0 {
             let count = (BLOCK - next % BLOCK).min(slots.len() as u64);
             // This is the last block, whose hash is not in the sum.
             self.reach(key, next / BLOCK);
-            self.blocks.get_or_new(next / BLOCK).extend(next % BLOCK, count, &mut slots);
+            self.blocks.get_or_new(next / BLOCK).extend(next % BLOCK, count, &mut slots, &is_same);
             next += count;
         }
     }

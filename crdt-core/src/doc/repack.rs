@@ -22,18 +22,28 @@ impl<T: Crdt> Doc<T> {
         let look = Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT };
         let (mut root, mut unknown) = (T::default(), Unknown::default());
         let mut run = Vec::new();
-        self.index.give_out(|first, count, slot| {
+        let mut slots = |first, count, slot, new: &mut dyn FnMut(u64, T::Slot)| {
             let mut at = At::new(&ids, &mut unknown, ROOT);
             if count == 1 {
-                return root.take_in(&mut at, moved(first), self.root.entry_at(look, first, slot));
+                return new(1, root.take_in(&mut at, moved(first), self.root.entry_at(look, first, slot)));
             }
             if let Some(entry) = self.root.run_entry(look, first, count, slot) {
-                return root.take_in(&mut at, moved(first), entry);
+                return new(count, root.take_in(&mut at, moved(first), entry));
             }
             run.clear();
             self.root.run_at(look, first, count, slot, &mut |entry| run.push(entry));
-            root.take_in_run(&mut at, moved(first), &mut run.iter())
-        });
+            // Entries that shared a slot can get different ones.
+            let mut dot = moved(first);
+            for part in run.chunk_by(T::joins) {
+                let slot = match part {
+                    [entry] => root.take_in_copy(&mut at, dot, entry),
+                    _ => root.take_in_run(&mut at, dot, &mut part.iter()),
+                };
+                new(part.len() as u64, slot);
+                dot = LocalDot::new(dot.replica(), dot.seq() + part.len() as u64);
+            }
+        };
+        self.index.give_out(&mut slots, T::is_same_slot);
         self.unread.move_dots(&moved);
         for (dot, kept) in self.unread.iter() {
             let mut at = At::new(&ids, &mut unknown, ROOT);

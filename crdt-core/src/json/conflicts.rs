@@ -10,8 +10,6 @@ use super::node::notes::{self, RECEIPT, START};
 use super::node::register::Atom;
 use super::path;
 use super::{Json, Kind, Number, Value};
-use crate::list::List;
-use crate::map::OrMap;
 use crate::sort;
 
 /// A value that a replica wrote, and that lost against a concurrent change.
@@ -84,18 +82,19 @@ impl Json {
         if let Some(sum) = self.unchecked().filter(|sum| *sum < 0 && !self.has_accepted(*sum)) {
             found.push(Conflict { at: at.into(), value: integer(sum), reason: Reason::Unchecked });
         }
-        let may_have = |json: &Self| json.parts().is_some() || json.held().inner.iter().len() > 1;
-        if let Some(map) = self.as_map() {
-            let children = map.iter().chain(map.leftovers()).filter(|(_, child)| may_have(&child.json));
-            for (key, child) in sort::map_of(children) {
-                child.json.find_conflicts(&format!("{at}/{}", path::escape_key(key)), found);
+        let may_have = |json: &Self| !json.is_plain() || json.held().inner.iter().len() > 1;
+        if self.kind() == Some(Kind::Map) {
+            let mut children = Vec::new();
+            self.each_field(&mut |key, json, _| children.extend(may_have(json).then_some((key, json))));
+            for (key, json) in sort::map_of(children.into_iter()) {
+                json.find_conflicts(&format!("{at}/{}", path::escape_key(key)), found);
             }
-        } else if let Some(list) = self.as_list() {
-            for (index, child) in list.iter().enumerate().filter(|(_, child)| may_have(&child.json)) {
-                child.json.find_conflicts(&format!("{at}/{index}"), found);
+        } else if self.kind() == Some(Kind::List) {
+            for (index, (_, json)) in self.items().enumerate().filter(|(_, (_, json))| may_have(json)) {
+                json.find_conflicts(&format!("{at}/{index}"), found);
             }
-            for child in sort::map_of(list.leftovers()).into_values() {
-                child.json.find_conflicts(&format!("{at}/-"), found);
+            for json in sort::map_of(self.leftover_items()).into_values() {
+                json.find_conflicts(&format!("{at}/-"), found);
             }
         } else if self.kind() == Some(Kind::Stock) {
             // Beside a counter, the receipts are those of the counter.
@@ -152,24 +151,25 @@ impl Json {
 
     /// Returns the content of one kind with all leftovers in it, if there is any.
     fn fragment(&self, kind: Kind) -> Option<Value> {
-        let parts = self.parts()?;
+        if self.is_plain() {
+            return None;
+        }
         let rest = |json: &Self| match json.kind() {
             Some(_) => Some(json.value()),
             None => Kind::CONTAINERS.into_iter().find_map(|kind| json.fragment(kind)),
         };
         match kind {
             Kind::Map => {
-                let map = parts.map.get().into_iter().flat_map(|map| OrMap::iter(map).chain(map.leftovers()));
-                let map =
-                    sort::map_of(map.filter_map(|(key, child)| Some((key.clone(), rest(&child.json)?))));
+                let mut pairs = Vec::new();
+                self.each_field(&mut |key, json, _| {
+                    pairs.extend(rest(json).map(|value| (key.into(), value)))
+                });
+                let map = sort::map_of(pairs.into_iter());
                 (!map.is_empty()).then_some(Value::Map(map))
             }
             Kind::List => {
-                let list = parts.list.get()?;
-                let hidden =
-                    sort::map_of(list.leftovers()).into_values().filter_map(|child| rest(&child.json));
-                let items: Vec<Value> =
-                    List::iter(list).map(|child| child.json.value()).chain(hidden).collect();
+                let hidden = sort::map_of(self.leftover_items()).into_values().filter_map(rest);
+                let items: Vec<Value> = self.items().map(|(_, json)| json.value()).chain(hidden).collect();
                 (!items.is_empty()).then_some(Value::List(items))
             }
             _ => self.has(kind).then(|| self.content(kind)),

@@ -19,8 +19,10 @@ mod stock;
 mod value;
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 
+use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Serialize, Serializer};
 
 pub use changes::patch::Patch;
@@ -40,13 +42,10 @@ pub use path::{escape_key, index as step_index, steps as pointer_steps, unescape
 pub use value::de::to_serde;
 pub use value::{Number, Value};
 
-use crate::list::List;
-use crate::map::OrMap;
 use crate::sort;
 use crate::text::Text;
 use crate::view::Crdt;
 use node::Node;
-use node::child::Child;
 use node::register::Atom;
 
 /// The maximum number of levels below the root. It equals the default of
@@ -66,8 +65,8 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 ///
 /// | kind | merges like | in JSON |
 /// |---|---|---|
-/// | map | [`OrMap`] | object |
-/// | list | [`List`] | array |
+/// | map | [`OrMap`](crate::OrMap) | object |
+/// | list | [`List`](crate::List) | array |
 /// | text | [`Text`] | string |
 /// | counter | [`PnCounter`](crate::PnCounter) | number |
 /// | stock | [`BoundedCounter`](crate::BoundedCounter) | number |
@@ -185,38 +184,38 @@ impl Json {
 
     /// Returns whether there is content of this kind, even if another kind shows.
     fn has(&self, kind: Kind) -> bool {
-        self.parts().is_some_and(|parts| match kind {
-            Kind::Map => !Crdt::is_empty(&parts.map),
-            Kind::List => !Crdt::is_empty(&parts.list),
-            Kind::Text => !Crdt::is_empty(&parts.text),
-            Kind::Counter => !Crdt::is_empty(&parts.count),
+        match kind {
+            Kind::Map => self.has_fields(),
+            Kind::List => self.item_count() > 0,
+            Kind::Text => self.parts().is_some_and(|parts| !Crdt::is_empty(&parts.text)),
+            Kind::Counter => self.parts().is_some_and(|parts| !Crdt::is_empty(&parts.count)),
             Kind::Value | Kind::Stock => false,
-        })
+        }
     }
 
     /// Returns the value of a key, if this is a map that has it.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Self> {
-        Some(&self.as_map()?.get(key)?.json)
+        self.showing(Kind::Map)?.field(key)
     }
 
     /// Returns the list item at an index, if this is a list that has it.
     #[must_use]
     pub fn item(&self, index: usize) -> Option<&Self> {
-        Some(&self.as_list()?.get(index)?.json)
+        self.showing(Kind::List)?.item_at(index)
     }
 
     /// Returns the keys of a map in their order, and nothing for other kinds.
     pub fn keys(&self) -> impl Iterator<Item = &str> + '_ {
-        self.as_map().into_iter().flat_map(OrMap::sorted).map(|(key, _)| key.as_str())
+        self.entries().map(|(key, _)| key)
     }
 
     /// Returns the number of keys, items or characters. It is 0 for a counter and a plain value.
     #[must_use]
     pub fn size(&self) -> usize {
         match self.kind() {
-            Some(Kind::Map) => self.as_map().map_or(0, OrMap::len),
-            Some(Kind::List) => self.as_list().map_or(0, List::len),
+            Some(Kind::Map) => self.field_count(),
+            Some(Kind::List) => self.item_count(),
             Some(Kind::Text) => self.parts().and_then(|parts| parts.text.get()).map_or(0, Text::len),
             _ => 0,
         }
@@ -229,12 +228,8 @@ impl Json {
         (self.kind() == Some(Kind::Text)).then(|| text.unwrap_or(Text::empty()))
     }
 
-    fn as_map(&self) -> Option<&OrMap<String, Child>> {
-        if self.kind() == Some(Kind::Map) { self.parts().and_then(|parts| parts.map.get()) } else { None }
-    }
-
-    fn as_list(&self) -> Option<&List<Child>> {
-        if self.kind() == Some(Kind::List) { self.parts().and_then(|parts| parts.list.get()) } else { None }
+    fn showing(&self, kind: Kind) -> Option<&Self> {
+        (self.kind() == Some(kind)).then_some(self)
     }
 
     /// Returns a copy of the value as plain JSON. A place without a value is `null`.
@@ -254,12 +249,12 @@ impl Json {
         match kind {
             Kind::Value => Value::Null,
             Kind::Map => {
-                let map = self.parts().and_then(|parts| parts.map.get()).into_iter().flat_map(OrMap::iter);
-                Value::Map(sort::map_of(map.map(|(key, child)| (key.clone(), child.json.value()))))
+                Value::Map(sort::map_of(self.fields().map(|(key, json)| (key.into(), json.value()))))
             }
             Kind::List => {
-                let items = self.parts().and_then(|parts| parts.list.get()).into_iter().flat_map(List::iter);
-                Value::List(items.map(|child| child.json.value()).collect())
+                let mut items = Vec::with_capacity(self.item_count());
+                items.extend(self.items().map(|(_, json)| json.value()));
+                Value::List(items)
             }
             Kind::Text => Value::String(
                 self.parts()
@@ -283,17 +278,15 @@ impl Serialize for Json {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self.kind() {
             Some(Kind::Map) => {
-                let map =
-                    self.parts().and_then(|parts| parts.map.get()).map(OrMap::sorted).unwrap_or_default();
-                to.collect_map(map.into_iter().map(|(key, child)| (key, &child.json)))
+                let mut map = to.serialize_map(Some(self.field_count()))?;
+                self.fields().try_for_each(|(key, json)| map.serialize_entry(key, json))?;
+                map.end()
             }
-            Some(Kind::List) => to.collect_seq(
-                self.parts()
-                    .and_then(|parts| parts.list.get())
-                    .into_iter()
-                    .flat_map(List::iter)
-                    .map(|child| &child.json),
-            ),
+            Some(Kind::List) => {
+                let mut list = to.serialize_seq(Some(self.item_count()))?;
+                self.items().try_for_each(|(_, json)| list.serialize_element(json))?;
+                list.end()
+            }
             _ => self.value().serialize(to),
         }
     }

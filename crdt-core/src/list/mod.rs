@@ -5,6 +5,8 @@ mod editor;
 mod entry;
 mod items;
 mod moves;
+#[cfg(feature = "derive")]
+mod simple;
 mod undo;
 #[cfg(feature = "codec")]
 mod wire;

@@ -154,6 +154,15 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         self.values.head_or_default(key)
     }
 
+    /// Adds a new key with all its content, which has no rights. Returns its slot.
+    #[cfg(feature = "derive")]
+    pub(crate) fn adopt(&mut self, key: K, value: V) -> u32 {
+        let slot = self.slot(key);
+        self.len += u32::from(!value.is_empty());
+        *self.values.payload_mut(slot) = value;
+        slot
+    }
+
     /// Returns the keys and values, also those that do not show.
     #[cfg(feature = "codec")]
     pub(crate) fn all_stored(&self) -> impl Iterator<Item = (&K, &V)> {

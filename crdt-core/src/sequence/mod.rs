@@ -34,7 +34,7 @@ pub(crate) use order::Builder;
 pub(crate) use order::Order;
 #[cfg(feature = "codec")]
 pub(crate) use path::SEGMENT;
-#[cfg(any(feature = "codec", test))]
+#[cfg(any(feature = "codec", feature = "derive", test))]
 pub(crate) use path::tag_of;
 pub(crate) use path::{OWN, Path, Step};
 

@@ -101,7 +101,7 @@ impl Doc<Json> {
 fn locate<'a>(mut json: &'a Json, pointer: &str) -> Option<(Vec<Step>, &'a Json)> {
     let mut steps = Vec::new();
     for key in path::steps(pointer).ok()? {
-        let step = match json.as_list() {
+        let step = match json.showing(Kind::List) {
             Some(list) => Step::Item(list.id(json.index(&key)?)?),
             None => Step::Key(key),
         };
@@ -116,7 +116,7 @@ fn child<'a>(json: &'a Json, step: &Step) -> Option<(usize, &'a Json)> {
     match step {
         Step::Key(key) => Some((0, json.get(key)?)),
         Step::Item(item) => {
-            let index = json.as_list()?.index_of(*item)?;
+            let index = json.index_of(*item)?;
             Some((index, json.item(index)?))
         }
     }

@@ -11,7 +11,7 @@ pub(super) mod undo;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cell::{Cell, RefCell};
+use core::cell::{Cell, OnceCell, RefCell};
 use core::fmt;
 
 use super::node::child::Child;
@@ -51,6 +51,8 @@ pub struct JsonEditor<'a> {
 pub struct JsonScratch {
     pub(super) parts: parts::JsonScratch,
     place: Context,
+    /// The full form of a small node, which the editors of maps and lists read.
+    copy: OnceCell<Box<parts::Json>>,
 }
 
 /// The data that a node gets from the nodes above it, when an edit opens it.
@@ -88,11 +90,12 @@ impl fmt::Debug for JsonEditor<'_> {
 impl<'a> JsonEditor<'a> {
     pub(super) fn new(
         base: Option<&'a Json>,
-        JsonScratch { parts: scratch, place }: &'a JsonScratch,
+        JsonScratch { parts: scratch, place, copy }: &'a JsonScratch,
         tx: &'a Tx<'a>,
     ) -> Self {
+        let parts = base.and_then(|base| base.parts_in(copy));
         let parts::JsonEditor { map, list, text, count, notes, stocks, .. } =
-            parts::Json::edit(base.and_then(Json::parts), scratch, tx);
+            parts::Json::edit(parts, scratch, tx);
         let value = Held::edit(base.map(Json::held), &scratch.value, tx);
         Self { base, place, tx, value, map, list, text, count, notes, stocks }
     }

@@ -54,7 +54,8 @@ pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json
 
 /// Returns the standing of an entry. The node is a container of its content, but not of its register.
 pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Standing {
-    let parts = node.and_then(Json::parts);
+    let parts = node.filter(|_| !matches!(entry, JsonEntry::Value(_))).and_then(Json::expanded);
+    let parts = parts.as_deref();
     let (kind, inner) = match entry {
         JsonEntry::Value(written) => {
             let kind = written.value.kind();
@@ -151,8 +152,14 @@ fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Ki
 fn take_back_part(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) {
     match kind {
         Kind::Value => Crdt::take_back(&node.value, &change.part(|of| Some(of.held()))),
-        Kind::Map => Crdt::take_back(&node.map, &change.part(|of| Some(&of.parts()?.map))),
-        Kind::List => Crdt::take_back(&node.list, &change.part(|of| Some(&of.parts()?.list))),
+        Kind::Map | Kind::List => {
+            let views = change.views().map(|view| view?.expanded());
+            let change = change.of(views.each_ref().map(|view| view.as_deref()));
+            match kind {
+                Kind::Map => Crdt::take_back(&node.map, &change.part(|of| Some(&of.map))),
+                _ => Crdt::take_back(&node.list, &change.part(|of| Some(&of.list))),
+            }
+        }
         Kind::Text => Crdt::take_back(&node.text, &change.part(|of| Some(&of.parts()?.text))),
         Kind::Counter => {
             Crdt::take_back(&node.count, &change.part(|of| Some(&of.parts()?.count)));

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use core::cell::OnceCell;
 use core::fmt;
 
-use super::Node;
-use super::routes::{ChildSlot, Routes};
+use super::routes::ChildSlot;
+use super::{Node, small};
 use crate::clock::Stamp;
 #[cfg(feature = "codec")]
 use crate::codec::{self, DecodeError, EncodeError, NewText, Reader, Texts, Trace, Tree, Wire, Writer};
@@ -22,7 +22,7 @@ use crate::view::{
 /// A node in a map or a list of another node.
 ///
 /// It is a [`Json`] with slots of a fixed size. The slot of an entry would otherwise contain the slot in each
-/// node on its path. A node keeps the paths to the nodes below it as numbered [routes](Routes) instead.
+/// node on its path. A node keeps the paths to the nodes below it as numbered [routes](super::routes::Routes) instead.
 #[derive(Clone, Default)]
 pub struct Child {
     pub(in crate::json) json: Json,
@@ -31,16 +31,32 @@ pub struct Child {
 impl Child {
     fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
         match &mut self.json.0 {
-            Node::Plain(_) => Routes::default().fold(slot, dots),
             Node::Full(full) => full.routes.fold(slot, dots),
+            _ => ChildSlot::BY_DOT,
         }
     }
 
     fn unfold(&self, slot: ChildSlot) -> JsonSlot {
-        match &self.json.0 {
-            Node::Plain(_) => Routes::default().unfold(slot),
-            Node::Full(full) => full.routes.unfold(slot),
+        self.json.full().map_or(JsonSlot::Value(()), |full| full.routes.unfold(slot))
+    }
+
+    /// Returns the present slot of an entry. It differs from the given one if the node has left the small form since.
+    fn present(&self, dot: LocalDot, slot: ChildSlot) -> ChildSlot {
+        let full = self.json.full().filter(|_| slot == ChildSlot::BY_DOT);
+        full.and_then(|full| full.moved.get(dot)).unwrap_or(slot)
+    }
+
+    fn find(&self, dot: LocalDot, slot: ChildSlot) -> JsonSlot {
+        self.unfold(self.present(dot, slot))
+    }
+
+    /// Returns whether the node is plain or small with this entry.
+    fn fits(&self, at: &At<'_>, dot: LocalDot, entry: &JsonEntry) -> bool {
+        #[cfg(feature = "laws")]
+        if !crate::laws::has_small_forms() {
+            return false;
         }
+        self.json.full().is_none() && small::fits(Some(&self.json), at.ids().dot(dot), entry)
     }
 
     fn release(&mut self, slot: ChildSlot, dots: u32) {
@@ -81,12 +97,20 @@ impl Crdt for Child {
     const HAS_RIGHTS: bool = true;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): ChildEntry) -> ChildSlot {
+        if self.fits(at, dot, &entry) {
+            small::put(&mut self.json, at, dot, *entry);
+            return ChildSlot::BY_DOT;
+        }
         let dots = span::<Json>(&entry);
         let slot = self.json.take_in(at, dot, *entry);
         self.fold(slot, dots)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): &ChildEntry) -> ChildSlot {
+        if self.fits(at, dot, entry) {
+            small::put(&mut self.json, at, dot, JsonEntry::clone(entry));
+            return ChildSlot::BY_DOT;
+        }
         let slot = self.json.take_in_copy(at, dot, entry);
         self.fold(slot, span::<Json>(entry))
     }
@@ -99,6 +123,9 @@ impl Crdt for Child {
         look: Look<'_>,
         (there, slot): (LocalDot, ChildSlot),
     ) -> ChildSlot {
+        if self.json.full().is_none() || slot == ChildSlot::BY_DOT {
+            return self.take_in(at, dot, other.entry_at(look, there, slot));
+        }
         let slot = self.json.take_in_from(at, dot, &other.json, look, (there, other.unfold(slot)));
         self.fold(slot, 1)
     }
@@ -108,12 +135,13 @@ impl Crdt for Child {
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: ChildSlot) {
+        let slot = self.present(dot, slot);
         self.json.take_out(at, dot, self.unfold(slot));
         self.release(slot, 1);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: ChildSlot) -> ChildEntry {
-        ChildEntry(Box::new(self.json.entry_at(at, dot, self.unfold(slot))))
+        ChildEntry(Box::new(self.json.entry_at(at, dot, self.find(dot, slot))))
     }
 
     fn is_same_slot(one: ChildSlot, other: ChildSlot) -> bool {
@@ -137,6 +165,9 @@ impl Crdt for Child {
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: ChildSlot) {
+        if slot == ChildSlot::BY_DOT {
+            return dots(first, count).rev().for_each(|dot| self.take_out(at, dot, slot));
+        }
         self.json.take_out_run(at, first, count, self.unfold(slot));
         self.release(slot, count as u32);
     }
@@ -149,6 +180,9 @@ impl Crdt for Child {
         slot: ChildSlot,
         each: &mut dyn FnMut(ChildEntry),
     ) {
+        if slot == ChildSlot::BY_DOT {
+            return dots(first, count).for_each(|dot| each(self.entry_at(at, dot, slot)));
+        }
         let each = &mut |entry| each(ChildEntry(Box::new(entry)));
         self.json.run_at(at, first, count, self.unfold(slot), each);
     }
@@ -167,7 +201,7 @@ impl Crdt for Child {
     }
 
     fn siblings(&self, dot: LocalDot, slot: ChildSlot, each: &mut dyn FnMut(LocalDot)) {
-        self.json.siblings(dot, self.unfold(slot), each);
+        self.json.siblings(dot, self.find(dot, slot), each);
     }
 
     fn is_bottom(&self) -> bool {
@@ -203,7 +237,7 @@ impl Crdt for Child {
     }
 
     fn contest(&self, dot: LocalDot, slot: ChildSlot) -> Option<LocalDot> {
-        self.json.contest(dot, self.unfold(slot))
+        self.json.contest(dot, self.find(dot, slot))
     }
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
@@ -256,6 +290,10 @@ impl Crdt for Child {
     }
 }
 
+fn dots(first: LocalDot, count: u64) -> impl DoubleEndedIterator<Item = LocalDot> {
+    (first.seq()..first.seq() + count).map(move |seq| LocalDot::new(first.replica(), seq))
+}
+
 /// Drains a node. The callback is a trait object, because the compiler would otherwise generate this function
 /// for each depth.
 fn drain(scratch: &mut JsonScratch, in_runs: bool, out: &mut dyn FnMut(u64, JsonEntry)) {
@@ -285,7 +323,7 @@ impl Wire for Child {
         slot: ChildSlot,
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
-        self.json.encode_slot(at, dot, self.unfold(slot), out)
+        self.json.encode_slot(at, dot, self.find(dot, slot), out)
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<ChildEntry, DecodeError> {
@@ -309,6 +347,9 @@ impl Wire for Child {
         before: Option<ChildSlot>,
         input: &mut Reader<'_>,
     ) -> Result<ChildSlot, DecodeError> {
+        if self.json.full().is_none() {
+            return Ok(self.take_in(at, dot, Self::decode_entry(input)?));
+        }
         let before = before.map(|slot| self.unfold(slot));
         let slot = input.nested(|input| self.json.decode_slot(at, dot, before, input))?;
         Ok(self.fold(slot, 1))

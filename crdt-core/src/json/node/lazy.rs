@@ -48,7 +48,7 @@ impl<T> Lazy<T> {
 }
 
 impl<T: Crdt + Default> Lazy<T> {
-    fn open(&mut self) -> &mut T {
+    pub(super) fn open(&mut self) -> &mut T {
         self.0.get_or_insert_default()
     }
 

@@ -1,15 +1,18 @@
 //! A node as a view: it stores entries, and passes the rule for removed values on to the nodes below it.
 
+mod below;
 pub(super) mod child;
 pub(super) mod lazy;
 pub(super) mod notes;
 pub(super) mod parts;
 pub(super) mod register;
 mod routes;
+mod small;
 #[cfg(feature = "codec")]
 mod wire;
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::mem;
 
 use super::edit::JsonScratch;
@@ -27,12 +30,15 @@ use lazy::Lazy;
 use notes::Notes;
 use parts::Json as Parts;
 use register::Held;
-use routes::Routes;
+use routes::{Moved, Routes};
+use small::Small;
 
 /// Most nodes are plain values, and take no memory for other parts.
 #[derive(Clone)]
 pub(super) enum Node {
     Plain(Held),
+    /// Only a [`Child`] gets this form, because the slots of the root are public.
+    Small(Small),
     Full(Box<Full>),
 }
 
@@ -40,7 +46,8 @@ pub(super) enum Node {
 pub(super) struct Full {
     pub(super) parts: Parts,
     /// The root has none, because the document stores its slots.
-    pub(super) routes: Routes,
+    routes: Routes,
+    moved: Moved,
     /// The number of entries of stocks, here and below.
     stock_entries: u32,
     note_index: Option<Box<notes::Index>>,
@@ -58,6 +65,7 @@ impl Json {
     pub(super) fn held(&self) -> &Held {
         match &self.0 {
             Node::Plain(held) => held,
+            Node::Small(small) => &small.head.held,
             Node::Full(full) => &full.parts.value,
         }
     }
@@ -66,6 +74,16 @@ impl Json {
         if let Node::Full(full) = &self.0 { Some(full) } else { None }
     }
 
+    fn small(&self) -> Option<&Small> {
+        if let Node::Small(small) = &self.0 { Some(small) } else { None }
+    }
+
+    /// Returns whether the node has nothing but its register.
+    pub(super) fn is_plain(&self) -> bool {
+        matches!(self.0, Node::Plain(_))
+    }
+
+    /// Returns the parts of a node in the full form. `below` reads maps and lists in both forms.
     pub(super) fn parts(&self) -> Option<&Parts> {
         Some(&self.full()?.parts)
     }
@@ -78,7 +96,26 @@ impl Json {
     /// Returns whether removed values stay removed in this document: see [`JsonEditor::hide_fragments`].
     #[must_use]
     pub fn hides_fragments(&self) -> bool {
-        self.full().is_some_and(|full| full.hides_fragments)
+        match &self.0 {
+            Node::Plain(_) => false,
+            Node::Small(small) => small.head.hides_fragments,
+            Node::Full(full) => full.hides_fragments,
+        }
+    }
+
+    /// Gives the node the full form. The slots of its entries stay valid.
+    fn grow(&mut self, hides_fragments: bool) {
+        let mut full = Box::new(Full { hides_fragments, ..Full::default() });
+        match mem::take(self).0 {
+            Node::Plain(held) => full.parts.value = held,
+            Node::Small(small) => {
+                let (routes, mut slots) = (&mut full.routes, Vec::new());
+                full.parts = small.into_parts(Some(&mut |dot, slot| slots.push((dot, routes.fold(slot, 1)))));
+                full.moved = Moved::new(slots);
+            }
+            Node::Full(same) => full = same,
+        }
+        self.0 = Node::Full(full);
     }
 
     /// Changes the parts of the node.
@@ -87,10 +124,8 @@ impl Json {
         at: &mut At<'_>,
         change: impl FnOnce(&mut Parts, &mut At<'_>) -> R,
     ) -> R {
-        if let Node::Plain(held) = &mut self.0 {
-            let parts = Parts { value: mem::take(held), ..Parts::default() };
-            self.0 =
-                Node::Full(Box::new(Full { parts, hides_fragments: at.hides_fragments, ..Full::default() }));
+        if self.full().is_none() {
+            self.grow(at.hides_fragments);
         }
         let Node::Full(full) = &mut self.0 else { unreachable!("the node has just been given this form") };
         let hides_fragments = full.hides_fragments;
@@ -101,7 +136,11 @@ impl Json {
 
     /// Updates the nodes below if a marker came or went. This happens about once in the life of a document.
     fn pass_rule(&mut self, at: &mut At<'_>) {
-        let Node::Full(full) = &mut self.0 else { return };
+        let full = match &mut self.0 {
+            Node::Plain(_) => return,
+            Node::Small(small) => return small.set_rule(at.hides_fragments),
+            Node::Full(full) => full,
+        };
         let hides_fragments = at.hides_fragments || full.parts.notes.get().is_some_and(notes::has_marker);
         if mem::replace(&mut full.hides_fragments, hides_fragments) != hides_fragments {
             let at = At { unknown: &mut *at.unknown, hides_fragments, ..*at };
@@ -194,6 +233,7 @@ impl Crdt for Json {
         let topic = self.topic_at(slot);
         match &mut self.0 {
             Node::Plain(held) => held.take_out(at, dot, ()),
+            Node::Small(_) => _ = small::take(self, at, dot),
             Node::Full(_) => self.change(at, |parts, at| parts.take_out(at, dot, slot)),
         }
         self.counted(slot, -1, topic, None);
@@ -201,7 +241,9 @@ impl Crdt for Json {
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: JsonSlot) -> JsonEntry {
         match &self.0 {
-            Node::Plain(held) => JsonEntry::Value(held.entry_at(at, dot, ())),
+            Node::Plain(_) | Node::Small(_) => {
+                small::entry(self, at, dot).expect("a live slot has its entry")
+            }
             Node::Full(full) => full.parts.entry_at(at, dot, slot),
         }
     }
@@ -237,7 +279,7 @@ impl Crdt for Json {
         let topic = self.topic_at(slot);
         match &mut self.0 {
             Node::Plain(held) => held.take_out_run(at, first, count, ()),
-            Node::Full(_) => self.change(at, |parts, at| parts.take_out_run(at, first, count, slot)),
+            _ => self.change(at, |parts, at| parts.take_out_run(at, first, count, slot)),
         }
         self.counted(slot, (count as i32).wrapping_neg(), topic, None);
     }
@@ -250,11 +292,9 @@ impl Crdt for Json {
         slot: JsonSlot,
         each: &mut dyn FnMut(JsonEntry),
     ) {
-        match &self.0 {
-            Node::Plain(held) => {
-                held.run_at(at, first, count, (), &mut |entry| each(JsonEntry::Value(entry)))
-            }
-            Node::Full(full) => full.parts.run_at(at, first, count, slot, each),
+        match self.parts() {
+            Some(parts) => parts.run_at(at, first, count, slot, each),
+            None => self.held().run_at(at, first, count, (), &mut |entry| each(JsonEntry::Value(entry))),
         }
     }
 
@@ -273,12 +313,16 @@ impl Crdt for Json {
     fn siblings(&self, dot: LocalDot, slot: JsonSlot, each: &mut dyn FnMut(LocalDot)) {
         match &self.0 {
             Node::Plain(held) => held.siblings(dot, (), each),
+            Node::Small(_) => match small::register(self, dot) {
+                Some(held) => held.siblings(dot, (), each),
+                None => each(dot),
+            },
             Node::Full(full) => full.parts.siblings(dot, slot, each),
         }
     }
 
     fn is_bottom(&self) -> bool {
-        self.held().is_bottom() && self.parts().is_none_or(Parts::is_bottom)
+        self.held().is_bottom() && self.small().is_none() && self.parts().is_none_or(Parts::is_bottom)
     }
 
     fn is_empty(&self) -> bool {
@@ -287,13 +331,15 @@ impl Crdt for Json {
 
     fn is_leftover(&self) -> bool {
         // The tombstones of counters are no edit.
-        let has_edits = |Parts { map, list, notes, stocks, .. }: &Parts| {
-            Kind::CONTAINERS.into_iter().any(|kind| self.has(kind))
-                || map.get().is_some_and(Crdt::is_leftover)
-                || list.get().is_some_and(Crdt::is_leftover)
-                || !(notes.is_bottom() && stocks.is_bottom())
+        let has_edits = || {
+            let mut has_field = false;
+            self.each_field(&mut |_, _, _| has_field = true);
+            has_field
+                || Kind::CONTAINERS.into_iter().any(|kind| self.has(kind))
+                || self.leftover_items().next().is_some()
+                || self.parts().is_some_and(|parts| !(parts.notes.is_bottom() && parts.stocks.is_bottom()))
         };
-        Crdt::is_empty(self) && self.parts().is_some_and(has_edits)
+        Crdt::is_empty(self) && (self.has(Kind::Map) || has_edits())
     }
 
     fn stamp(entry: &JsonEntry) -> Option<Stamp> {
@@ -311,15 +357,21 @@ impl Crdt for Json {
     fn heap_bytes(&self) -> usize {
         match &self.0 {
             Node::Plain(held) => held.heap_bytes(),
+            Node::Small(small) => small.heap_bytes(),
             Node::Full(full) => {
                 let index = full.note_index.as_deref().map_or(0, notes::Index::heap_bytes);
-                size_of::<Full>() + full.parts.heap_bytes() + full.routes.heap_bytes() + index
+                size_of::<Full>()
+                    + full.parts.heap_bytes()
+                    + full.routes.heap_bytes()
+                    + full.moved.heap_bytes()
+                    + index
             }
         }
     }
 
     fn contest(&self, dot: LocalDot, slot: JsonSlot) -> Option<LocalDot> {
         match slot {
+            JsonSlot::Value(()) if self.small().is_some() => small::register(self, dot)?.contest(dot, ()),
             JsonSlot::Value(()) => self.held().contest(dot, ()),
             JsonSlot::Notes(_) => None,
             _ => self.stored().contest(dot, slot),
@@ -330,6 +382,8 @@ impl Crdt for Json {
         if let Some(parts) = self.parts() {
             parts.tombstones(each);
             self.spare_notes(each);
+        } else if let Some(small) = self.small() {
+            small.tombstones(each);
         }
     }
 

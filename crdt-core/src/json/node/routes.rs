@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use crate::json::JsonSlot;
 use crate::list::{ListPart, ListSlot};
 use crate::text::TextSlot;
+use crate::view::LocalDot;
 
 /// The position of an entry below a [`Child`](crate::json::Child).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +23,9 @@ const HERE: u32 = u32::MAX;
 const DIRECT: u32 = 1 << 31;
 
 impl ChildSlot {
+    /// The slot of the entries that a node finds by their dots: those of its register, and all that it got while it was small.
+    pub(super) const BY_DOT: Self = Self { route: HERE, leaf: Leaf::Value };
+
     /// Returns whether the document may store one slot for both. Entries of unknown fields have equal slots, but are no run.
     pub(in crate::json) fn joins(self, next: Self) -> bool {
         self == next && self.leaf != Leaf::Unknown
@@ -66,6 +70,25 @@ struct Table {
     free: Vec<u32>,
     /// The number of the route that was used last.
     last: u32,
+}
+
+/// The slots of the entries that a node had below its register when it left the small form. The document still has
+/// [`ChildSlot::BY_DOT`] for them.
+#[derive(Clone, Default)]
+pub(super) struct Moved(Box<[(LocalDot, ChildSlot)]>);
+
+impl Moved {
+    pub(super) fn new(slots: Vec<(LocalDot, ChildSlot)>) -> Self {
+        Self(slots.into())
+    }
+
+    pub(super) fn get(&self, dot: LocalDot) -> Option<ChildSlot> {
+        self.0.iter().find(|(other, _)| *other == dot).map(|(_, slot)| *slot)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.0)
+    }
 }
 
 #[derive(Clone, Copy)]

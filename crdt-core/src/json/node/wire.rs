@@ -30,7 +30,7 @@ impl Wire for Json {
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
         match &self.0 {
-            Node::Plain(_) => Self::encode_entry(&self.entry_at(at, dot, slot), out),
+            Node::Plain(_) | Node::Small(_) => Self::encode_entry(&self.entry_at(at, dot, slot), out),
             Node::Full(full) => full.parts.encode_slot(at, dot, slot, out),
         }
     }

@@ -54,17 +54,13 @@ impl Json {
     fn bytes(&self) -> u64 {
         let written = self.held().inner.iter().map(|written| &written.value);
         let own: u64 = written.map(|atom| atom.plain().as_ref().map_or(of_kind(atom.kind()), of_value)).sum();
-        let Some(parts) = self.parts() else { return own };
-        let shown = |step, json: &Self| frame(step) + json.bytes();
-        let mut sum = own + parts.text.get().map_or(0, |text| text.slice(..).len() as u64);
-        if let Some(map) = parts.map.get() {
-            sum += map.iter().map(|(key, child)| shown(Step::Key(key), &child.json)).sum::<u64>();
-            sum += map.leftovers().map(|(_, child)| child.json.bytes()).sum::<u64>();
-        }
-        if let Some(list) = parts.list.get() {
-            sum += list.ids().zip(list).map(|(id, child)| shown(Step::Item(id), &child.json)).sum::<u64>();
-            sum += list.leftovers().map(|(_, child)| child.json.bytes()).sum::<u64>();
-        }
+        let text = self.parts().and_then(|parts| parts.text.get());
+        let mut sum = own + text.map_or(0, |text| text.slice(..).len() as u64);
+        self.each_field(&mut |key, json, shows| {
+            sum += u64::from(shows) * frame(Step::Key(key)) + json.bytes()
+        });
+        sum += self.items().map(|(id, json)| frame(Step::Item(id)) + json.bytes()).sum::<u64>();
+        sum += self.leftover_items().map(|(_, json)| json.bytes()).sum::<u64>();
         sum
     }
 }
@@ -197,8 +193,8 @@ impl<'a> Survey<'a, '_> {
             }
             len
         };
-        let keys = len(Kind::Map, parts.and_then(|parts| Some(parts.map.get()?.len())), keys);
-        let items = len(Kind::List, parts.and_then(|parts| Some(parts.list.get()?.len())), items);
+        let keys = len(Kind::Map, json.map(Json::field_count), keys);
+        let items = len(Kind::List, json.map(Json::item_count), items);
         let characters =
             len(Kind::Text, parts.and_then(|parts| Some(parts.text.get()?.len())), balance.characters);
         let has_value =
@@ -212,8 +208,8 @@ impl<'a> Survey<'a, '_> {
     /// Visits the place at a step from `parent`. Returns 1 if the place appears, and -1 if it disappears.
     fn visit_child(&mut self, step: Step<'a>, balance: &Balance<'a>, parent: Option<&Json>) -> isize {
         let json = parent.and_then(|parent| parent.stored_at(step));
-        let was_inserted = match (step, parent.and_then(|parent| parent.parts()?.list.get())) {
-            (Step::Item(item), Some(list)) => list.is_inserted(item),
+        let was_inserted = match (step, parent) {
+            (Step::Item(item), Some(parent)) => parent.is_inserted(item),
             _ => false,
         };
         let had_content = json.is_some_and(|json| json.kind().is_some());

@@ -41,7 +41,7 @@ pub(in crate::json) fn vet(
             };
             if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("change the notes of the server")) }
         }
-        _ => Parts::vet(node.and_then(Json::parts), entry, dot, of),
+        _ => Parts::vet(node.and_then(Json::expanded).as_deref(), entry, dot, of),
     }
 }
 

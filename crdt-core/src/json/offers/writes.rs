@@ -180,10 +180,9 @@ impl Step<'_> {
 impl Json {
     /// Returns the node below this one, even if it does not show.
     pub(in crate::json) fn stored_at(&self, step: Step<'_>) -> Option<&Self> {
-        let child = match step {
-            Step::Key(key) => self.parts()?.map.get()?.stored(key),
-            Step::Item(item) => self.parts()?.list.get()?.stored(item),
-        };
-        Some(&child?.json)
+        match step {
+            Step::Key(key) => self.stored_field(key),
+            Step::Item(item) => self.stored_item(item),
+        }
     }
 }

@@ -1,0 +1,404 @@
+//! The small form of a map or a list: its children in one slice.
+//!
+//! It has the same entries as the full form, and reads the same. All its entries have one slot, and a search finds them
+//! by their dots. All nodes below it are plain or small.
+
+use alloc::borrow::ToOwned;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::mem;
+
+use super::Node;
+use super::child::{Child, ChildEntry};
+use super::parts::Json as Parts;
+use super::register::Held;
+use super::routes::ChildSlot;
+use crate::clock::Stamp;
+use crate::dot::{Dot, ReplicaId};
+use crate::json::{Json, JsonEntry, JsonSlot};
+use crate::list::{ListEntry, ListPart, ListSlot};
+use crate::sequence::{Writer, tag_of};
+use crate::view::{At, Crdt, LocalDot, Look};
+
+/// The most entries in and below a small node. It bounds each search and each copy.
+const MAX_ENTRIES: usize = 64;
+
+#[derive(Clone)]
+pub(in crate::json) struct Small {
+    pub(super) head: Box<Head>,
+    below: Below,
+}
+
+#[derive(Clone)]
+pub(super) struct Head {
+    pub(super) held: Held,
+    /// The replica of all places of a list, and of all its items without a name.
+    writer: Option<ReplicaId>,
+    /// The position of the writer in the id table, once the list has a place.
+    writer_place: u32,
+    entries: u8,
+    pub(super) hides_fragments: bool,
+}
+
+/// The children. There is at least one, and each has an entry.
+#[derive(Clone)]
+enum Below {
+    /// Sorted by key.
+    Map(Box<[Field]>),
+    /// Sorted by [`Head::rank`].
+    List(Box<[Item]>),
+}
+
+#[derive(Clone)]
+pub(super) struct Field {
+    pub(super) key: Key,
+    pub(super) json: Json,
+}
+
+/// Most keys are short, and need no memory of their own.
+#[derive(Clone)]
+pub(super) enum Key {
+    Short(u8, [u8; SHORT]),
+    Long(Box<Box<str>>),
+}
+
+const SHORT: usize = 14;
+
+impl Key {
+    fn new(key: String) -> Self {
+        let mut bytes = [0; SHORT];
+        let Some(part) = bytes.get_mut(..key.len()) else { return Self::Long(Box::new(key.into())) };
+        part.copy_from_slice(key.as_bytes());
+        Self::Short(key.len() as u8, bytes)
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Short(len, bytes) => &bytes[..usize::from(*len)],
+            Self::Long(key) => key.as_bytes(),
+        }
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        str::from_utf8(self.bytes()).expect("a key comes from a string")
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Item {
+    /// The number of its id, plus [`NAMED`] for a name.
+    id: u64,
+    /// The number of the dot of its place, or 0 while it has none.
+    place: u64,
+    stamp: Stamp,
+    pub(super) json: Json,
+}
+
+const NAMED: u64 = 1 << 63;
+
+impl Item {
+    fn number(id: Dot) -> u64 {
+        if id.is_name() { id.seq | NAMED } else { id.seq }
+    }
+
+    pub(super) fn is_inserted(&self) -> bool {
+        self.place != 0 && self.id < NAMED
+    }
+
+    pub(super) fn shows(&self) -> bool {
+        self.is_inserted() || !Crdt::is_empty(&self.json)
+    }
+}
+
+impl Head {
+    pub(super) fn id(&self, item: &Item) -> Dot {
+        match self.writer {
+            Some(writer) if item.id < NAMED => Dot::new(writer, item.id),
+            _ => Dot::name(item.id & !NAMED),
+        }
+    }
+
+    fn place(&self, item: &Item) -> Option<LocalDot> {
+        (item.place != 0).then_some(LocalDot::new(self.writer_place, item.place))
+    }
+
+    /// The order of a [`List`](crate::List): items without a place come last, on one branch for each replica.
+    fn rank(&self, item: &Item) -> (u32, u64, Option<ReplicaId>) {
+        let id = self.id(item);
+        if item.place == 0 { (tag_of(id.replica), id.seq, Some(id.replica)) } else { (0, item.place, None) }
+    }
+
+    /// Moves a new item, or one whose place came or went, to its index.
+    fn settle(&self, items: &mut [Item], mut at: usize) {
+        while at > 0 && self.rank(&items[at]) < self.rank(&items[at - 1]) {
+            items.swap(at - 1, at);
+            at -= 1;
+        }
+        while at + 1 < items.len() && self.rank(&items[at + 1]) < self.rank(&items[at]) {
+            items.swap(at, at + 1);
+            at += 1;
+        }
+    }
+}
+
+/// Inserts an element into a slice, or removes one.
+fn splice<T>(slice: &mut Box<[T]>, at: usize, new: Option<T>) {
+    let mut all = Vec::from(mem::take(slice));
+    match new {
+        Some(new) => {
+            all.reserve_exact(1);
+            all.insert(at, new);
+        }
+        None => drop(all.remove(at)),
+    }
+    *slice = all.into();
+}
+
+fn search(fields: &[Field], key: &str) -> Result<usize, usize> {
+    fields.binary_search_by(|field| field.key.bytes().cmp(key.as_bytes()))
+}
+
+/// Returns whether a node is plain or small after it has taken in an entry. `None` is a new node.
+pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
+    let small = match node.map(|node| &node.0) {
+        Some(Node::Full(_)) => return false,
+        Some(Node::Plain(held)) if held.inner.len() >= MAX_ENTRIES => return false,
+        Some(Node::Small(small)) if usize::from(small.head.entries) >= MAX_ENTRIES => return false,
+        Some(Node::Small(small)) => Some(small),
+        _ => None,
+    };
+    match (entry, small.map(|small| &small.below)) {
+        (JsonEntry::Value(_), _) => true,
+        (JsonEntry::Map((key, ChildEntry(entry))), None | Some(Below::Map(_))) => {
+            fits(small.and_then(|small| small.field(key)), dot, entry)
+        }
+        (JsonEntry::List(entry), None | Some(Below::List(_))) => {
+            let (id, writer) = (entry.item(dot), small.and_then(|small| small.head.writer));
+            let is_writer = |replica| writer.is_none_or(|writer| writer == replica);
+            if id.seq >= NAMED || !id.is_name() && !is_writer(id.replica) {
+                return false;
+            }
+            let item = small.and_then(|small| small.item(id));
+            match entry.content() {
+                Some(ChildEntry(entry)) => fits(item.map(|item| &item.json), dot, entry),
+                None => {
+                    let is_free = item.is_none_or(|item| item.place == 0);
+                    is_free && is_writer(dot.replica) && entry.simple_place(dot).is_some()
+                }
+            }
+        }
+        _ => false,
+    }
+}
+
+/// Adds an entry that [fits].
+pub(super) fn put(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEntry) {
+    if let Node::Plain(held) = &mut node.0 {
+        let below = match entry {
+            JsonEntry::Value(entry) => return held.take_in(at, dot, entry),
+            JsonEntry::Map(_) => Below::Map(Box::default()),
+            _ => Below::List(Box::default()),
+        };
+        let (entries, hides_fragments) = (held.inner.len() as u8, at.hides_fragments);
+        let head = Head { held: mem::take(held), writer: None, writer_place: 0, entries, hides_fragments };
+        node.0 = Node::Small(Small { head: Box::new(head), below });
+    }
+    let Node::Small(Small { head, below }) = &mut node.0 else { unreachable!("the entry fits") };
+    head.entries += 1;
+    match (entry, below) {
+        (JsonEntry::Value(entry), _) => head.held.take_in(at, dot, entry),
+        (JsonEntry::Map((key, ChildEntry(entry))), Below::Map(fields)) => {
+            let index = search(fields, &key).unwrap_or_else(|index| {
+                splice(fields, index, Some(Field { key: Key::new(key), json: Json::default() }));
+                index
+            });
+            put(&mut fields[index].json, at, dot, *entry);
+        }
+        (JsonEntry::List(entry), Below::List(items)) => {
+            let own = at.ids().dot(dot);
+            let id = entry.item(own);
+            if !id.is_name() {
+                head.writer = Some(id.replica);
+            }
+            let id = Item::number(id);
+            let index = items.iter().rposition(|item| item.id == id).unwrap_or_else(|| {
+                splice(items, items.len(), Some(Item { id, ..Item::default() }));
+                items.len() - 1
+            });
+            let item = &mut items[index];
+            if let Some(stamp) = entry.simple_place(own) {
+                (head.writer, head.writer_place) = (Some(own.replica), dot.replica());
+                (item.place, item.stamp) = (own.seq, stamp);
+            } else if let Some(ChildEntry(entry)) = entry.into_content() {
+                put(&mut item.json, at, dot, *entry);
+            }
+            head.settle(items, index);
+        }
+        _ => unreachable!("the entry fits"),
+    }
+}
+
+/// Removes the entry of a dot from a plain or small node, and returns whether it was there.
+pub(super) fn take(node: &mut Json, at: &mut At<'_>, dot: LocalDot) -> bool {
+    let is_own = node.held().inner.get(dot).is_some();
+    let Small { head, below } = match &mut node.0 {
+        Node::Small(small) => small,
+        Node::Plain(held) if is_own => {
+            held.take_out(at, dot, ());
+            return true;
+        }
+        _ => return false,
+    };
+    match below {
+        _ if is_own => head.held.take_out(at, dot, ()),
+        Below::Map(fields) => {
+            let Some(index) = fields.iter_mut().position(|field| take(&mut field.json, at, dot)) else {
+                return false;
+            };
+            if fields[index].json.is_bottom() {
+                splice(fields, index, None);
+            }
+        }
+        Below::List(items) => {
+            let is_it = |item: &mut Item| head.place(item) == Some(dot) || take(&mut item.json, at, dot);
+            let Some(index) = items.iter_mut().rposition(is_it) else { return false };
+            let item = &mut items[index];
+            if head.place(item) == Some(dot) {
+                item.place = 0;
+            }
+            if item.place == 0 && item.json.is_bottom() {
+                splice(items, index, None);
+            } else {
+                head.settle(items, index);
+            }
+        }
+    }
+    head.entries -= 1;
+    if usize::from(head.entries) == head.held.inner.len() {
+        node.0 = Node::Plain(mem::take(&mut head.held));
+    }
+    true
+}
+
+/// Returns a copy of the entry of a dot, if a plain or small node has it.
+pub(super) fn entry(node: &Json, at: Look<'_>, dot: LocalDot) -> Option<JsonEntry> {
+    if let Some(written) = node.held().inner.get(dot) {
+        return Some(JsonEntry::Value(written.clone()));
+    }
+    let below = |json| entry(json, at, dot).map(|entry| ChildEntry(Box::new(entry)));
+    let Small { head, below: children } = node.small()?;
+    match children {
+        Below::Map(fields) => fields.iter().find_map(|field| {
+            below(&field.json).map(|entry| JsonEntry::Map((field.key.as_str().to_owned(), entry)))
+        }),
+        Below::List(items) => items.iter().find_map(|item| {
+            Some(JsonEntry::List(if head.place(item) == Some(dot) {
+                ListEntry::of_simple_place(head.id(item), item.stamp)
+            } else {
+                let entry = below(&item.json)?;
+                ListEntry::of_content(head.id(item), at.ids().dot(dot), entry)
+            }))
+        }),
+    }
+}
+
+/// Returns the register with a dot in or below a plain or small node. The dot of a place has none.
+pub(super) fn register(node: &Json, dot: LocalDot) -> Option<&Held> {
+    let own = Some(node.held()).filter(|held| held.inner.get(dot).is_some());
+    own.or_else(|| node.small()?.children().find_map(|child| register(child, dot)))
+}
+
+/// Calls `each` with all dots of a plain or small node.
+fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
+    node.held().inner.dots().for_each(&mut *each);
+    let Some(small) = node.small() else { return };
+    small.items().iter().filter_map(|item| small.head.place(item)).for_each(&mut *each);
+    small.children().for_each(|child| dots(child, each));
+}
+
+impl Small {
+    pub(super) fn fields(&self) -> &[Field] {
+        if let Below::Map(fields) = &self.below { fields } else { &[] }
+    }
+
+    pub(super) fn items(&self) -> &[Item] {
+        if let Below::List(items) = &self.below { items } else { &[] }
+    }
+
+    pub(super) fn field(&self, key: &str) -> Option<&Json> {
+        Some(&self.fields().iter().find(|field| field.key.bytes() == key.as_bytes())?.json)
+    }
+
+    pub(super) fn item(&self, id: Dot) -> Option<&Item> {
+        self.items().iter().rfind(|item| self.head.id(item) == id)
+    }
+
+    fn children(&self) -> impl Iterator<Item = &Json> {
+        self.fields().iter().map(|field| &field.json).chain(self.items().iter().map(|item| &item.json))
+    }
+
+    pub(super) fn set_rule(&mut self, hides_fragments: bool) {
+        self.head.hides_fragments = hides_fragments;
+        let pass = |json: &mut Json| {
+            if let Node::Small(small) = &mut json.0 {
+                small.set_rule(hides_fragments);
+            }
+        };
+        match &mut self.below {
+            Below::Map(fields) => fields.iter_mut().for_each(|field| pass(&mut field.json)),
+            Below::List(items) => items.iter_mut().for_each(|item| pass(&mut item.json)),
+        }
+    }
+
+    /// The place of a named item that does not show is a tombstone.
+    pub(super) fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        self.children().for_each(|child| child.tombstones(each));
+        let hidden = self.items().iter().filter(|item| !item.shows());
+        hidden.filter_map(|item| self.head.place(item)).for_each(|dot| each(&[dot]));
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        let own = size_of::<Head>() + size_of_val(self.fields()) + size_of_val(self.items());
+        own + self.head.held.heap_bytes() + self.children().map(Json::heap_bytes).sum::<usize>()
+    }
+
+    /// Returns the full form of this node. Its children keep their forms. If given, `moved` gets each dot below the
+    /// register with its slot there.
+    pub(super) fn into_parts(self, mut moved: Option<&mut dyn FnMut(LocalDot, JsonSlot)>) -> Parts {
+        let (Self { mut head, below }, mut parts) = (self, Parts::default());
+        let mut report = |json: &Json, slot| {
+            if let Some(moved) = &mut moved {
+                dots(json, &mut |dot| moved(dot, slot));
+            }
+        };
+        let mut places = Vec::new();
+        // A new map or list gives out its slots in order.
+        match below {
+            Below::Map(fields) => {
+                for (slot, Field { key, json }) in (0..).zip(fields) {
+                    report(&json, JsonSlot::Map((slot, ChildSlot::BY_DOT)));
+                    let taken = parts.map.open().adopt(key.as_str().to_owned(), Child { json });
+                    debug_assert_eq!(taken, slot);
+                }
+            }
+            Below::List(items) => {
+                for (slot, item) in (0..).zip(items) {
+                    let part = ListPart::Content(ChildSlot::BY_DOT);
+                    report(&item.json, JsonSlot::List(ListSlot { item: slot, part }));
+                    let (id, dot) = (head.id(&item), head.place(&item));
+                    let writer = head.writer.map(|id| Writer { place: head.writer_place, id });
+                    let place = dot.and(writer).map(|writer| (writer, item.place, item.stamp));
+                    let taken = parts.list.open().adopt(id, Child { json: item.json }, place);
+                    debug_assert_eq!(taken.item, slot);
+                    places.extend(dot.map(|dot| (dot, JsonSlot::List(taken))));
+                }
+            }
+        }
+        if let Some(moved) = moved {
+            places.into_iter().for_each(|(dot, slot)| moved(dot, slot));
+        }
+        parts.value = mem::take(&mut head.held);
+        parts
+    }
+}

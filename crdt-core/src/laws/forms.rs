@@ -1,0 +1,20 @@
+//! A switch for tests that compare the small and the full form of JSON nodes.
+
+use core::cell::Cell;
+
+std::thread_local! {
+    static IS_OFF: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a test in which each map and list that this thread begins has the full form.
+#[doc(hidden)]
+pub fn without_small_forms<R>(test: impl FnOnce() -> R) -> R {
+    let before = IS_OFF.replace(true);
+    let result = test();
+    IS_OFF.set(before);
+    result
+}
+
+pub(crate) fn has_small_forms() -> bool {
+    !IS_OFF.get()
+}

@@ -1,0 +1,81 @@
+//! The entries of a list that one writer has only appended to. Such a list needs no sequence to know its order.
+
+use super::List;
+use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Position};
+use crate::clock::Stamp;
+use crate::dot::Dot;
+use crate::few::Few;
+use crate::sequence::{OWN, Path, Spot, Step, Writer};
+use crate::view::Crdt;
+
+/// The branch on which a writer begins an empty list. Its places ascend by their dots.
+const FIRST: Step = Step { after: 0, rank: 0, owner: OWN };
+
+fn first_path() -> Path {
+    Path::new(None, Few::One(Some(FIRST)))
+}
+
+impl<E> ListEntry<E> {
+    /// Returns the stamp of a place on the first branch: of an insertion, which has the default, or of a named item.
+    pub(crate) fn simple_place(&self, dot: Dot) -> Option<Stamp> {
+        let (place, stamp) = match &self.0 {
+            Kind::Insertion(place) => (place, Stamp::default()),
+            Kind::Move { stamp, to, .. } if self.item(dot).is_name() => (to, *stamp),
+            _ => return None,
+        };
+        let is_first = place.path.depth() == 1 && place.path.steps().eq([FIRST]);
+        (is_first && !place.is_back && !dot.is_name()).then_some(stamp)
+    }
+
+    /// The inverse of [`simple_place`](Self::simple_place).
+    pub(crate) fn of_simple_place(item: Dot, stamp: Stamp) -> Self {
+        let to = Position { path: first_path(), is_back: false };
+        Self(if item.is_name() {
+            Kind::Move { item: ItemRef::in_full(item), stamp, to }
+        } else {
+            Kind::Insertion(to)
+        })
+    }
+
+    /// Returns the entry with this dot for content of an item.
+    pub(crate) fn of_content(item: Dot, dot: Dot, entry: E) -> Self {
+        Self(Kind::Content { item: ItemRef::new(item, dot.replica), entry })
+    }
+
+    pub(crate) fn into_content(self) -> Option<E> {
+        if let Kind::Content { entry, .. } = self.0 { Some(entry) } else { None }
+    }
+}
+
+impl<V: Crdt> List<V> {
+    /// Adds an item with all its content, which has no rights. `place` has the writer, the number and the stamp of a
+    /// [simple place](ListEntry::simple_place). Returns the slot of that place.
+    pub(crate) fn adopt(
+        &mut self,
+        id: Dot,
+        value: V,
+        place: Option<(Writer, u64, Stamp)>,
+    ) -> ListSlot<V::Slot> {
+        let items = &mut self.items;
+        let (item, mut branch) = (items.all.head_or_default(id), 0);
+        let stored = items.all.payload_mut(item);
+        stored.value = value;
+        if let Some((writer, seq, stamp)) = place {
+            branch = items.sequence.follow(&first_path(), writer);
+            let (spot, dot) = (Spot { branch, key: seq as i64 }, Dot::new(writer.id, seq));
+            if id.is_name() {
+                stored.moves.insert((stamp, dot), spot);
+                items.moves.insert(dot, (item, stamp));
+            } else {
+                stored.inserted = Some(spot);
+            }
+        }
+        items.settle(item);
+        ListSlot { item, part: Part::Position(branch << 1) }
+    }
+
+    /// Returns the ids and the items in their order.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (Dot, &V)> + '_ {
+        self.items.slots().map(|slot| self.items.all.get(slot)).map(|(id, item)| (*id, &item.value))
+    }
+}
