@@ -4,7 +4,8 @@ use alloc::borrow::ToOwned;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Error, Value};
+use super::node::register::Atom;
+use super::{Error, Number, Value};
 
 /// Returns the steps of a path.
 #[doc(hidden)]
@@ -52,11 +53,34 @@ pub(super) fn pointer(steps: &[String]) -> String {
     steps.iter().fold(String::new(), |pointer, step| pointer + "/" + &escape_key(step))
 }
 
-/// Returns the index that a step stands for in a list: a number, or `FIELD=VALUE` for the first item with this field.
-/// `field` returns a field of the item at an index.
-pub(super) fn item(step: &str, len: usize, field: &dyn Fn(usize, &str) -> Option<Value>) -> Option<usize> {
-    let Some((name, wanted)) = step.split_once('=') else { return index(step) };
-    (0..len).find(|at| field(*at, name).is_some_and(|value| is_written_as(&value, wanted)))
+/// A step `FIELD=VALUE`, which selects the first list item with this field.
+pub(super) struct Selector<'a> {
+    pub(super) field: &'a str,
+    text: &'a str,
+    integer: Option<i128>,
+}
+
+impl<'a> Selector<'a> {
+    pub(super) fn of(step: &'a str) -> Option<Self> {
+        let (field, text) = step.split_once('=')?;
+        let number = text.parse::<i64>().map(Number::from).or_else(|_| text.parse::<u64>().map(Number::from));
+        let integer = number.ok().filter(|number| number.to_string() == text).and_then(Number::as_integer);
+        Some(Self { field, text, integer })
+    }
+
+    pub(super) fn matches(&self, value: &Value) -> bool {
+        is_written_as(value, self.text)
+    }
+
+    /// Returns whether a node with this entry in its register can match. It is exact for plain values.
+    pub(super) fn admits(&self, atom: &Atom) -> bool {
+        match (atom, atom.integer()) {
+            (_, Some(integer)) => self.integer == Some(integer),
+            (Atom::String(string), _) => string == self.text,
+            (Atom::Map | Atom::List | Atom::Whole(_), _) => false,
+            _ => atom.plain().is_none_or(|value| self.matches(&value)),
+        }
+    }
 }
 
 /// Returns whether a string, a number or a boolean has this text in a step.
@@ -72,7 +96,12 @@ pub(super) fn is_written_as(value: &Value, text: &str) -> bool {
 /// Returns the part of a plain value at these steps.
 pub(super) fn inside<'a>(value: &'a Value, steps: &[String]) -> Option<&'a Value> {
     steps.iter().try_fold(value, |value, step| match value {
-        Value::List(items) => items.get(item(step, items.len(), &|at, name| items[at].get(name).cloned())?),
+        Value::List(items) => match Selector::of(step) {
+            Some(wanted) => {
+                items.iter().find(|item| item.get(wanted.field).is_some_and(|field| wanted.matches(field)))
+            }
+            None => items.get(index(step)?),
+        },
         _ => value.get(step),
     })
 }

@@ -346,6 +346,28 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         })
     }
 
+    /// Returns the first index for which `is_it` holds. It skips each item that the edit has not opened, and whose stored value
+    /// fails `may_be`.
+    #[cfg(feature = "derive")]
+    pub(crate) fn position(
+        &self,
+        may_be: &dyn Fn(&V) -> bool,
+        is_it: &dyn Fn(usize) -> bool,
+    ) -> Option<usize> {
+        let is_open = |id: Dot| self.scratch.values.get(&id).is_some();
+        let len = self.len();
+        if let Some(base) =
+            self.base.filter(|base| base.len() == len && self.scratch.places.borrow().new.is_empty())
+        {
+            return base
+                .pairs()
+                .enumerate()
+                .position(|(at, (id, value))| (may_be(value) || is_open(id)) && is_it(at));
+        }
+        let is_candidate = |id| is_open(id) || self.stored(id).is_none_or(|(_, item)| may_be(&item.value));
+        (0..len).find(|at| self.id(*at).is_some_and(is_candidate) && is_it(*at))
+    }
+
     pub(super) fn replica(&self) -> ReplicaId {
         self.tx.replica()
     }

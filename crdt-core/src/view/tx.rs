@@ -33,6 +33,8 @@ pub struct Tx<'a> {
     /// Whether leftovers may be records from before a required field.
     pub(crate) keeps_leftovers: bool,
     superseded: RefCell<Few<(u32, Intervals)>>,
+    /// How often the edit has superseded dots.
+    removals: Cell<u64>,
     /// The request that the edit runs, if it has a key.
     #[cfg(feature = "derive")]
     pub(crate) run: Cell<Option<KeyedRun>>,
@@ -79,6 +81,7 @@ impl<'a> Tx<'a> {
             is_behind,
             keeps_leftovers: false,
             superseded,
+            removals: Cell::new(0),
             #[cfg(feature = "derive")]
             run: Cell::new(None),
         }
@@ -91,7 +94,15 @@ impl<'a> Tx<'a> {
         'a: 'b,
     {
         let (hlc, next, run) = (self.hlc.clone(), self.next.clone(), Cell::new(None));
-        Tx { observed: Some(observed), superseded: RefCell::default(), hlc, next, run, ..*self }
+        Tx {
+            observed: Some(observed),
+            superseded: RefCell::default(),
+            removals: Cell::new(0),
+            hlc,
+            next,
+            run,
+            ..*self
+        }
     }
 
     /// Returns the document's replica ids, as they were before the edit.
@@ -166,6 +177,7 @@ impl<'a> Tx<'a> {
 
     /// Marks the dots of one replica from `first` to the number `last` as gone. The edit saw all of them.
     pub(crate) fn supersede_run(&self, first: LocalDot, last: u64) {
+        self.removals.set(self.removals.get() + 1);
         let mut superseded = self.superseded.borrow_mut();
         let at = match superseded.binary_search_by_key(&first.replica(), |(place, _)| *place) {
             Ok(at) => at,
@@ -211,6 +223,12 @@ impl<'a> Tx<'a> {
     #[cfg(feature = "derive")]
     pub(crate) fn next_seq(&self) -> u64 {
         self.next.get()
+    }
+
+    /// Returns a number that grows with each change of the edit.
+    #[cfg(feature = "derive")]
+    pub(crate) fn version(&self) -> u64 {
+        self.minted() + self.removals.get()
     }
 
     /// Returns how many dots the edit has created.

@@ -65,6 +65,7 @@ pub(super) struct Context {
     pub(super) needs_content: Cell<bool>,
     pub(super) naming: Cell<Naming>,
     kinds: RefCell<Option<Box<Kinds>>>,
+    selected: RefCell<Option<Box<pointer::Selected>>>,
 }
 
 impl JsonScratch {

@@ -1,17 +1,25 @@
 //! Reads and edits at a JSON Pointer.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 
 use crate::doc::Doc;
 use crate::dot::ReplicaId;
 use crate::json::node::register::Atom;
-use crate::json::path;
+use crate::json::path::{self, Selector};
 use crate::json::{Error, Json, JsonEditor, Kind, Value};
 use crate::replica::Replica;
 use crate::view::Crdt;
 
 /// A step with this beginning selects a list item, even if the list is missing.
 const ID_STEP: &str = "id=";
+
+/// The result of the last search in a list. It holds while the edit has this [version](crate::view::Tx::version).
+pub(super) struct Selected {
+    step: String,
+    version: u64,
+    index: Option<usize>,
+}
 
 impl Json {
     /// Returns the value at a JSON Pointer (RFC 6901), such as `/cards/0/name`. The root has the empty pointer.
@@ -42,7 +50,16 @@ impl Json {
 
     /// Returns the index that a step stands for in this list.
     pub(in crate::json) fn index(&self, step: &str) -> Option<usize> {
-        path::item(step, self.size(), &|at, field| Some(self.item(at)?.get(field)?.value()))
+        let Some(wanted) = Selector::of(step) else { return path::index(step) };
+        let is_it = |item: &Self| item.get(wanted.field).is_some_and(|field| wanted.matches(&field.value()));
+        self.iter().position(|item| item.may_match(&wanted) && is_it(item))
+    }
+
+    /// Returns false if this item lacks the wanted field, also for an edit that sees only a part of its entries.
+    fn may_match(&self, wanted: &Selector<'_>) -> bool {
+        self.stored_field(wanted.field).is_some_and(|field| {
+            !field.is_plain() || field.held().inner.iter().any(|written| wanted.admits(&written.value))
+        })
     }
 }
 
@@ -87,8 +104,26 @@ impl JsonEditor<'_> {
     /// # Errors
     /// If the step is neither, or no item has the field with this value.
     pub fn index(&self, step: &str) -> Result<usize, Error> {
-        let field = |at, field: &str| Some(self.item(at).ok()?.get(field)?.value());
-        path::item(step, self.size(), &field).ok_or_else(|| Error::Absent { step: step.into() })
+        let found = Selector::of(step).map_or_else(|| path::index(step), |wanted| self.select(step, &wanted));
+        found.ok_or_else(|| Error::Absent { step: step.into() })
+    }
+
+    /// Searches the list, and opens only the items that may match. A write resolves its pointer twice, so the result is kept.
+    fn select(&self, step: &str, wanted: &Selector<'_>) -> Option<usize> {
+        let (selected, version) = (&self.place.selected, self.tx.version());
+        if let Some(last) =
+            selected.borrow().as_ref().filter(|last| last.version == version && last.step == step)
+        {
+            return last.index;
+        }
+        if self.kind() != Some(Kind::List) {
+            return None;
+        }
+        let field = |at| Some(self.item(at).ok()?.get(wanted.field)?.value());
+        let is_it = |at| field(at).is_some_and(|field| wanted.matches(&field));
+        let index = self.list.open().position(&|item| item.json.may_match(wanted), &is_it);
+        selected.replace(Some(Box::new(Selected { step: step.into(), version, index })));
+        index
     }
 
     /// [Sets](JsonEditor::set) the value at a [pointer](JsonEditor::at), also inside a value that is replaced as a whole.
