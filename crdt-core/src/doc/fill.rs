@@ -1,4 +1,4 @@
-//! Builds a whole document from entries in any order.
+//! Fills a document with entries in any order.
 
 use alloc::vec::Vec;
 use core::convert::Infallible;
@@ -6,9 +6,9 @@ use core::ops::Range;
 
 use super::{Doc, ROOT};
 use crate::clock::Intervals;
-use crate::dot::ReplicaId;
+use crate::dot::{Dot, ReplicaId};
 use crate::sort;
-use crate::view::{At, Crdt, Kept, LocalDot};
+use crate::view::{At, Crdt, Kept, LocalDot, runs};
 
 /// A new document whose dots are known before its entries arrive.
 ///
@@ -118,6 +118,49 @@ impl<'a, T: Crdt> Filling<'a, T> {
             }
         }
         doc
+    }
+}
+
+/// Entries that are in the view, but not yet in the index: runs with one slot, each with its first dot and its length.
+pub(crate) struct Late<S>(Vec<(LocalDot, u64, S)>);
+
+impl<S> Default for Late<S> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: Crdt> Doc<T> {
+    /// Works like [`join_owned`](Self::join_owned), but [`index_late`](Self::index_late) has to follow. No dot may come
+    /// twice until then.
+    pub(crate) fn join_late(&mut self, (dot, entry): (Dot, T::Entry), Late(late): &mut Late<T::Slot>) {
+        if runs::span::<T>(&entry) > 1 {
+            self.join_owned((dot, entry));
+            return;
+        }
+        let dot = LocalDot::new(self.place(dot.replica), dot.seq);
+        if self.index.replica(dot.replica()).is_some_and(|replica| replica.context.contains(dot.seq())) {
+            return;
+        }
+        let slot = self.root.take_in(&mut At::new(&self.ids, &mut self.unknown, ROOT), dot, entry);
+        match late.last_mut() {
+            Some((first, len, same))
+                if LocalDot::new(first.replica(), first.seq() + *len) == dot
+                    && T::is_same_slot(*same, slot) =>
+            {
+                *len += 1;
+            }
+            _ => late.push((dot, 1, slot)),
+        }
+    }
+
+    /// Adds the dots to the index, in their order.
+    pub(crate) fn index_late(&mut self, Late(mut late): Late<T::Slot>) {
+        sort::by_key(&mut late, |(first, ..)| *first);
+        for (first, len, slot) in late {
+            self.index.see(first.replica(), first.seq(), first.seq() + (len - 1));
+            self.index.add_run(first.replica(), (first.seq(), len), slot, T::is_same_slot);
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub use delta::Delta;
 pub(crate) use delta::sort as sort_entries;
 pub use digest::Digest;
 #[cfg(feature = "codec")]
-pub(crate) use fill::Filling;
+pub(crate) use fill::{Filling, Late};
 pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
 pub use journal::Journal;
 pub use offered::{Objection, Offered};

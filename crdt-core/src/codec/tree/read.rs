@@ -16,7 +16,7 @@ use crate::codec::pieces::{
 };
 use crate::codec::unread::Found;
 use crate::codec::{DecodeError, Limits, Reader, Wire, unread};
-use crate::doc::{Delta, Doc, sort_entries};
+use crate::doc::{Delta, Doc, Late, sort_entries};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sequence::{Path, ROOT, SEGMENT, Step};
@@ -61,9 +61,11 @@ impl<T: Wire> Delta<T> {
 impl<T: Wire> Doc<T> {
     /// Decodes version 6. Each entry goes into the view at once, so that only one copy of a route exists at a time.
     pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
-        let mut doc = Self::default();
-        let (dead, has_unknown_texts) =
-            read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| doc.join_found(dot, found))?;
+        let (mut doc, mut late) = (Self::default(), Late::default());
+        let (dead, has_unknown_texts) = read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| {
+            doc.join_found(dot, found, &mut late)
+        })?;
+        doc.index_late(late);
         doc.see(&dead);
         if has_unknown_texts {
             doc.source_mut().tree = Some(bytes.into());
@@ -71,7 +73,7 @@ impl<T: Wire> Doc<T> {
         Ok(doc)
     }
 
-    fn join_found(&mut self, dot: Dot, found: Found<T::Entry>) {
+    fn join_found(&mut self, dot: Dot, found: Found<T::Entry>, late: &mut Late<T::Slot>) {
         let entry = match found {
             Found::Read(entry) => entry,
             Found::InPart(entry, original) => {
@@ -83,7 +85,7 @@ impl<T: Wire> Doc<T> {
                 return;
             }
         };
-        self.join_owned((dot, entry));
+        self.join_late((dot, entry), late);
     }
 
     /// Merges a delta of version 6 without keeping a copy of its entries. Passes their stamps to `each`.
@@ -97,14 +99,16 @@ impl<T: Wire> Doc<T> {
         limits: &Limits,
         each: &mut dyn FnMut(Stamp),
     ) -> Result<(), DecodeError> {
+        let mut late = Late::default();
         let (dead, _) = read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| {
             let stamp = match &found {
                 Found::Read(entry) | Found::InPart(entry, _) => T::stamp(entry),
                 Found::Kept(kept) => kept.stamp,
             };
             stamp.into_iter().for_each(&mut *each);
-            self.join_found(dot, found);
+            self.join_found(dot, found, &mut late);
         })?;
+        self.index_late(late);
         self.join_dead(&dead);
         Ok(())
     }
@@ -144,6 +148,15 @@ fn read<T: Wire>(
     Ok((dead, has_unknown_texts))
 }
 
+/// Dots of one replica from `first` up to `next`. No entry has one from there up to `limit`.
+#[derive(Clone, Copy, Default)]
+struct Run {
+    place: usize,
+    first: u64,
+    next: u64,
+    limit: u64,
+}
+
 /// Reads the parts. It knows no type, so it is compiled once.
 pub(super) struct Parser<'a, 'b> {
     input: Reader<'a>,
@@ -163,6 +176,8 @@ pub(super) struct Parser<'a, 'b> {
     purpose: Purpose,
     /// The dots of the entries, for each replica.
     live: Vec<Intervals>,
+    /// The latest consecutive dots, which are not in `live` yet.
+    run: Run,
     each: &'b mut dyn FnMut(&mut Route<'_>) -> Result<(), DecodeError>,
 }
 
@@ -199,9 +214,11 @@ impl<'a, 'b> Parser<'a, 'b> {
             entries,
             purpose,
             live,
+            run: Run::default(),
             each,
         };
         parser.parts()?;
+        parser.end_run();
         if !parser.stem.is_empty() || parser.input.rest().iter().any(|byte| *byte != 0) {
             return Err(malformed("a sequence uses the stem, and only zeros follow the end"));
         }
@@ -328,13 +345,29 @@ impl<'a, 'b> Parser<'a, 'b> {
         Ok(Some((Dot::new(self.writers.ids[place], seq), stamp)))
     }
 
+    /// Notes the dots of an entry. The entries of a record have consecutive ones, and cost one search together.
+    fn note_live(&mut self, place: usize, first: u64, last: u64) -> Result<(), DecodeError> {
+        if (place, first) != (self.run.place, self.run.next) {
+            self.end_run();
+            let limit =
+                self.live[place].overlapping(first, u64::MAX).next().map_or(u64::MAX, |(limit, _)| limit);
+            self.run = Run { place, first, next: first, limit };
+        }
+        self.run.next = last + 1;
+        if last < self.run.limit { Ok(()) } else { Err(malformed("every dot has one entry")) }
+    }
+
+    fn end_run(&mut self) {
+        let Run { place, first, next, .. } = self.run;
+        if first < next {
+            self.live[place].insert_range(first, next - 1);
+        }
+    }
+
     /// Passes an entry to the type.
     fn emit(&mut self, (place, seq): (usize, u64), leaf: &Leaf<'_>) -> Result<(), DecodeError> {
         let last = if let Leaf::Characters(.., characters) = leaf { seq + characters.len() - 1 } else { seq };
-        if self.live[place].overlapping(seq, last).next().is_some() {
-            return Err(malformed("every dot has one entry"));
-        }
-        self.live[place].insert_range(seq, last);
+        self.note_live(place, seq, last)?;
         self.room = self.room.checked_sub(self.route_bytes).ok_or(COPIES)?;
         let id = self.writers.ids[place];
         if self.offer(Dot::new(id, seq), leaf, false)? {
