@@ -133,6 +133,12 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
         bytes.len() <= limits.max_bytes && (bytes[0] >= 5 || delta.entries().len() <= limits.max_entries)
     );
     assert!(delta.context().replicas() <= limits.max_replicas);
+    let merged = || {
+        let mut doc = Doc::<T>::default();
+        doc.merge(delta.clone());
+        (doc.reading(), doc.encode())
+    };
+    assert_eq!(merged(), crdt_core::laws::without_small_forms(merged), "both forms of JSON nodes agree");
     if bytes[0] >= 4 {
         // These versions have another envelope. The same delta has one of version 1 or 2, with single characters.
         let old = delta.encode_old().expect("what was decoded has bytes");

@@ -34,6 +34,8 @@ pub use error::Error;
 pub use idempotency::Request;
 pub use kinds::Kinds;
 pub use node::parts::{JsonEntry, JsonSlot};
+#[cfg(feature = "laws")]
+pub(crate) use node::switch;
 pub use offers::pattern::PathPattern;
 pub use offers::size::{Growth, Length, SizeMeter};
 pub use offers::writes::{Content, Path, Step, Write};

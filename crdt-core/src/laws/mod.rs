@@ -45,8 +45,6 @@
 mod algebra;
 mod bytes;
 mod coverage;
-#[cfg(feature = "derive")]
-mod forms;
 mod history;
 mod macros;
 mod oracle;
@@ -57,12 +55,10 @@ mod survey;
 mod transport;
 mod world;
 
-pub use coverage::{Case, Coverage};
-#[cfg(feature = "derive")]
-pub(crate) use forms::has_small_forms;
 #[cfg(feature = "derive")]
 #[doc(hidden)]
-pub use forms::without_small_forms;
+pub use crate::json::switch::without_small_forms;
+pub use coverage::{Case, Coverage};
 pub use oracle::{Act, Event, Past, Specified, check_values};
 /// The crate that generates the edits. Use this re-export, so that both sides have the same version.
 pub use proptest;

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod editing;
+mod forms;
 mod items;
 mod journal;
 mod kinds;

@@ -53,7 +53,7 @@ impl Child {
     /// Returns whether the node is plain or small with this entry.
     fn fits(&self, at: &At<'_>, dot: LocalDot, entry: &JsonEntry) -> bool {
         #[cfg(feature = "laws")]
-        if !crate::laws::has_small_forms() {
+        if !super::switch::has_small_forms() {
             return false;
         }
         self.json.full().is_none() && small::fits(Some(&self.json), at.ids().dot(dot), entry)

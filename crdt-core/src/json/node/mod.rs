@@ -8,6 +8,8 @@ pub(super) mod parts;
 pub(super) mod register;
 mod routes;
 mod small;
+#[cfg(feature = "laws")]
+pub(crate) mod switch;
 #[cfg(feature = "codec")]
 mod wire;
 

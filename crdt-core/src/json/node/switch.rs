@@ -15,6 +15,6 @@ pub fn without_small_forms<R>(test: impl FnOnce() -> R) -> R {
     result
 }
 
-pub(crate) fn has_small_forms() -> bool {
+pub(super) fn has_small_forms() -> bool {
     !IS_OFF.get()
 }
