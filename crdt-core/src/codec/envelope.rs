@@ -144,7 +144,7 @@ impl<T: Wire> Delta<T> {
     }
 
     fn encode_tree(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut tree = Tree::new();
+        let mut tree = Tree::with_room(self.entries.len());
         self.try_for_each(|dot, entry| match entry {
             Either::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
             Either::Kept(kept) => {

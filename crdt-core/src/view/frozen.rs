@@ -12,6 +12,9 @@ use foldhash::fast::RandomState;
 
 use crate::sort;
 
+/// Up to this number of keys, a drain needs no order.
+const FEW: usize = 32;
+
 /// An insert-only map. It inserts through a shared reference, and its references stay valid.
 ///
 /// It holds the scratches of nested values. So two editors of one map can exist at the same time.
@@ -100,11 +103,21 @@ impl<K: Hash + Eq, V> Trie<K, V> {
 impl<K, V> Trie<K, V> {
     fn drain(self, mut each: impl FnMut(K, &mut V)) {
         let mut open: Vec<_> = self.root.into_inner().into_iter().collect();
-        while let Some(node) = open.pop() {
-            let Node { key, mut value, children, .. } = *node;
+        // In the order of insertion, the memory of many nodes becomes free in large blocks, which the delta can use.
+        let mut ordered = Vec::new();
+        ordered.resize_with(if self.len.get() > FEW { self.len.get() } else { 0 }, || None);
+        let mut end = |node: Box<Node<K, V>>| {
+            let Node { key, mut value, .. } = *node;
             each(key, &mut value);
-            open.extend(children.into_iter().filter_map(OnceCell::into_inner));
+        };
+        while let Some(mut node) = open.pop() {
+            open.extend(node.children.iter_mut().filter_map(OnceCell::take));
+            match ordered.get_mut(node.number) {
+                Some(place) => *place = Some(node),
+                None => end(node),
+            }
         }
+        ordered.into_iter().flatten().for_each(end);
     }
 }
 

@@ -113,6 +113,14 @@ impl Tree {
         }
     }
 
+    /// Returns a tree with room for this many entries. Growing a large one would take its memory twice.
+    pub(in crate::codec) fn with_room(entries: usize) -> Self {
+        let mut tree = Self::new();
+        // Most entries of a large tree have a key, a field and a leaf. Without the room, the tree grows as needed.
+        let _ = tree.parts.try_reserve(if entries > 1024 { entries.saturating_mul(3) } else { 0 });
+        tree
+    }
+
     /// Returns a tree that only counts the elements of texts and lists.
     pub(super) fn without_positions() -> Self {
         Self { has_positions: false, ..Self::new() }
