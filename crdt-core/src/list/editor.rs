@@ -368,6 +368,13 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         (0..len).find(|at| self.id(*at).is_some_and(is_candidate) && is_it(*at))
     }
 
+    /// Returns the stored value of an item, unless the edit has opened it.
+    #[cfg(feature = "derive")]
+    pub(crate) fn unopened(&self, at: usize) -> Option<&'a V> {
+        let id = self.id(at).filter(|id| self.scratch.values.get(id).is_none())?;
+        self.stored(id).map(|(_, item)| &item.value)
+    }
+
     pub(super) fn replica(&self) -> ReplicaId {
         self.tx.replica()
     }

@@ -4,7 +4,7 @@ use crdt_core::codec::Limits;
 use crdt_core::json::Value;
 use crdt_core::laws::proptest::prelude::*;
 use crdt_core::laws::{Subject, without_small_forms};
-use crdt_core::{Delta, Doc, Json};
+use crdt_core::{Delta, Doc, Json, JsonEditor};
 use serde_json::json;
 
 use super::{Person, plain};
@@ -67,6 +67,37 @@ proptest! {
         let mut parts: Vec<_> = ranks.iter().cycle().zip(deltas.iter().flat_map(fragments)).collect();
         parts.sort_by_key(|(rank, _)| **rank);
         assert_eq!(reading(&compare(parts.into_iter().map(|(_, part)| part))), reading(&in_order));
+    }
+
+    /// `set` opens no editor for a small node that has the value already.
+    #[test]
+    fn both_forms_write_the_same_differences(
+        steps in prop::collection::vec((0..2usize, Json::edits()), 0..8),
+        earlier in prop::collection::vec(Json::edits(), 0..2),
+    ) {
+        let mut people = [Person::new(1), Person::new(2)];
+        let start = plain(json!({"a": [1, {"a": 2}, [3]], "b": {"a": [3], "b": {"a": 1}}}));
+        let first = people[0].write(|json| json.set(start.clone()).unwrap());
+        people[1].doc.merge(first);
+        let observed = people[0].doc.observe();
+        for (who, edit) in steps {
+            let _ = people[who].write(|json| Json::apply(&json, &edit));
+        }
+        let mut merged = people[0].doc.clone();
+        merged.merge_from(&people[1].doc);
+        let bytes = merged.encode().unwrap();
+        for (value, is_stale) in [(merged.value(), false), (merged.value(), true), (people[1].doc.value(), false), (start, false)] {
+            let write = || {
+                let (mut doc, mut me) = (Doc::<Json>::decode(&bytes, &Limits::TRUSTED).unwrap(), Person::new(3).me);
+                let edit = |json: JsonEditor<'_>| {
+                    earlier.iter().for_each(|edit| Json::apply(&json, edit));
+                    let _ = json.set(value.clone());
+                };
+                let delta = if is_stale { doc.update_observed(&mut me, &observed, edit) } else { doc.update(&mut me, edit) };
+                (doc.value(), delta.encode(), doc.conflicts())
+            };
+            assert_eq!(write(), without_small_forms(write));
+        }
     }
 }
 

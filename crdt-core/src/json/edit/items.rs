@@ -132,11 +132,14 @@ impl JsonEditor<'_> {
     pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
         let (list, kinds) = (self.list.open(), self.kinds());
         list.drop_leftovers();
-        let values: Vec<Value> = (0..list.len()).map(|at| list.entry(at).value()).collect();
-        let old = values
-            .iter()
-            .enumerate()
-            .map(|(at, value)| Item::new(value, kinds.id(), list.entry(at).is_pinned()));
+        let value = |at| match self.settled_value(list.unopened(at)) {
+            Some(value) => (value, true),
+            None => (list.entry(at).value(), false),
+        };
+        let values: Vec<(Value, bool)> = (0..list.len()).map(value).collect();
+        let old = values.iter().enumerate().map(|(at, (value, is_settled))| {
+            Item::new(value, kinds.id(), !is_settled && list.entry(at).is_pinned())
+        });
         let old: Vec<Item<'_>> = old.collect();
         let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
         let sources = sources(&old, &new);
@@ -144,6 +147,7 @@ impl JsonEditor<'_> {
         let mut repeats = BTreeMap::new();
         for (at, (source, item)) in sources.iter().zip(&new).enumerate() {
             let editor = match (source, self.place.naming.get()) {
+                (Some(old), _) if values[old.at].1 && values[old.at].0 == *item.value => continue,
                 (Some(_), _) => self.item(at)?,
                 (None, Naming::Content) => {
                     let below = if item.has_id { Naming::Content } else { Naming::Index };

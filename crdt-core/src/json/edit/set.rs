@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use super::diff::changes;
 use crate::clock::Stamp;
+use crate::json::node::child::Child;
 use crate::json::node::register::Atom;
 use crate::json::{Error, JsonEditor, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};
 use crate::text::TextEditor;
@@ -107,7 +108,11 @@ impl JsonEditor<'_> {
                 let map = self.map.open();
                 map.keys().iter().filter(|key| !new.contains_key(*key)).for_each(|key| _ = map.remove(key));
                 map.drop_leftovers();
-                new.iter().try_for_each(|(key, value)| self.key(key).assign(value))?;
+                for (key, value) in new {
+                    if self.settled_value(map.unopened(key)).as_ref() != Some(value) {
+                        self.key(key).assign(value)?;
+                    }
+                }
             }
             (Value::List(new), ..) => {
                 self.settle(Atom::List);
@@ -119,6 +124,12 @@ impl JsonEditor<'_> {
             (Value::Null, ..) => self.settle(Atom::Null),
         }
         Ok(())
+    }
+
+    /// Returns the value of a stored child if setting it to that value would write nothing. It needs no editor then.
+    pub(super) fn settled_value(&self, child: Option<&Child>) -> Option<Value> {
+        let json = &child.filter(|_| self.place.kinds.borrow().is_none())?.json;
+        json.is_settled(&|dot| self.tx.is_superseded(dot)).then(|| json.value())
     }
 
     /// Makes this the only value here, and removes the content of other kinds.

@@ -12,7 +12,7 @@ use core::mem;
 use super::Node;
 use super::child::{Child, ChildEntry};
 use super::parts::Json as Parts;
-use super::register::Held;
+use super::register::{Atom, Held};
 use super::routes::ChildSlot;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
@@ -315,6 +315,26 @@ fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
     let Some(small) = node.small() else { return };
     small.items().iter().filter_map(|item| small.head.place(item)).for_each(&mut *each);
     small.children().for_each(|child| dots(child, each));
+}
+
+impl Json {
+    /// Returns whether this node and all below it are plain or small, and have one plain value each and no leftovers. Setting
+    /// such a node to its own value writes nothing. `is_gone` tells the dots that the edit does not see.
+    pub(in crate::json) fn is_settled(&self, is_gone: &dyn Fn(LocalDot) -> bool) -> bool {
+        let held = &self.held().inner;
+        let Some(written) = held.iter().next().filter(|_| held.len() == 1) else { return false };
+        let fits = match (&self.0, &written.value) {
+            (Node::Plain(_), Atom::Text | Atom::Counter | Atom::Stock(_) | Atom::Whole(_)) => false,
+            (Node::Plain(_), _) => true,
+            (Node::Small(small @ Small { below: Below::Map(_), .. }), Atom::Map)
+            | (Node::Small(small @ Small { below: Below::List(_), .. }), Atom::List) => {
+                small.items().iter().all(|item| small.head.place(item).is_some_and(|dot| !is_gone(dot)))
+                    && small.children().all(|child| child.is_settled(is_gone))
+            }
+            _ => false,
+        };
+        fits && !held.dots().any(is_gone)
+    }
 }
 
 impl Small {

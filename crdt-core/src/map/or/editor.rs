@@ -37,6 +37,12 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         self.contains_key(key).then(|| self.entry(key))
     }
 
+    /// Returns the stored value of a key, unless the edit has opened it.
+    #[cfg(feature = "derive")]
+    pub(crate) fn unopened(&self, key: &K) -> Option<&'a V> {
+        self.base_value(key).filter(|_| self.scratch.get(key).is_none())
+    }
+
     /// Returns whether the key is in the map, with the changes so far.
     #[must_use]
     pub fn contains_key<Q>(&self, key: &Q) -> bool
