@@ -18,6 +18,7 @@
 // - `jwt`: signed tokens
 // - `rules`: the rules of the application, with JSON Schema
 // - `documents`: the documents of a host, by name
+// - `query`: queries across documents, on a copy in SQLite
 // - `http`: the HTTP interface
 // - `cli`: the options and the commands; it is a part of the program, not of the library
 // - `main`: chooses the command
@@ -35,6 +36,7 @@ pub mod http;
 pub mod jwt;
 pub mod placement;
 mod prefix;
+mod query;
 pub mod rules;
 pub mod signals;
 pub mod tls;

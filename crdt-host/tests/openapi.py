@@ -33,7 +33,7 @@ enabled = false
 enabled = false
 """
 # With `addPeer`, the host would dial generated addresses. An event stream has no end.
-EXCLUDED = ["addPeer", "followDocument"]
+EXCLUDED = ["addPeer", "followDocument", "followQuery"]
 # Generated values of these headers are almost never valid. The hook replaces most of them, so that requests succeed.
 HEADERS = {
     "crdt-after": "all",

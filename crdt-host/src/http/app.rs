@@ -2,16 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use crdt_core::{Doc, Json};
 use tokio::sync::watch;
 
 use super::event_source::Feeds;
 use super::limits::backups::Backups;
 use super::limits::followers::Followers;
+use super::limits::heavy;
 use super::limits::memory::Budget;
 use super::limits::quotas::Quotas;
 use super::limits::rate::Rates;
+use super::message::conditions::json_at;
 use super::options::{Limits, Options};
 use super::request_metrics::RequestMetrics;
 use super::users::Users;
@@ -19,6 +23,7 @@ use crate::documents::Documents;
 use crate::figures::Figures;
 use crate::jwt::Verifier;
 use crate::placement::PlacementFile;
+use crate::query::Queries;
 use crate::rules::Rules;
 
 /// The state that all routes share.
@@ -56,6 +61,12 @@ pub struct App {
     /// The errors of the last reload, by the kind of file.
     pub(crate) reload_errors: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) feeds: Feeds,
+    /// `None` without [`Options::store_file`].
+    pub(crate) queries: Option<Queries>,
+    /// The number of placements since the start.
+    pub(crate) placements: AtomicU64,
+    /// The last such number for which the store is known to have the documents from other hosts.
+    pub(crate) stored_placement: AtomicU64,
     /// Signals that the tokens or the placement were read again.
     pub(crate) reloads: watch::Sender<()>,
     /// Becomes true when the host stops.
@@ -98,6 +109,9 @@ impl App {
             commands: tokio::sync::Mutex::new(()),
             reload_errors: Mutex::default(),
             feeds: Feeds::default(),
+            queries: None,
+            placements: AtomicU64::new(1),
+            stored_placement: AtomicU64::new(0),
             reloads: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
         }
@@ -106,7 +120,10 @@ impl App {
     /// Replaces the default options.
     #[must_use]
     pub fn with_options(self, options: Options) -> Self {
-        Self { options, ..self }
+        let encode = |doc: &Doc<Json>| heavy::run(doc.live_len() >= heavy::ENTRIES, || json_at(doc, ""));
+        let queries =
+            options.store_file.as_ref().map(|file| Queries::new(self.documents.host().clone(), file, encode));
+        Self { options, queries, ..self }
     }
 
     /// Sets the rules of the application.
@@ -146,6 +163,7 @@ impl App {
         let mut file = file.write().unwrap_or_else(PoisonError::into_inner);
         self.documents.host().place(new.placement.clone()).map_err(|error| error.to_string())?;
         *file = new;
+        self.placements.fetch_add(1, Ordering::SeqCst);
         self.reloads.send_replace(());
         Ok(())
     }

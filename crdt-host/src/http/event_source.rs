@@ -270,8 +270,13 @@ impl Place {
     }
 }
 
-/// Returns JSON without the characters that some clients take for the end of a line.
 fn one_line(value: &impl serde::Serialize) -> String {
-    let json = serde_json::to_string(value).expect("JSON values have string keys and finite numbers");
+    without_line_breaks(
+        &serde_json::to_string(value).expect("JSON values have string keys and finite numbers"),
+    )
+}
+
+/// Returns JSON without the characters that some clients take for the end of a line.
+pub(crate) fn without_line_breaks(json: &str) -> String {
     json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
 }

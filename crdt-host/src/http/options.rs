@@ -57,7 +57,7 @@ pub struct Options {
     pub last_requests: Duration,
     /// The configuration of the host. The first change of a document is checked against its limits.
     pub config: Config,
-    /// The file of the store, for the metric of its size. Default none.
+    /// The file of the store, for the metric of its size. Queries need it, and keep their copy beside it. Default none.
     pub store_file: Option<PathBuf>,
     /// The file that keeps revoked names for the next start: see [`revoked_in`](super::revoked_in). Default none.
     pub revoked_file: Option<PathBuf>,

@@ -16,11 +16,12 @@ use crate::figures::Figures;
 const REQUESTS: &str = "crdt_host_http_requests_total";
 const DURATION: &str = "crdt_host_http_request_duration_seconds";
 /// The values of the label `route`. All other paths count as `files`.
-const ROUTES: [&str; 11] = [
+const ROUTES: [&str; 12] = [
     "documents",
     "batch",
     "changes",
     "events",
+    "query",
     "replicas",
     "ready",
     "live",

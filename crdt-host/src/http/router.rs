@@ -13,7 +13,7 @@ use super::app::App;
 use super::auth::origin;
 use super::message::{compression, download};
 use super::routes::{
-    admin, backup, batch, description, document, events, feed, files, listing, monitoring, replica,
+    admin, backup, batch, description, document, events, feed, files, listing, monitoring, query, replica,
 };
 
 /// Returns all routes.
@@ -37,6 +37,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/admin/cut/{name}", post(admin::cut))
         .route("/admin/heal", post(admin::heal))
         .route("/changes/absent", post(feed::absent))
+        .route("/query", post(query::ask))
         // Each layer applies to the routes above it.
         .route_layer(from_fn(description::without_parameters))
         .route("/backup", get(backup::send))
@@ -46,6 +47,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/batch", post(batch::perform))
         .route("/changes", get(feed::list))
         .route("/events/{*name}", get(events::follow))
+        .route("/query/events", get(query::follow))
         .route("/openapi.json", get(files::openapi))
         .route_layer(from_fn(compression::compress))
         .route("/documents/{*name}", document)

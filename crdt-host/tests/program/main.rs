@@ -21,6 +21,7 @@ mod names;
 mod overviews;
 mod patches;
 mod placement;
+mod queries;
 mod quotas;
 mod refusals;
 mod regions;

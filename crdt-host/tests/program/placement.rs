@@ -1,6 +1,7 @@
 //! Hosts that hold only some of the names.
 
 mod moves;
+mod queries;
 mod stock;
 
 use std::fs;

@@ -19,6 +19,8 @@ POST    /documents/NAME          perform operations on counters, lists and texts
 DELETE  /documents/NAME          delete the document; ?at=/a/b for a part
 POST    /batch                   a list of such changes, for many documents
 GET     /events/NAME             the value and each new one, as server-sent events; ?changes=true for changes
+POST    /query                   the documents that match a selector, in order; with a count and sums
+GET     /query/events?q=JSON     the answer to a query and each new one, as server-sent events
 GET     /replicas/NAME           a WebSocket for the npm package crdt-web
 GET     /ready                   200 if requests may be sent here, 503 if not
 GET     /live                    503 if only a restart helps

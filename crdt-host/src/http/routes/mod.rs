@@ -6,6 +6,7 @@
 // - `listing`: `/documents`
 // - `feed`: `/changes`
 // - `events`: `/events/NAME`
+// - `query`: `/query` and `/query/events`
 // - `replica`: `/replicas/NAME`, the WebSocket of a page
 // - `admin`: `/admin`
 // - `backup`: `/backup`
@@ -23,4 +24,5 @@ pub(super) mod feed;
 pub(super) mod files;
 pub(super) mod listing;
 pub(super) mod monitoring;
+pub(super) mod query;
 pub(super) mod replica;

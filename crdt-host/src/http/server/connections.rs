@@ -45,6 +45,9 @@ pub async fn serve(
     // The set ends its task when this function ends or is cancelled.
     let mut maintenance = JoinSet::new();
     maintenance.spawn(maintain(app.clone()));
+    if let Some(queries) = &app.queries {
+        queries.resume();
+    }
     loop {
         let next = async {
             // Further clients wait in the queue of the operating system.
@@ -86,6 +89,9 @@ pub async fn serve(
         tracing::warn!("some requests did not end in time");
     }
     app.save_quotas().await;
+    if let Some(queries) = &app.queries {
+        queries.close().await;
+    }
 }
 
 /// Renews keys and stores the usage of users. It never ends.

@@ -1,0 +1,367 @@
+//! Queries across documents, as one answer or as server-sent events.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use axum::extract::{self, Request, State};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use crdt_sync::WaitError;
+use futures_util::future::try_join_all;
+use futures_util::stream::unfold;
+use serde::Deserialize;
+use tokio::sync::{broadcast, watch};
+use tokio::time::sleep;
+
+use crate::access::Right;
+use crate::http::app::App;
+use crate::http::auth::caller::Caller;
+use crate::http::event_source::without_line_breaks;
+use crate::http::limits::followers::{Kind, NoPlace, Permit};
+use crate::http::limits::memory::Share;
+use crate::http::message::conditions::{Digest, digest};
+use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::message::{body, download, numbers};
+use crate::http::request::placement::{Detour, later};
+use crate::http::request::session::{AFTER, After, SESSION};
+use crate::query::{Answer, Asker, Change, Queries, Query, QueryError};
+
+/// The time that a query waits for other hosts, and for the store.
+const WAIT: Duration = Duration::from_secs(10);
+/// The time that a query waits for the documents of a new holder.
+const ARRIVAL: Duration = Duration::from_secs(5);
+/// This much time of a query counts as one request for the rate.
+const REQUEST: Duration = Duration::from_millis(5);
+/// A stream pauses for at least this time, for `SHARE` times its query, and for `BYTE` for each byte of its event.
+const PAUSE: Duration = Duration::from_millis(200);
+const SHARE: u32 = 20;
+const BYTE: Duration = Duration::from_micros(1);
+/// The pause of a stream whose user has no rate or memory left.
+const RETRY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    q: Option<String>,
+    /// See [`Caller`].
+    #[serde(rename = "token")]
+    _token: Option<String>,
+}
+
+/// Answers a query.
+pub(crate) async fn ask(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (uri, headers) = (request.uri().clone(), request.headers().clone());
+    let share = app.memory.share(&caller.0.name);
+    let json = body::decoded(request, app.limits.request_bytes, &share).await?;
+    let asked = Asked::new(app, caller, &json)?;
+    let answer = match asked.first_answer(&headers).await {
+        Ok(answer) => answer.json.into_bytes(),
+        Err(refusal) => return Ok(refusal.answer(&uri, &headers)),
+    };
+    share.try_resize(answer.len())?;
+    let answer = ([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, answer));
+    Ok(download::with_share(answer.into_response(), share))
+}
+
+/// Sends the answer to a query now, and again whenever it differs.
+pub(crate) async fn follow(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let parameters =
+        extract::Query::<Parameters>::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
+    let json = parameters.0.q.ok_or_else(|| invalid("the parameter `q` must have the query as JSON"))?;
+    let asked = Asked::new(app.clone(), caller.clone(), json.as_bytes())?;
+    let most = app.quotas.sockets(&caller.0, app.limits.followers);
+    let permit =
+        app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
+            NoPlace::Host(text) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, text),
+            NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
+        })?;
+    let (changes, reloads) = (asked.queries()?.subscribe(), app.reloads.subscribe());
+    let first = match asked.first_answer(&headers).await {
+        Ok(answer) => answer,
+        Err(refusal) => return Ok(refusal.answer(&uri, &headers)),
+    };
+    let share = app.memory.share(&caller.0.name);
+    share.try_resize(first.json.len())?;
+    let follower =
+        Follower { changes, reloads, share, sent: None, expires: None, pause: PAUSE, _permit: permit };
+    let events = unfold((asked, follower, Some(first)), async |(asked, mut follower, first)| {
+        let event = match first {
+            Some(first) => follower.event(first)?,
+            None => asked.while_allowed(follower.next(&asked)).await.ok()?,
+        };
+        Some((Ok::<_, Infallible>(event), (asked, follower, None)))
+    });
+    let headers = [("content-type", "text/event-stream; charset=utf-8"), ("x-accel-buffering", "no")];
+    Ok((headers, Sse::new(events).keep_alive(KeepAlive::new())).into_response())
+}
+
+/// A valid query of a user.
+struct Asked {
+    app: Arc<App>,
+    asker: Asker,
+    query: Arc<Query>,
+}
+
+/// The reason why this host gives no answer.
+enum Refusal {
+    Problem(Problem),
+    Detour(Detour),
+}
+
+impl Asked {
+    fn new(app: Arc<App>, Caller(user): Caller, json: &[u8]) -> Result<Self, Problem> {
+        let query = Arc::new(Query::parse(json).map_err(invalid)?);
+        if let Some(number) = numbers::first_inexact(json) {
+            return Err(invalid(format!("no document can have the number {number:.40}")));
+        }
+        let is_limited = app.quotas.documents(&user, 0).is_some() || app.quotas.sockets(&user, 0).is_some();
+        let (host, name) = (app.clone(), user.name.clone());
+        let charge = Arc::new(move |time: Duration| {
+            host.rates.spend(&name, time.div_duration_f64(REQUEST), Instant::now());
+            host.rates.admits_share(&name, 0.0, Instant::now())
+        });
+        Ok(Self { app, asker: Asker { user, is_limited, charge }, query })
+    }
+
+    fn queries(&self) -> Result<&Queries, Problem> {
+        let text = "this server has no file for its store, so it cannot answer queries";
+        self.app.queries.as_ref().ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, text))
+    }
+
+    async fn first_answer(&self, headers: &HeaderMap) -> Result<Answer, Refusal> {
+        let (states, waits_for_all) = (self.states()?, waits_for_all(headers)?);
+        self.while_allowed(self.answer(&states, waits_for_all)).await
+    }
+
+    /// Runs `work` until the host stops or the rights of the user change.
+    async fn while_allowed<T>(&self, work: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+        tokio::select! {
+            biased;
+            () = self.app.reading_ends(&self.asker.user) => Err(later("your token or your rights have changed").into()),
+            result = work => result,
+            () = self.app.stopped() => Err(later("this host stops").into()),
+        }
+    }
+
+    async fn answer(&self, states: &[(&str, After)], waits_for_all: bool) -> Result<Answer, Refusal> {
+        let Self { app, asker, query } = self;
+        // A user without a right gets the same answer from each host.
+        if !asker.user.reads_below(&query.prefix) {
+            return Ok(Answer::empty(query).map_err(problem)?);
+        }
+        let queries = self.queries()?;
+        let placement = app.placements.load(Ordering::SeqCst);
+        let parts = self.held_parts().await?;
+        let host = app.documents.host();
+        if waits_for_all {
+            host.catch_up_below(&parts, WAIT).await.map_err(|silent| later(&silent.to_string()))?;
+        }
+        // The feed has only stored changes. Documents from former holders can still be in memory only.
+        let has_arrivals = app.stored_placement.load(Ordering::SeqCst) != placement;
+        if waits_for_all || has_arrivals {
+            let has_all = has_arrivals && host.is_complete();
+            if !host.store_below(if has_all { "" } else { &query.prefix }, WAIT).await {
+                return Err(later("the store of this host lacks changes").into());
+            }
+            if has_all {
+                app.stored_placement.store(placement, Ordering::SeqCst);
+            }
+        }
+        try_join_all(states.iter().map(|(name, state)| wait_for_store(app, name, state))).await?;
+        let answer = queries.ask(query, asker).await.map_err(problem)?;
+        if !parts.iter().all(|part| host.holds(part)) {
+            return Err(later("the placement has changed").into());
+        }
+        Ok(answer)
+    }
+
+    /// Returns the states in `after` that can affect the answer.
+    fn states(&self) -> Result<Vec<(&str, After)>, Problem> {
+        let mut states = Vec::new();
+        for (name, token) in
+            self.query.after.iter().filter(|(name, token)| !token.is_empty() && self.covers(name))
+        {
+            let text =
+                |_| format!("`after` needs the header {SESSION} of an answer about `{name:.255}`, or `all`");
+            states.push((&**name, After::parse(token.as_bytes(), name).map_err(text).map_err(invalid)?));
+        }
+        Ok(states)
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        name.starts_with(&self.query.prefix)
+            && !name.starts_with("volatile/")
+            && self.asker.user.right(name) >= Right::Read
+    }
+
+    /// Returns the prefix, and the lines of the placement below it. Checks that this host has all their documents.
+    async fn held_parts(&self) -> Result<Vec<String>, Refusal> {
+        let Self { app, asker, query } = self;
+        let mut parts = BTreeSet::from([query.prefix.clone()]);
+        if let Some(file) = &app.placement {
+            let file = file.read().unwrap_or_else(PoisonError::into_inner);
+            let lines = file.placement.rules().map(|(line, _)| line);
+            let below = lines.filter(|line| line.starts_with(&query.prefix) && asker.user.reads_below(line));
+            parts.extend(below.map(str::to_owned));
+        }
+        let host = app.documents.host();
+        let (held, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| host.holds(part));
+        if !held.is_empty() && !others.is_empty() {
+            let text = format!(
+                "this host holds only a part of the prefix: it has {held:?}, and other hosts have {others:?}; send \
+                 one query for each part, with a prefix that includes no other part"
+            );
+            return Err(invalid(text).into());
+        }
+        let parts = if held.is_empty() { others } else { held };
+        for part in &parts {
+            app.route(part).await.map_err(Refusal::Detour)?;
+            let lack = |silent| later(&format!("this host may lack documents, and {silent}"));
+            host.wait_until_sure(part, ARRIVAL).await.map_err(lack)?;
+        }
+        Ok(parts)
+    }
+}
+
+impl Refusal {
+    fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
+        match self {
+            Self::Problem(problem) => problem.into_response(),
+            Self::Detour(detour) => detour.answer(uri, headers),
+        }
+    }
+}
+
+impl From<Problem> for Refusal {
+    fn from(problem: Problem) -> Self {
+        Self::Problem(problem)
+    }
+}
+
+/// A client that follows a query. A slow one skips to the newest answer.
+struct Follower {
+    changes: broadcast::Receiver<Change>,
+    reloads: watch::Receiver<()>,
+    /// Counts an event until the connection asks for the next one.
+    share: Share,
+    sent: Option<Digest>,
+    expires: Option<SystemTime>,
+    pause: Duration,
+    _permit: Permit,
+}
+
+impl Follower {
+    /// Returns the next event. After a refusal, the stream ends, and a new request gets the reason.
+    async fn next(&mut self, asked: &Asked) -> Result<Event, Refusal> {
+        self.share.shrink_to(0);
+        let mut is_due = false;
+        loop {
+            sleep(self.pause).await;
+            if !is_due {
+                self.wait(asked).await;
+            }
+            // The answer has all changes so far.
+            self.changes = self.changes.resubscribe();
+            match asked.answer(&[], false).await {
+                Ok(answer) if self.share.try_resize(answer.json.len()).is_ok() => match self.event(answer) {
+                    Some(event) => return Ok(event),
+                    None => is_due = false,
+                },
+                Ok(_) | Err(Refusal::Problem(Problem { status: StatusCode::TOO_MANY_REQUESTS, .. })) => {
+                    (is_due, self.pause) = (true, RETRY);
+                }
+                Err(refusal) => return Err(refusal),
+            }
+            self.share.shrink_to(0);
+        }
+    }
+
+    /// Returns an event if the answer is another one.
+    fn event(&mut self, answer: Answer) -> Option<Event> {
+        let bytes = u32::try_from(answer.json.len()).unwrap_or(u32::MAX);
+        self.pause = PAUSE.max(SHARE * answer.duration).max(bytes * BYTE);
+        self.expires = answer.expires;
+        let hash = digest(answer.json.as_bytes());
+        let is_new = self.sent.replace(hash) != Some(hash);
+        is_new.then(|| Event::default().event("value").data(without_line_breaks(&answer.json)))
+    }
+
+    /// Returns when the answer can differ.
+    async fn wait(&mut self, asked: &Asked) {
+        let Self { changes, reloads, expires, .. } = self;
+        let change = async {
+            while let Ok(Some(names)) = changes.recv().await
+                && !names.iter().any(|name| asked.covers(name))
+            {}
+        };
+        let expiry = async {
+            match expires {
+                Some(deadline) => sleep(deadline.duration_since(SystemTime::now()).unwrap_or(RETRY)).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            () = change => {}
+            () = expiry => {}
+            _ = reloads.changed() => {}
+        }
+    }
+}
+
+/// Returns whether the headers have `all`. A token in them has no effect, because it does not name its document.
+fn waits_for_all(headers: &HeaderMap) -> Result<bool, Problem> {
+    let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
+    let words = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+    let is_token = |word: &[u8]| {
+        word.len() >= 7 && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
+    };
+    words.filter(|word| !word.is_empty() && !is_token(word)).try_fold(false, |_, word| match word {
+        b"all" => Ok(true),
+        _ => Err(invalid(format!("{AFTER} of a query must be `all`; put session tokens into `after`"))),
+    })
+}
+
+/// Waits until the store has a state of a document, and starts a commit for that.
+async fn wait_for_store(app: &App, name: &str, state: &After) -> Result<(), Problem> {
+    state.wait(app, name).await?;
+    let stored = |result| match result {
+        Ok(()) | Err(WaitError::Volatile) => Ok(()),
+        Err(error) => Err(later(&error.to_string())),
+    };
+    if let Some(node) = app.documents.find(name).await? {
+        let result = node.durable(&node.token()?, WAIT).await;
+        if !node.is_deleted() {
+            stored(result)?;
+        }
+    }
+    stored(app.documents.host().deletions_durable(WAIT).await)
+}
+
+fn problem(error: QueryError) -> Problem {
+    let status = match error {
+        QueryError::TooSlow | QueryError::Overflow => StatusCode::UNPROCESSABLE_ENTITY,
+        QueryError::TooFast => StatusCode::TOO_MANY_REQUESTS,
+        QueryError::Later(_) | QueryError::Damaged(_) | QueryError::Disk(_) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+    };
+    Problem::new(status, error.to_string())
+}
+
+fn invalid(text: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, text)
+}

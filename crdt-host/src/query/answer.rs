@@ -1,0 +1,165 @@
+//! The page, the count and the sums of a query.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use serde_json::json;
+
+use super::bookmark::Bookmark;
+use super::error::QueryError;
+use super::key::{self, Document, Field};
+use super::syntax::Query;
+
+/// A page has at most this many bytes, unless it has one document.
+const PAGE_BYTES: usize = 4 << 20;
+
+/// The answer to a query.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) json: String,
+    /// The earliest deadline of a match. The answer can change then, without a change in the feed.
+    pub(crate) expires: Option<SystemTime>,
+    /// The time that the search has taken.
+    pub(crate) duration: Duration,
+}
+
+/// The matches so far.
+#[derive(Debug)]
+pub(super) struct Matches<'a> {
+    query: &'a Query,
+    /// The first names, by their joined keys.
+    page: BTreeMap<Vec<u8>, String>,
+    key_bytes: usize,
+    has_more: bool,
+    count: u64,
+    sums: Vec<Sum>,
+    pub(super) expires: Option<SystemTime>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Sum {
+    integers: i128,
+    /// The sum of the other numbers, and its rounding error (Neumaier, 1974).
+    doubles: Option<(f64, f64)>,
+}
+
+impl Answer {
+    /// Returns the answer without a match.
+    pub(crate) fn empty(query: &Query) -> Result<Self, QueryError> {
+        Matches::new(query).into_answer(|_| Ok(String::new()))
+    }
+}
+
+impl<'a> Matches<'a> {
+    pub(super) fn new(query: &'a Query) -> Self {
+        let sums = vec![Sum::default(); query.sums.as_ref().map_or(0, BTreeMap::len)];
+        Self { query, page: BTreeMap::new(), key_bytes: 0, has_more: false, count: 0, sums, expires: None }
+    }
+
+    /// Adds a match to the count and the sums.
+    pub(super) fn total(&mut self, document: Document<'_>) {
+        self.count += 1;
+        for (sum, (_, field)) in self.sums.iter_mut().zip(self.query.sums.iter().flatten()) {
+            sum.add(field.find(document.json).unwrap_or_default());
+        }
+    }
+
+    /// Adds a match to the page, if it is among the first ones.
+    pub(super) fn offer(&mut self, keys: &[u8], name: &str) {
+        if self.end().is_some_and(|end| keys > end) {
+            return;
+        }
+        self.key_bytes += keys.len();
+        self.page.insert(keys.to_vec(), name.to_owned());
+        while self.page.len() > self.query.limit || self.key_bytes > PAGE_BYTES && self.page.len() > 1 {
+            self.key_bytes -= self.page.pop_last().map_or(0, |(keys, _)| keys.len());
+            self.has_more = true;
+        }
+    }
+
+    /// Returns the last keys of a full page.
+    pub(super) fn end(&self) -> Option<&[u8]> {
+        self.page.keys().next_back().filter(|_| self.has_more).map(Vec::as_slice)
+    }
+
+    /// Writes the answer. `load` returns the JSON of a document.
+    pub(super) fn into_answer(
+        self,
+        mut load: impl FnMut(&str) -> Result<String, QueryError>,
+    ) -> Result<Answer, QueryError> {
+        let Self { query, mut has_more, .. } = self;
+        let mut json = r#"{"docs":["#.to_owned();
+        let mut last = None;
+        for (keys, name) in &self.page {
+            let whole = load(name)?;
+            let value = query.fields.as_ref().map(|fields| project(&whole, fields));
+            let entry = format!(r#"{{"name":{},"value":{}}}"#, json!(name), value.unwrap_or(whole));
+            if last.is_some() {
+                if json.len() + entry.len() > PAGE_BYTES {
+                    has_more = true;
+                    break;
+                }
+                json.push(',');
+            }
+            json += &entry;
+            last = Some((name, keys));
+        }
+        let bookmark =
+            last.filter(|_| has_more).map(|(name, keys)| Bookmark::encode(name, keys, &query.order));
+        json += &format!(r#"],"bookmark":{}"#, json!(bookmark));
+        if query.has_count {
+            json += &format!(r#","count":{}"#, self.count);
+        }
+        if let Some(fields) = &query.sums {
+            let sums = self.sums.iter().map(|sum| sum.json()).collect::<Result<Vec<_>, _>>()?;
+            json += &format!(r#","sum":{}"#, object(fields.keys().zip(sums)));
+        }
+        json.push('}');
+        Ok(Answer { json, expires: self.expires, duration: Duration::ZERO })
+    }
+}
+
+impl Sum {
+    /// Adds a value if it is a number.
+    fn add(&mut self, json: &str) {
+        if let Some(integer) = key::integer(json) {
+            self.integers += integer;
+        } else if let Ok(double) = json.parse::<f64>() {
+            let (old, error) = self.doubles.unwrap_or_default();
+            let new = old + double;
+            let lost = if old.abs() >= double.abs() { old - new + double } else { double - new + old };
+            self.doubles = Some((new, error + lost));
+        }
+    }
+
+    fn json(self) -> Result<String, QueryError> {
+        match self.doubles.map(|(sum, error)| sum + self.integers as f64 + error) {
+            None => Ok(self.integers.to_string()),
+            Some(sum) if sum.is_finite() => Ok(json!(sum).to_string()),
+            Some(_) => Err(QueryError::Overflow),
+        }
+    }
+}
+
+/// Returns an object with these fields of a value, each at its path. As in Mango, the index of an item becomes a key.
+fn project(json: &str, fields: &[Field]) -> String {
+    let found = fields.iter().filter_map(|field| match field {
+        Field::Path(steps) => Some((&steps[..], field.find(json)?)),
+        Field::Name => None,
+    });
+    nest(&found.collect::<Vec<_>>())
+}
+
+fn nest(values: &[(&[String], &str)]) -> String {
+    let mut by_key = BTreeMap::<_, Vec<_>>::new();
+    for (steps, json) in values {
+        let Some((key, rest)) = steps.split_first() else { return (*json).to_owned() };
+        by_key.entry(key).or_default().push((rest, *json));
+    }
+    object(by_key.into_iter().map(|(key, values)| (key, nest(&values))))
+}
+
+fn object<'a>(entries: impl Iterator<Item = (&'a String, String)>) -> String {
+    let entries: Vec<_> = entries.map(|(key, json)| format!("{}:{json}", json!(key))).collect();
+    format!("{{{}}}", entries.join(","))
+}

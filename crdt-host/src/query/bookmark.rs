@@ -1,0 +1,51 @@
+//! The place at which a page ends. It names no host and no state of the copy, so it works on each holder.
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use ring::digest::{Context, SHA256};
+
+use super::key::Column;
+
+/// A bookmark has at most this many bytes of keys, so that it fits into a query.
+const KEY_BYTES: usize = 1024;
+const CHECK_BYTES: usize = 6;
+
+/// The last document of a page.
+#[derive(Debug)]
+pub(super) struct Bookmark {
+    pub(super) name: String,
+    /// The beginning of its joined keys.
+    pub(super) keys: Vec<u8>,
+}
+
+impl Bookmark {
+    pub(super) fn parse(text: &str, order: &[Column]) -> Result<Self, String> {
+        let read = |bytes: Vec<u8>| {
+            let (check, content) = bytes.split_at_checked(CHECK_BYTES)?;
+            let (len, rest) = content.split_first_chunk()?;
+            let (name, keys) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
+            let name = String::from_utf8(name.to_vec()).ok()?;
+            (check == checksum(content, order)).then(|| Self { name, keys: keys.to_vec() })
+        };
+        let bookmark = BASE64.decode(text).ok().and_then(read);
+        bookmark.ok_or_else(|| "`bookmark` must be from an earlier answer with the same `sort`".to_owned())
+    }
+
+    pub(super) fn encode(name: &str, keys: &[u8], order: &[Column]) -> String {
+        let len = (name.len() as u16).to_be_bytes();
+        let content = [&len, name.as_bytes(), &keys[..keys.len().min(KEY_BYTES)]].concat();
+        BASE64.encode([checksum(&content, order), content].concat())
+    }
+
+    /// Returns whether the keys can lack their end.
+    pub(super) fn is_cut(&self) -> bool {
+        self.keys.len() == KEY_BYTES
+    }
+}
+
+fn checksum(content: &[u8], order: &[Column]) -> Vec<u8> {
+    let mut hash = Context::new(&SHA256);
+    hash.update(&serde_json::to_vec(order).expect("columns are plain data"));
+    hash.update(content);
+    hash.finish().as_ref()[..CHECK_BYTES].to_vec()
+}

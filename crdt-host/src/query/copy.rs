@@ -1,0 +1,209 @@
+//! The file `queries.sqlite`: the names and values of all documents, the position in the feed, and the indexes.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use crdt_sync::FeedPosition;
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, ffi};
+
+use super::error::QueryError;
+use super::key::{self, Column, Document};
+use super::plan::{Index, indexed};
+
+/// A file with another number is replaced.
+const FORMAT: i64 = 1;
+const MAX_INDEXES: usize = 32;
+/// The number of indexes that users with limits can cause.
+const MAX_LIMITED: usize = 8;
+/// A user with limits replaces only an index that was unused for this time, because all queries wait for a new one.
+const GRACE: Duration = Duration::from_secs(60);
+/// The name of an index is one of these beginnings and its id.
+const LIMITED: &str = "limited_";
+const UNLIMITED: &str = "unlimited_";
+
+/// The time of the last use of each index, by its name.
+pub(super) type Uses = HashMap<String, Instant>;
+
+/// The connection that writes.
+#[derive(Debug)]
+pub(super) struct Copy {
+    connection: Connection,
+    pub(super) position: Option<FeedPosition>,
+}
+
+impl Copy {
+    /// Opens the file, or makes it. No other connection may be open.
+    pub(super) fn open(file: &Path) -> Result<Self, QueryError> {
+        let is_new = !file.exists();
+        if is_new {
+            remove(file)?;
+            // SQLite gives its further files the mode of this one.
+            let mut options = File::options();
+            #[cfg(unix)]
+            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+            options.write(true).create_new(true).open(file)?;
+        }
+        let connection = connect(file)?;
+        if is_new {
+            connection.execute_batch(&format!(
+                "PRAGMA page_size = 8192;
+                 PRAGMA journal_mode = WAL;
+                 CREATE TABLE documents (id INTEGER PRIMARY KEY, name BLOB UNIQUE, checksum INTEGER, value BLOB);
+                 CREATE TABLE feed (position BLOB, is_complete INTEGER);
+                 INSERT INTO feed VALUES (NULL, 0);
+                 PRAGMA user_version = {FORMAT};"
+            ))?;
+        }
+        let read = || {
+            let sql = "SELECT position, (SELECT max(id) FROM documents) FROM feed, pragma_user_version \
+                       WHERE user_version = ?";
+            connection.query_row(sql, [FORMAT], |row| row.get::<_, Option<[u8; 32]>>(0))
+        };
+        let position = read().map_err(|error| QueryError::Damaged(format!("unknown format: {error}")))?;
+        Ok(Self { connection, position: position.map(FeedPosition::from_bytes) })
+    }
+
+    /// Writes a page of the feed. A name without a value leaves the copy.
+    pub(super) fn write(
+        &mut self,
+        rows: &[(String, Option<Vec<u8>>)],
+        position: FeedPosition,
+        is_last: bool,
+    ) -> Result<(), QueryError> {
+        let transaction = self.connection.transaction()?;
+        let mut delete = transaction.prepare("DELETE FROM documents WHERE name = ?")?;
+        let mut put = transaction.prepare(
+            "INSERT INTO documents (name, checksum, value) VALUES (?1, ?2, ?3)
+             ON CONFLICT (name) DO UPDATE SET checksum = ?2, value = ?3 WHERE value != ?3",
+        )?;
+        for (name, value) in rows {
+            let name = name.as_bytes();
+            match value {
+                Some(value) => put.execute((name, checksum(name, value), value))?,
+                None => delete.execute([name])?,
+            };
+        }
+        drop((put, delete));
+        let sql = "UPDATE feed SET position = ?, is_complete = is_complete OR ?";
+        transaction.execute(sql, (position.to_bytes(), is_last))?;
+        transaction.commit()?;
+        self.position = Some(position);
+        Ok(())
+    }
+
+    /// Empties the write-ahead log, which has earlier versions of pages. Returns `false` if a query still reads it.
+    pub(super) fn erase(&mut self) -> Result<bool, QueryError> {
+        let is_busy: bool =
+            self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
+        Ok(!is_busy)
+    }
+
+    /// Builds an index, unless it exists or has no room. Returns the name of the index that has made room.
+    pub(super) fn add_index(
+        &mut self,
+        index: &Index,
+        is_limited: bool,
+        uses: &Uses,
+    ) -> Result<Option<String>, QueryError> {
+        if index_name(&self.connection, index)?.is_some() {
+            return Ok(None);
+        }
+        let sql = "SELECT name FROM sqlite_schema WHERE type = 'index' AND sql NOT NULL";
+        let names = self.connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect::<Result<_, _>>();
+        let mut names: Vec<String> = names?;
+        names.sort_by_key(|name| uses.get(name));
+        let limited: Vec<_> = names.iter().filter(|name| name.starts_with(LIMITED)).collect();
+        let oldest = match is_limited && limited.len() >= MAX_LIMITED {
+            true => limited.first().copied(),
+            false => names.first().filter(|_| names.len() >= MAX_INDEXES),
+        };
+        if is_limited && oldest.and_then(|name| uses.get(name)).is_some_and(|used| used.elapsed() < GRACE) {
+            return Ok(None);
+        }
+        if let Some(name) = oldest {
+            self.connection.execute_batch(&format!("DROP INDEX {name}"))?;
+        }
+        let Index { id, expression, rows } = index;
+        let owner = if is_limited { LIMITED } else { UNLIMITED };
+        self.connection
+            .execute_batch(&format!("CREATE INDEX {owner}{id} ON documents ({expression}) WHERE {rows}"))?;
+        Ok(oldest.cloned())
+    }
+}
+
+/// Opens a connection to an existing file.
+pub(super) fn connect(file: &Path) -> Result<Connection, QueryError> {
+    // SQLite would read a relative path that begins with `file:` as an address.
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let connection = Connection::open_with_flags(std::path::absolute(file)?, flags)?;
+    let flags =
+        FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC | FunctionFlags::SQLITE_INNOCUOUS;
+    connection.create_scalar_function("keys", 4, flags, |call| {
+        // Otherwise the index would hide the row.
+        index_entry(call).ok_or(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CORRUPT), None))
+    })?;
+    // A power failure can then lose the last pages of the feed, but only together with their position.
+    connection.execute_batch(
+        "PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON; PRAGMA temp_store = MEMORY; PRAGMA cell_size_check = ON",
+    )?;
+    Ok(connection)
+}
+
+/// Removes the file with those of SQLite beside it. No connection may be open.
+pub(super) fn remove(file: &Path) -> io::Result<()> {
+    for extension in ["sqlite", "sqlite-wal", "sqlite-shm", "sqlite-journal"] {
+        match fs::remove_file(file.with_extension(extension)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the copy has reached the end of the feed at some time.
+pub(super) fn is_complete(connection: &Connection) -> Result<bool, QueryError> {
+    Ok(connection.query_row("SELECT is_complete FROM feed", [], |row| row.get(0))?)
+}
+
+/// Returns the name of an index, if it exists.
+pub(super) fn index_name(connection: &Connection, index: &Index) -> Result<Option<String>, QueryError> {
+    let names = [LIMITED, UNLIMITED].map(|owner| format!("{owner}{}", index.id));
+    let sql = "SELECT name FROM sqlite_schema WHERE name IN (?, ?)";
+    Ok(connection.query_row(sql, names, |row| row.get(0)).optional()?)
+}
+
+/// Reads the columns `name`, `checksum` and `value`. After only a name, the JSON is empty.
+pub(super) fn document<'a>(row: &'a Row<'_>) -> Result<Document<'a>, QueryError> {
+    let text = |column: usize| std::str::from_utf8(row.get_ref(column).ok()?.as_blob().ok()?).ok();
+    let read = || {
+        let name = text(0)?;
+        if row.as_ref().column_count() == 1 {
+            return Some(Document { name, json: "" });
+        }
+        let json = text(2)?;
+        (row.get(1).ok() == Some(checksum(name.as_bytes(), json.as_bytes())))
+            .then_some(Document { name, json })
+    };
+    read().ok_or_else(|| QueryError::Damaged("a row has a wrong checksum".to_owned()))
+}
+
+/// SQLite does not notice damage within a value.
+fn checksum(name: &[u8], value: &[u8]) -> u32 {
+    let mut crc = flate2::Crc::new();
+    crc.update(name);
+    crc.update(value);
+    crc.sum()
+}
+
+/// The SQL function `keys(name, checksum, value, columns)`. It fails for a damaged row.
+fn index_entry(call: &Context<'_>) -> Option<Vec<u8>> {
+    let text = |argument| std::str::from_utf8(call.get_raw(argument).as_blob().ok()?).ok();
+    let columns: Vec<Column> = serde_json::from_str(text(3)?).ok()?;
+    let document = Document { name: text(0)?, json: text(2)? };
+    let is_intact = call.get(1).ok() == Some(checksum(document.name.as_bytes(), document.json.as_bytes()));
+    is_intact.then(|| indexed(&key::joined(&columns, document), 0).to_vec())
+}

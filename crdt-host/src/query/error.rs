@@ -1,0 +1,75 @@
+//! The reasons why a valid query has no answer.
+
+use std::fmt;
+
+use rusqlite::ErrorCode;
+
+/// The reason why a valid query has no answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum QueryError {
+    /// The query has reached its limit of time.
+    TooSlow,
+    /// A sum is beyond the range of a double.
+    Overflow,
+    /// The user has no rate left.
+    TooFast,
+    /// A later attempt can succeed.
+    Later(String),
+    /// The file needs to be replaced.
+    Damaged(String),
+    /// The file cannot be read or written, for example because the disk is full.
+    Disk(String),
+}
+
+impl QueryError {
+    pub(super) fn later(cause: impl ToString) -> Self {
+        Self::Later(cause.to_string())
+    }
+}
+
+impl fmt::Display for QueryError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooSlow => f.write_str(
+                "the query needs more than 2 s; use a longer prefix, compare a field for equality, or leave out \
+                 `count` and `sum`",
+            ),
+            Self::Overflow => f.write_str("a sum is too large for a JSON number"),
+            Self::TooFast => {
+                f.write_str("each 5 ms of your queries count as one request for --max-rate; try again later")
+            }
+            Self::Later(cause) => write!(f, "{cause}; try again"),
+            Self::Damaged(cause) => write!(f, "the copy for queries is damaged ({cause}); try again"),
+            Self::Disk(cause) => write!(f, "the host cannot keep its copy for queries ({cause}); try again later"),
+        }
+    }
+}
+
+impl From<rusqlite::Error> for QueryError {
+    fn from(error: rusqlite::Error) -> Self {
+        match error.sqlite_error_code() {
+            // Without a code, a row is missing or has a wrong type.
+            None
+            | Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::ConstraintViolation) => {
+                Self::Damaged(error.to_string())
+            }
+            Some(ErrorCode::DatabaseBusy) => Self::later("the copy for queries is busy"),
+            // The text of SQLite has the path of the file.
+            Some(ErrorCode::CannotOpen) => Self::Disk("cannot open the file".to_owned()),
+            Some(_) => Self::Disk(error.to_string()),
+        }
+    }
+}
+
+impl From<std::io::Error> for QueryError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Disk(error.to_string())
+    }
+}
+
+/// Runs work that can wait for the disk.
+pub(super) async fn blocking<R: Send + 'static>(
+    work: impl FnOnce() -> Result<R, QueryError> + Send + 'static,
+) -> Result<R, QueryError> {
+    tokio::task::spawn_blocking(work).await.map_err(QueryError::later)?
+}

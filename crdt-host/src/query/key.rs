@@ -1,0 +1,168 @@
+//! Finds a field in JSON text, and turns its value into a *key*: bytes in the order of the values.
+//!
+//! No key is the beginning of another one. So keys can be joined, and inverted bytes give the reverse order. Indexes
+//! and bookmarks contain keys, so another encoding needs another format of the copy.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use crdt_core::json::{pointer_steps, step_index};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
+
+/// The first byte of a key.
+pub(super) const MISSING: u8 = 1;
+const NULL: u8 = 2;
+const BOOLEAN: u8 = 3;
+const NUMBER: u8 = 4;
+pub(super) const STRING: u8 = 5;
+/// Lists and objects.
+pub(super) const OTHER: u8 = 6;
+/// The last bytes of the key of a string. A zero within it is followed by 1.
+pub(super) const STRING_END: [u8; 2] = [0, 0];
+
+/// A row of the copy.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Document<'a> {
+    pub(super) name: &'a str,
+    pub(super) json: &'a str,
+}
+
+/// A part of a document.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Field {
+    Name,
+    Path(Vec<String>),
+}
+
+/// A field in a sort or an index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Column {
+    pub(super) field: Field,
+    pub(super) is_descending: bool,
+}
+
+/// A JSON string. It is copied only if it has an escape.
+#[derive(Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl Field {
+    /// Reads `_id`, a JSON Pointer, or keys with dots between them.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        if text == "_id" {
+            return Ok(Self::Name);
+        }
+        if text.is_empty() || text.starts_with('/') {
+            let steps = pointer_steps(text).map_err(|_| format!("`{text:.40}` is no JSON Pointer"));
+            return steps.map(Self::Path);
+        }
+        let mut steps: Vec<String> = Vec::new();
+        for part in text.split('.') {
+            match steps.last_mut() {
+                Some(step) if step.ends_with('\\') => {
+                    step.replace_range(step.len() - 1.., &format!(".{part}"))
+                }
+                _ => steps.push(part.to_owned()),
+            }
+        }
+        if steps.iter().any(String::is_empty) {
+            return Err(format!("the field `{text:.40}` has an empty key; write it as a JSON Pointer"));
+        }
+        Ok(Self::Path(steps))
+    }
+
+    /// Returns the JSON text of this field. The name is no part of the JSON.
+    pub(super) fn find<'a>(&self, json: &'a str) -> Option<&'a str> {
+        let Self::Path(steps) = self else { return None };
+        steps.iter().try_fold(json, |json, step| match json.as_bytes().first()? {
+            b'{' => entries(json)?.into_iter().find(|(key, _)| key == step).map(|(_, value)| value),
+            b'[' => step_index(step).and_then(|index| items(json)?.get(index).copied()),
+            _ => None,
+        })
+    }
+
+    pub(super) fn key(&self, document: Document<'_>) -> Vec<u8> {
+        match self {
+            Self::Name => of_string(document.name),
+            Self::Path(_) => self.find(document.json).map_or_else(|| vec![MISSING], of_json),
+        }
+    }
+}
+
+impl Column {
+    pub(super) fn ascending(field: Field) -> Self {
+        Self { field, is_descending: false }
+    }
+}
+
+/// Returns the joined keys of a document.
+pub(super) fn joined(columns: &[Column], document: Document<'_>) -> Vec<u8> {
+    let mut joined = Vec::new();
+    for column in columns {
+        let key = column.field.key(document);
+        joined.extend(if column.is_descending { inverted(&key) } else { key });
+    }
+    joined
+}
+
+pub(super) fn inverted(key: &[u8]) -> Vec<u8> {
+    key.iter().map(|byte| !byte).collect()
+}
+
+/// Returns the key of a value.
+pub(super) fn of_json(json: &str) -> Vec<u8> {
+    match json.as_bytes().first() {
+        Some(b'n') => vec![NULL],
+        Some(b'f') => vec![BOOLEAN, 0],
+        Some(b't') => vec![BOOLEAN, 1],
+        Some(b'"') => serde_json::from_str(json).map_or_else(|_| vec![OTHER], |Text(text)| of_string(&text)),
+        _ => json.parse().map_or_else(|_| vec![OTHER], |double| of_number(double, integer(json))),
+    }
+}
+
+/// Returns a number that is written as an integer of 64 bits, with or without a sign.
+pub(super) fn integer(json: &str) -> Option<i128> {
+    json.parse().ok().filter(|integer| (i64::MIN.into()..=u64::MAX.into()).contains(integer))
+}
+
+/// The nearest double comes first. The distance from it separates the integers above 2^53.
+fn of_number(double: f64, integer: Option<i128>) -> Vec<u8> {
+    const SIGN: u64 = 1 << 63;
+    let bits = if double < 0.0 { !double.to_bits() } else { double.to_bits() | SIGN };
+    let distance = integer.map_or(0, |integer| integer - double as i128);
+    [&[NUMBER][..], &bits.to_be_bytes(), &((distance + 0x8000) as u16).to_be_bytes()].concat()
+}
+
+fn of_string(text: &str) -> Vec<u8> {
+    [&[STRING], text.replace('\0', "\0\u{1}").as_bytes(), &STRING_END].concat()
+}
+
+/// Returns the items of a list as JSON text.
+pub(super) fn items(json: &str) -> Option<Vec<&str>> {
+    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+    Some(items.into_iter().map(RawValue::get).collect())
+}
+
+/// Returns the keys of an object, with their values as JSON text. A repeated key stays.
+pub(super) fn entries(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    serde_json::Deserializer::from_str(json).deserialize_map(Entries).ok()
+}
+
+struct Entries;
+
+impl<'a> Visitor<'a> for Entries {
+    type Value = Vec<(Cow<'a, str>, &'a str)>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut entries = Vec::new();
+        while let Some((Text(key), value)) = map.next_entry::<_, &RawValue>()? {
+            entries.push((key, value.get()));
+        }
+        Ok(entries)
+    }
+}

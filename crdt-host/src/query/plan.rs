@@ -1,0 +1,119 @@
+//! The index for a query, and the ranges to read in it.
+//!
+//! An index has one expression: the joined keys of its columns. These are the fields with an equal value, and then the sort
+//! or one field with a range. A range can have more rows than the matches, because the selector checks each row.
+
+use std::collections::BTreeMap;
+
+use ring::digest::{SHA256, digest};
+
+use super::key::{Column, Field};
+use super::selector::Test;
+use super::syntax::Query;
+
+/// An index has only this many bytes of the keys of a row, so that long strings do not multiply the size of the file.
+const INDEXED_BYTES: usize = 256;
+
+/// The SQL of an index. Text of users is in hexadecimal literals, because SQLite finds no index for a parameter.
+#[derive(Clone, Debug)]
+pub(super) struct Index {
+    /// A hash of the rest.
+    pub(super) id: String,
+    pub(super) expression: String,
+    /// The condition for the names with the prefix.
+    pub(super) rows: String,
+}
+
+/// The use of an index by one query.
+#[derive(Debug)]
+pub(super) struct Plan<'a> {
+    pub(super) index: Index,
+    /// The joined keys of the equal fields. With `$in`, there are several, and each has its own range.
+    pub(super) heads: Vec<Vec<u8>>,
+    /// Whether the rows of a range are in the order of the query, as far as the index has their keys.
+    pub(super) is_ordered: bool,
+    /// The first column after the equal fields, and the tests that can limit it.
+    next: Column,
+    required: Vec<(&'a Field, &'a Test)>,
+}
+
+impl<'a> Plan<'a> {
+    /// Returns `None` if no index is better than the order of the names.
+    pub(super) fn of(query: &'a Query) -> Option<Self> {
+        let required = query.selector.required();
+        let (mut columns, heads) = equal_fields(&required);
+        let needs_order = !query.is_by_name() && !query.has_totals();
+        let ranged = required.iter().find(|(_, test)| !needs_order && matches!(test, Test::Between(..)));
+        if columns.is_empty() && ranged.is_none() && !needs_order {
+            return None;
+        }
+        let ranged = ranged.map(|(field, _)| *field).filter(|field| **field != query.order[0].field);
+        let rest = ranged.map_or_else(|| query.order.clone(), |field| vec![Column::ascending(field.clone())]);
+        let next = rest[0].clone();
+        columns.extend(rest);
+        let index = Index::new(&query.prefix, &columns);
+        Some(Self { index, heads, is_ordered: ranged.is_none(), next, required })
+    }
+
+    /// Returns the least and the greatest entry to read. `from` has the joined keys of a bookmark, or is empty.
+    pub(super) fn range(&self, head: &[u8], from: &[u8]) -> (Vec<u8>, Vec<u8>) {
+        let mut low = [head, if self.is_ordered { from } else { &[] }].concat();
+        // No key begins with this byte.
+        let mut high = [head, &[u8::MAX]].concat();
+        for (_, test) in self.required.iter().filter(|(field, _)| **field == self.next.field) {
+            let (first, last) = match test {
+                Test::Between(first, last) if self.next.is_descending => (last.inverted(), first.inverted()),
+                Test::Between(first, last) => (first.clone(), last.clone()),
+                _ => continue,
+            };
+            low = low.max(first.bytes(head));
+            high = high.min(last.bytes(head));
+        }
+        (indexed(&low, 0).to_vec(), indexed(&high, 0).to_vec())
+    }
+}
+
+impl Index {
+    fn new(prefix: &str, columns: &[Column]) -> Self {
+        let columns = serde_json::to_vec(columns).expect("columns are plain data");
+        let expression = format!("keys(name, checksum, value, X'{}')", hexadecimal(&columns));
+        // UTF-8 has no byte FF.
+        let rows = format!("name >= X'{0}' AND name < X'{0}ff'", hexadecimal(prefix.as_bytes()));
+        let id = hexadecimal(&digest(&SHA256, format!("{expression}{rows}").as_bytes()).as_ref()[..16]);
+        Self { id, expression, rows }
+    }
+}
+
+/// Returns the part of joined keys that an index has, behind a head of this length.
+pub(super) fn indexed(keys: &[u8], head_bytes: usize) -> &[u8] {
+    &keys[..keys.len().min(INDEXED_BYTES.saturating_sub(head_bytes))]
+}
+
+/// Returns the fields with one value, and one field with several. The second result has their combinations.
+fn equal_fields(required: &[(&Field, &Test)]) -> (Vec<Column>, Vec<Vec<u8>>) {
+    let mut fields = BTreeMap::new();
+    let mut has_several = false;
+    for (field, test) in required {
+        if let Test::In(keys) = test
+            && !(has_several && keys.len() > 1)
+        {
+            has_several |= keys.len() > 1;
+            fields.insert(*field, keys);
+        }
+    }
+    let mut heads = vec![Vec::new()];
+    for keys in fields.values() {
+        let longer = |head: &Vec<u8>| {
+            keys.iter().map(|key| indexed(&[&head[..], key].concat(), 0).to_vec()).collect::<Vec<_>>()
+        };
+        heads = heads.iter().flat_map(longer).collect();
+    }
+    // Long values can have one entry.
+    heads.dedup();
+    (fields.into_keys().cloned().map(Column::ascending).collect(), heads)
+}
+
+fn hexadecimal(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}

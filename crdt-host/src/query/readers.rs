@@ -1,0 +1,104 @@
+//! The connections for queries, and the turns of users.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use rusqlite::Connection;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::copy::{self, Uses};
+use super::error::{QueryError, blocking};
+
+/// The state that queries share with the writer.
+#[derive(Debug)]
+pub(super) struct Readers {
+    pub(super) file: PathBuf,
+    pub(super) uses: Mutex<Uses>,
+    /// The damage that a query has found.
+    pub(super) damage: Mutex<Option<String>>,
+    idle: Mutex<Vec<Connection>>,
+    /// The number of concurrent queries.
+    count: u32,
+    turns: Arc<Semaphore>,
+    /// Only `count` queries of one user wait for `turns`, so that other users need not wait for the rest.
+    queues: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
+}
+
+/// The right to run one query.
+#[derive(Debug)]
+pub(super) struct Turn {
+    readers: Arc<Readers>,
+    _permits: [OwnedSemaphorePermit; 2],
+}
+
+impl Readers {
+    pub(super) fn new(file: PathBuf) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let count = (cores / 2).max(1);
+        Self {
+            file,
+            uses: Mutex::default(),
+            damage: Mutex::default(),
+            idle: Mutex::default(),
+            count: count as u32,
+            turns: Arc::new(Semaphore::new(count)),
+            queues: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn turn(self: &Arc<Self>, user: &Arc<str>) -> Result<Turn, QueryError> {
+        let own = self.queue(user).acquire_owned().await.map_err(QueryError::later)?;
+        let shared = self.turns.clone().acquire_owned().await.map_err(QueryError::later)?;
+        Ok(Turn { readers: self.clone(), _permits: [own, shared] })
+    }
+
+    /// Closes all connections, and then runs `work` while no query does.
+    pub(super) async fn alone<R: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<R, QueryError> + Send + 'static,
+    ) -> Result<R, QueryError> {
+        let _all = self.turns.acquire_many(self.count).await.map_err(QueryError::later)?;
+        let this = self.clone();
+        blocking(move || {
+            lock(&this.idle).clear();
+            lock(&this.damage).take();
+            work(&this)
+        })
+        .await
+    }
+
+    fn queue(&self, user: &Arc<str>) -> Arc<Semaphore> {
+        let mut queues = lock(&self.queues);
+        queues.get(user).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let queue = Arc::new(Semaphore::new(self.count as usize));
+            queues.retain(|_, queue| queue.strong_count() > 0);
+            queues.insert(user.clone(), Arc::downgrade(&queue));
+            queue
+        })
+    }
+}
+
+impl Turn {
+    /// Runs `work` with a connection. This waits for the disk.
+    pub(super) fn read<R>(
+        &self,
+        work: impl FnOnce(&Connection) -> Result<R, QueryError>,
+    ) -> Result<R, QueryError> {
+        let readers = &self.readers;
+        let idle = lock(&readers.idle).pop();
+        let result = idle.map_or_else(|| copy::connect(&readers.file), Ok).and_then(|connection| {
+            let result = work(&connection);
+            lock(&readers.idle).push(connection);
+            result
+        });
+        if let Err(QueryError::Damaged(cause)) = &result {
+            *lock(&readers.damage) = Some(cause.clone());
+        }
+        result
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

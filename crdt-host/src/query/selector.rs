@@ -1,0 +1,202 @@
+//! The conditions of a query, in a subset of CouchDB's Mango.
+
+use std::collections::BTreeSet;
+
+use super::key::{self, Document, Field, MISSING, OTHER, STRING, STRING_END};
+
+/// The largest number of tests in a selector.
+const MAX_CONDITIONS: usize = 64;
+const MAX_DEPTH: usize = 64;
+
+/// A condition for a document.
+#[derive(Debug)]
+pub(super) enum Selector {
+    And(Vec<Selector>),
+    Or(Vec<Selector>),
+    Field(Field, Test),
+}
+
+/// A condition for the key of a field.
+#[derive(Debug)]
+pub(super) enum Test {
+    In(BTreeSet<Vec<u8>>),
+    Not(Vec<u8>),
+    Between(Edge, Edge),
+    /// The field is a list with all these items.
+    All(BTreeSet<Vec<u8>>),
+}
+
+/// A place between keys: before or after all keys that begin with these bytes.
+#[derive(Clone, Debug)]
+pub(super) enum Edge {
+    Before(Vec<u8>),
+    After(Vec<u8>),
+}
+
+impl Selector {
+    pub(super) fn parse(json: &str) -> Result<Self, String> {
+        Parser { conditions: 0 }.selector(json, 0).map(Self::And)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        matches!(self, Self::And(all) if all.is_empty())
+    }
+
+    pub(super) fn matches(&self, document: Document<'_>) -> bool {
+        match self {
+            Self::And(all) => all.iter().all(|selector| selector.matches(document)),
+            Self::Or(any) => any.iter().any(|selector| selector.matches(document)),
+            Self::Field(field, test) => test.holds(field, document),
+        }
+    }
+
+    /// Returns the tests that each match passes.
+    pub(super) fn required(&self) -> Vec<(&Field, &Test)> {
+        match self {
+            Self::And(all) => all.iter().flat_map(Self::required).collect(),
+            Self::Or(_) => Vec::new(),
+            Self::Field(field, test) => vec![(field, test)],
+        }
+    }
+}
+
+impl Test {
+    fn parse(operator: &str, operand: &str) -> Result<Self, String> {
+        let wrong = |kind: &str| format!("`{operator}` needs {kind}");
+        let plain = |json| {
+            let key = Some(key::of_json(json)).filter(|key| key[0] != OTHER);
+            key.ok_or_else(|| format!("`{operator}` compares only strings, numbers, booleans and null"))
+        };
+        let list = || -> Result<_, String> {
+            key::items(operand).ok_or_else(|| wrong("a list"))?.into_iter().map(plain).collect()
+        };
+        // A comparison ends with the type of its operand.
+        let from =
+            |edge: fn(_) -> _, key: Vec<u8>| Self::Between(edge(key.clone()), Edge::After(vec![key[0]]));
+        let to = |edge: fn(_) -> _, key: Vec<u8>| Self::Between(Edge::Before(vec![key[0]]), edge(key));
+        match (operator, operand) {
+            ("$eq", _) => Ok(Self::In([plain(operand)?].into())),
+            ("$ne", _) => Ok(Self::Not(plain(operand)?)),
+            ("$gt", _) => Ok(from(Edge::After, plain(operand)?)),
+            ("$gte", _) => Ok(from(Edge::Before, plain(operand)?)),
+            ("$lt", _) => Ok(to(Edge::Before, plain(operand)?)),
+            ("$lte", _) => Ok(to(Edge::After, plain(operand)?)),
+            ("$in", _) => list().map(Self::In),
+            ("$all", _) => list().map(Self::All),
+            ("$exists", "true") => Ok(Self::Between(Edge::After(vec![MISSING]), Edge::After(vec![OTHER]))),
+            ("$exists", "false") => Ok(Self::In([vec![MISSING]].into())),
+            ("$exists", _) => Err(wrong("true or false")),
+            ("$beginsWith", _) => {
+                let key = key::of_json(operand);
+                let start = key.strip_suffix(&STRING_END).filter(|_| key[0] == STRING);
+                let start = start.ok_or_else(|| wrong("a string"))?;
+                Ok(Self::Between(Edge::Before(start.to_vec()), Edge::After(start.to_vec())))
+            }
+            _ => Err(format!(
+                "unknown operator `{operator:.40}`; a field takes $eq, $ne, $gt, $gte, $lt, $lte, $in, $all, \
+                 $beginsWith and $exists, and an inner field is written as `a.b`"
+            )),
+        }
+    }
+
+    fn holds(&self, field: &Field, document: Document<'_>) -> bool {
+        match self {
+            Self::In(keys) => keys.contains(&field.key(document)),
+            Self::Not(other) => {
+                let key = field.key(document);
+                key != *other && key != [MISSING]
+            }
+            Self::Between(low, high) => {
+                let key = field.key(document);
+                low.precedes(&key) && !high.precedes(&key)
+            }
+            Self::All(wanted) => {
+                let items = field.find(document.json).and_then(key::items).unwrap_or_default();
+                !wanted.is_empty() && wanted.is_subset(&items.into_iter().map(key::of_json).collect())
+            }
+        }
+    }
+}
+
+impl Edge {
+    /// Returns the same place among inverted keys.
+    pub(super) fn inverted(&self) -> Self {
+        match self {
+            Self::Before(start) => Self::After(key::inverted(start)),
+            Self::After(start) => Self::Before(key::inverted(start)),
+        }
+    }
+
+    /// Returns the least bytes behind this place, among the joined keys that begin with `head`.
+    pub(super) fn bytes(&self, head: &[u8]) -> Vec<u8> {
+        match self {
+            Self::Before(start) => [head, start].concat(),
+            Self::After(start) => {
+                let last = start.iter().rposition(|byte| *byte < u8::MAX).expect("no key begins with FF");
+                [head, &start[..last], &[start[last] + 1]].concat()
+            }
+        }
+    }
+
+    fn precedes(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Before(start) => key >= start.as_slice(),
+            Self::After(start) => key > start.as_slice() && !key.starts_with(start),
+        }
+    }
+}
+
+struct Parser {
+    conditions: usize,
+}
+
+impl Parser {
+    fn selector(&mut self, json: &str, depth: usize) -> Result<Vec<Selector>, String> {
+        let mut all = Vec::new();
+        for (name, value) in
+            key::entries(json).ok_or("a selector is an object, such as {\"author\": \"ann\"}")?
+        {
+            match &*name {
+                "$and" => all.push(Selector::And(self.list(&name, value, depth)?)),
+                "$or" => all.push(Selector::Or(self.list(&name, value, depth)?)),
+                _ if name.starts_with('$') => {
+                    return Err(format!(
+                        "unknown operator `{name:.40}`; a selector has fields, $and and $or"
+                    ));
+                }
+                _ => all.extend(self.field(&name, value)?),
+            }
+        }
+        Ok(all)
+    }
+
+    fn list(&mut self, operator: &str, json: &str, depth: usize) -> Result<Vec<Selector>, String> {
+        let items = key::items(json).ok_or_else(|| format!("`{operator}` needs a list of selectors"))?;
+        if depth == MAX_DEPTH {
+            return Err(format!("`$and` and `$or` have up to {MAX_DEPTH} levels"));
+        }
+        items.into_iter().map(|item| self.selector(item, depth + 1).map(Selector::And)).collect()
+    }
+
+    fn field(&mut self, name: &str, json: &str) -> Result<Vec<Selector>, String> {
+        let field = Field::parse(name)?;
+        let tests = key::entries(json).filter(|tests| !tests.is_empty());
+        let tests = tests.unwrap_or_else(|| vec![("$eq".into(), json)]);
+        let mut all = Vec::new();
+        for (operator, operand) in tests {
+            self.count()?;
+            let test =
+                Test::parse(&operator, operand).map_err(|error| format!("field `{name:.40}`: {error}"))?;
+            all.push(Selector::Field(field.clone(), test));
+        }
+        Ok(all)
+    }
+
+    fn count(&mut self) -> Result<(), String> {
+        self.conditions += 1;
+        if self.conditions > MAX_CONDITIONS {
+            return Err(format!("a selector has up to {MAX_CONDITIONS} conditions; `$in` counts as one"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! Queries on hosts that hold only some of the names.
+
+use serde_json::json;
+
+use super::{Cluster, linked};
+use crate::queries::{content, names};
+use crate::{header, until};
+
+#[test]
+fn a_query_needs_one_host_with_the_whole_prefix_and_shows_the_writes_of_its_session() {
+    const RULES: &str = "eu/ = paris oslo\neu/fr/ = paris\nus/ = lima";
+    let cluster = Cluster::new();
+    let paris = cluster.start("paris", RULES, &[], &[]);
+    let oslo = cluster.start("oslo", RULES, &[&paris], &["--commit-interval", "600"]);
+    let lima = cluster.start("lima", RULES, &[&paris, &oslo], &[]);
+    [&paris, &oslo, &lima].into_iter().for_each(|host| linked(host, 2));
+    paris.change("PUT /documents/eu/fr/1", "1");
+    assert_eq!(names(&paris.query(&json!({ "prefix": "eu/" }))), ["eu/fr/1"]);
+    oslo.check("", "POST /query", r#"{"prefix": "eu/"}"#, (400, r#"other hosts have ["eu/fr/"]"#));
+    let (head, _) = paris.exchange("POST /query", "", r#"{"prefix": "us/a"}"#);
+    assert_eq!(header(&head, "location"), Some("https://lima.example.org/query"));
+    assert_eq!(lima.ask("POST /query", r#"{"prefix": "eu/"}"#).0, 307);
+
+    let norway = json!({ "prefix": "eu/no/" });
+    oslo.query(&norway);
+    let (head, _) = paris.exchange("PUT /documents/eu/no/1", "", "1");
+    let after = json!({ "eu/no/1": header(&head, "crdt-session"), "us/1": "skipped" });
+    assert_eq!(names(&oslo.query(&json!({ "prefix": "eu/no/", "after": after }))), ["eu/no/1"]);
+    paris.change("PUT /documents/eu/no/2", "1");
+    assert_eq!(names(&oslo.query_with("crdt-after: all\r\n", &norway)), ["eu/no/1", "eu/no/2"]);
+}
+
+#[test]
+fn a_new_holder_gives_no_partial_count_and_a_moved_prefix_leaves_the_copy() {
+    const NEW: &str = "eu/ = oslo";
+    let cluster = Cluster::new();
+    let paris = cluster.start("paris", "us/ = paris", &[], &[]);
+    (0..20).for_each(|number| paris.change(&format!("PUT /documents/eu/{number}"), r#""moved value""#));
+    let count = json!({ "prefix": "eu/", "limit": 0, "count": true });
+    let mut events = paris.follow_query("", &count);
+    assert!(events.next().is_some() && content(&cluster.0.0.join("paris")).contains("moved value"));
+
+    let oslo = cluster.start("oslo", NEW, &[&paris], &["--commit-interval", "600"]);
+    assert_eq!(oslo.ask("POST /query", &count.to_string()).0, 503);
+    cluster.reload("paris", &paris, NEW);
+    assert_eq!(oslo.query(&count)["count"], 20);
+    assert_eq!(events.next(), None);
+    until("the erasure", || !content(&cluster.0.0.join("paris")).contains("moved value"));
+}

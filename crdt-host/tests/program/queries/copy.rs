@@ -1,0 +1,127 @@
+//! The file in which a host keeps its copy for queries.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{FAST, bearer, names, put};
+use crate::{Dir, Host, sign_in, token, until};
+
+/// Returns the bytes of the copy and of its write-ahead log, as text.
+pub(crate) fn content(data: &std::path::Path) -> String {
+    let files =
+        ["queries.sqlite-wal", "queries.sqlite"].map(|file| fs::read(data.join(file)).unwrap_or_default());
+    String::from_utf8_lossy(&files.concat()).into_owned()
+}
+
+/// Returns the names of the indexes.
+fn indexes(dir: &Dir) -> Vec<String> {
+    let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
+    let file = rusqlite::Connection::open_with_flags(dir.join("queries.sqlite"), flags).unwrap();
+    let mut select = file.prepare("SELECT name FROM sqlite_schema WHERE sql LIKE 'CREATE INDEX%'").unwrap();
+    select.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+}
+
+#[test]
+fn deleted_and_replaced_values_leave_the_rows_the_indexes_and_the_log() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &FAST);
+    let is_secret = |number: &usize| number % 7 < 5;
+    let post = |number: usize| {
+        let word = if is_secret(&number) { "secret" } else { "public" };
+        json!({ "word": format!("{:04}{word}", number * 389 % 1100), "text": word.repeat(number % 40) })
+    };
+    host.batch("", (0..1100).map(|number| put(&number.to_string(), &post(number))));
+    host.query(&json!({ "sort": ["word"] }));
+    assert!(indexes(&dir).len() == 1 && content(&dir.0).contains("secret"));
+    let numbers = (0..1100).map(|number| number * 617 % 1100).filter(is_secret);
+    host.batch(
+        "",
+        numbers.map(|number| match number % 3 {
+            0 => put(&number.to_string(), &json!({ "word": number })),
+            _ => json!({ "method": "DELETE", "name": number.to_string() }),
+        }),
+    );
+    until("the erasure", || !content(&dir.0).contains("secret"));
+    assert!(content(&dir.0).contains("public"));
+
+    host.change("PUT /documents/last", r#""secret""#);
+    host.query(&json!({}));
+    assert!(host.stop());
+    let host = Host::start(&dir.0, &FAST);
+    assert!(content(&dir.0).contains("secret"));
+    host.change("DELETE /documents/last", "");
+    assert!(host.stop());
+    assert!(!content(&dir.0).contains("secret"), "a start without a query continues the copy");
+}
+
+#[test]
+fn a_damaged_missing_or_foreign_copy_is_replaced() {
+    let (dir, other) = (Dir::new(), Dir::new());
+    let start = |dir: &Dir, value: &str| {
+        let host = Host::start(&dir.0, &[]);
+        host.change(&format!("PUT /documents/{value}"), &json!(format!("{value} value")).to_string());
+        let expected = json!([{ "name": value, "value": format!("{value} value") }]);
+        assert_eq!(host.query(&json!({}))["docs"], expected);
+        host
+    };
+    assert!(start(&other, "foreign").stop() && start(&dir, "own").stop());
+    let file = dir.join("queries.sqlite");
+    let good = fs::read(&file).unwrap();
+    let changed = |at: usize, bytes: &[u8]| [&good[..at], bytes, &good[at + bytes.len()..]].concat();
+    let value = good.windows(9).position(|bytes| bytes == b"own value").unwrap();
+    let foreign = fs::read(other.join("queries.sqlite")).unwrap();
+    let format = changed(63, &[99]);
+    for bad in [changed(value, b"OWN"), changed(8192, &[7; 8192]), format, foreign, vec![], b"text".to_vec()]
+    {
+        fs::write(&file, bad).unwrap();
+        let host = start(&dir, "own");
+        assert!(host.log().contains("making a new copy for queries"));
+        assert!(host.stop());
+    }
+    let host = start(&dir, "own");
+    assert!(!host.log().contains("making a new copy"));
+    fs::remove_file(&file).unwrap();
+    assert_eq!(names(&host.query(&json!({}))), ["own"]);
+    #[cfg(unix)]
+    for file in [file.clone(), format!("{file}-wal")] {
+        assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(file).unwrap()) & 0o777, 0o600);
+    }
+}
+
+#[test]
+fn documents_work_while_the_copy_cannot_be_written() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    fs::create_dir(dir.join("queries.sqlite-wal")).unwrap();
+    host.check("", "POST /query", "{}", (503, "cannot keep its copy"));
+    host.change("PUT /documents/a", "1");
+    fs::remove_dir(dir.join("queries.sqlite-wal")).unwrap();
+    assert_eq!(names(&host.query(&json!({}))), ["a"]);
+}
+
+#[test]
+fn a_host_keeps_32_indexes_and_users_with_limits_cause_eight() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let admin = bearer(&token(&tokens, "root", &["*=write", "admin"]));
+    let host = sign_in::start(&dir, &[&FAST[..], &["--tokens", &tokens]].concat());
+    let ann = bearer(&sign_in::signed(&json!({})));
+    let ask = |user: &str, field: usize| -> Value {
+        host.query_with(user, &json!({ "selector": { field.to_string(): 1 } }))
+    };
+    host.batch(&admin, (0..1000).map(|number| put(&number.to_string(), &json!(1))));
+    ask(&admin, 0);
+    assert_eq!(indexes(&dir).len(), 0);
+    host.batch(&admin, [put("one more", &json!(1))]);
+    ask(&admin, 0);
+    let used = indexes(&dir).remove(0);
+    (1..10).for_each(|field| _ = ask(&ann, field));
+    let first = indexes(&dir);
+    assert_eq!(first.len(), 9);
+    ask(&admin, 0);
+    (10..35).for_each(|field| _ = ask(&admin, field));
+    let last = indexes(&dir);
+    assert!(last.len() == 32 && last.contains(&used));
+    assert_eq!(first.iter().filter(|name| !last.contains(name)).count(), 2);
+}
