@@ -30,12 +30,12 @@ pub(super) type Uses = HashMap<String, Instant>;
 
 /// The connection that writes.
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct CopyFile {
     connection: Connection,
     pub(super) position: Option<FeedPosition>,
 }
 
-impl Copy {
+impl CopyFile {
     /// Opens the file, or makes it. No other connection may be open.
     pub(super) fn open(file: &Path) -> Result<Self, QueryError> {
         let is_new = !file.exists();

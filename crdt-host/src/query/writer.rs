@@ -9,7 +9,7 @@ use crdt_sync::{FeedError, Host};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::copy::{self, Copy};
+use super::copy::{self, CopyFile};
 use super::error::{QueryError, blocking};
 use super::plan::Index;
 use super::readers::{Readers, lock};
@@ -49,7 +49,7 @@ pub(super) struct Writer {
     readers: Arc<Readers>,
     changes: broadcast::Sender<Change>,
     /// `None` before the first round, and after a failure of the disk.
-    copy: Option<Copy>,
+    copy: Option<CopyFile>,
     /// Whether this task has written the end of the feed to `copy`.
     is_complete: bool,
     /// The time of the first write that the write-ahead log still has.
@@ -135,7 +135,7 @@ impl Writer {
         match job {
             Job::Follow => self.follow().await,
             Job::Erase => {
-                if self.with_copy(Copy::erase).await? {
+                if self.with_copy(CopyFile::erase).await? {
                     self.written = None;
                 }
                 Ok(())
@@ -156,7 +156,7 @@ impl Writer {
         let damage = lock(&self.readers.damage).clone();
         match (self.copy.is_some(), damage) {
             (false, _) => {
-                self.copy = Some(self.readers.alone(|readers| Copy::open(&readers.file)).await?);
+                self.copy = Some(self.readers.alone(|readers| CopyFile::open(&readers.file)).await?);
                 // A crash can have left a write-ahead log.
                 (self.is_complete, self.written) = (false, Some(Instant::now()));
             }
@@ -215,7 +215,7 @@ impl Writer {
 
     async fn with_copy<R: Send + 'static>(
         &mut self,
-        work: impl FnOnce(&mut Copy) -> Result<R, QueryError> + Send + 'static,
+        work: impl FnOnce(&mut CopyFile) -> Result<R, QueryError> + Send + 'static,
     ) -> Result<R, QueryError> {
         let mut copy =
             self.copy.take().ok_or_else(|| QueryError::later("the host has no copy for queries"))?;
