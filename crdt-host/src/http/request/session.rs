@@ -138,7 +138,7 @@ impl After {
     }
 }
 
-pub(super) fn tokens(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn tokens(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
     let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
     let tokens =
         values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);

@@ -27,8 +27,9 @@ use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{Digest, digest};
 use crate::http::message::problem::{Problem, json_bytes};
 use crate::http::message::{body, download, numbers};
+use crate::http::request::overview::wait_below;
 use crate::http::request::placement::{Detour, later};
-use crate::http::request::session::{AFTER, After, SESSION};
+use crate::http::request::session::{AFTER, After, SESSION, tokens};
 use crate::query::{Answer, Asker, Change, Queries, Query, QueryError};
 
 /// The time that a query waits for other hosts, and for the store.
@@ -143,8 +144,8 @@ impl Asked {
     }
 
     async fn first_answer(&self, headers: &HeaderMap) -> Result<Answer, Refusal> {
-        let (states, waits_for_all) = (self.states()?, waits_for_all(headers)?);
-        self.while_allowed(self.answer(&states, waits_for_all)).await
+        check_tokens(headers)?;
+        self.while_allowed(self.answer(&self.states()?, headers)).await
     }
 
     /// Runs `work` until the host stops or the rights of the user change.
@@ -157,7 +158,7 @@ impl Asked {
         }
     }
 
-    async fn answer(&self, states: &[(&str, After)], waits_for_all: bool) -> Result<Answer, Refusal> {
+    async fn answer(&self, states: &[(&str, After)], headers: &HeaderMap) -> Result<Answer, Refusal> {
         let Self { app, asker, query } = self;
         // A user without a right gets the same answer from each host.
         if !asker.user.reads_below(&query.prefix) {
@@ -167,16 +168,13 @@ impl Asked {
         let placement = app.placements.load(Ordering::SeqCst);
         let parts = self.held_parts().await?;
         let host = app.documents.host();
-        if waits_for_all {
-            host.catch_up_below(&parts, WAIT).await.map_err(|silent| later(&silent.to_string()))?;
-        }
+        let has_waited = wait_below(app, &query.prefix, headers).await?;
         // The feed has only stored changes. Documents from former holders can still be in memory only.
         let has_arrivals = app.stored_placement.load(Ordering::SeqCst) != placement;
-        if waits_for_all || has_arrivals {
+        if has_waited || has_arrivals {
             let has_all = has_arrivals && host.is_complete();
-            if !host.store_below(if has_all { "" } else { &query.prefix }, WAIT).await {
-                return Err(later("the store of this host lacks changes").into());
-            }
+            let stored = host.durable_below(if has_all { "" } else { &query.prefix }, WAIT).await;
+            stored.map_err(|error| later(&error.to_string()))?;
             if has_all {
                 app.stored_placement.store(placement, Ordering::SeqCst);
             }
@@ -276,7 +274,7 @@ impl Follower {
             }
             // The answer has all changes so far.
             self.changes = self.changes.resubscribe();
-            match asked.answer(&[], false).await {
+            match asked.answer(&[], &HeaderMap::new()).await {
                 Ok(answer) if self.share.try_resize(answer.json.len()).is_ok() => match self.event(answer) {
                     Some(event) => return Ok(event),
                     None => is_due = false,
@@ -322,17 +320,15 @@ impl Follower {
     }
 }
 
-/// Returns whether the headers have `all`. A token in them has no effect, because it does not name its document.
-fn waits_for_all(headers: &HeaderMap) -> Result<bool, Problem> {
-    let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
-    let words = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+/// Refuses a header that is neither `all` nor a token.
+fn check_tokens(headers: &HeaderMap) -> Result<(), Problem> {
     let is_token = |word: &[u8]| {
         word.len() >= 7 && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
     };
-    words.filter(|word| !word.is_empty() && !is_token(word)).try_fold(false, |_, word| match word {
-        b"all" => Ok(true),
-        _ => Err(invalid(format!("{AFTER} of a query must be `all`; put session tokens into `after`"))),
-    })
+    if tokens(headers).all(|word| word == b"all" || is_token(word)) {
+        return Ok(());
+    }
+    Err(invalid(format!("{AFTER} of a query must be `all`; put session tokens into `after`")))
 }
 
 /// Waits until the store has a state of a document, and starts a commit for that.

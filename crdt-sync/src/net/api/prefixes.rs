@@ -41,6 +41,7 @@ impl Host {
                 document.input(hub, |engine, now| engine.flush_store(&token, now));
                 unstored.push((document, token));
             }
+            tokio::task::coop::consume_budget().await;
         }
         let needed = |result| match result {
             Err(WaitError::Volatile) => Ok(()),
@@ -48,7 +49,7 @@ impl Host {
         };
         for (document, token) in unstored {
             match document.durable(hub, &token, left()).await {
-                Err(_) if !self.contains(&document.name) => {}
+                Err(_) if document.is_deleted() => {}
                 result => needed(result)?,
             }
         }
