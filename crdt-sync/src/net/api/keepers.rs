@@ -42,6 +42,16 @@ impl Host {
         wait_until_sure(self.hub(), name, limit).await
     }
 
+    /// Returns whether this host is the only holder of a name, or the only member. If so, it first waits until no former
+    /// holder can have the document.
+    ///
+    /// # Errors
+    /// The members that have not confirmed the placement within the limit.
+    #[doc(hidden)]
+    pub async fn is_sole_holder(&self, name: &str, limit: Duration) -> Result<bool, Silent> {
+        is_sole_holder(self.hub(), name, limit).await
+    }
+
     /// Waits until each member that keeps all documents has answered, and this host has compared its documents with it.
     #[doc(hidden)]
     pub async fn hear_all(&self, limit: Duration) -> Result<(), Silent> {
@@ -85,6 +95,11 @@ fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a
         };
         if is_sure { Ok(()) } else { site.review().check_sure_of(name) }
     }))
+}
+
+#[inline(never)]
+fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<bool, Silent>> {
+    hub.boxed(until(hub, limit, move |site| site.review().is_sole_holder(site, name)))
 }
 
 #[inline(never)]

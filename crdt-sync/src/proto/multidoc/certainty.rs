@@ -166,6 +166,12 @@ impl Certainty {
         self.holds(name) && self.earlier.iter().all(|earlier| earlier.holds(&self.name, name))
     }
 
+    /// Returns whether no other host holds a name under any setting of the history.
+    pub(super) fn has_always_held_alone(&self, name: &str) -> bool {
+        let alone = Some(std::slice::from_ref(&self.name));
+        self.earlier.iter().chain([&*self.current]).all(|setting| setting.holders(name) == alone)
+    }
+
     /// Returns the settings under which other hosts can have got documents. A new host knows only the current one.
     pub(super) fn former(&self) -> Vec<Placement> {
         let known = |former: &Placement| match *former == Placement::nobody() {

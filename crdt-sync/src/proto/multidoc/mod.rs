@@ -16,6 +16,7 @@
 //! - `site`: a whole host, as the following layers see it
 //! - `keepers`: the rule that says which members must answer about a name
 //! - `review`: the question *sure*
+//! - `sole_holder`: whether a host alone decides about a name
 //! - `question`: the question *heard*
 //! - `expiry`: when expired documents and old tombstones go
 //! - `moves`: documents that the placement moves
@@ -37,5 +38,6 @@ pub(crate) mod question;
 pub(crate) mod residence;
 pub(crate) mod review;
 pub(crate) mod site;
+mod sole_holder;
 pub(crate) mod tombstone;
 pub(crate) mod tombstones;
