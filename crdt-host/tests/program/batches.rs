@@ -69,7 +69,7 @@ fn a_mistake_in_the_form_of_a_change_writes_nothing() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     for (wrong, cause) in [
-        (json!({ "method": "GET", "name": "a" }), "GET"),
+        (json!({ "method": "HEAD", "name": "a" }), "HEAD"),
         (json!({ "method": "PUT", "name": "a" }), "`body`"),
         (json!({ "method": "DELETE", "name": "a", "body": null }), "`body`"),
         (json!({ "method": "PUT", "name": "a", "body": 1, "copies": 1 }), "`copies`"),

@@ -2,6 +2,7 @@
 
 mod moves;
 mod stock;
+mod unique;
 
 use std::fs;
 

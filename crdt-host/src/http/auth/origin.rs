@@ -151,7 +151,8 @@ fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     // Older browsers do not know the `*`.
-    let exposed = "crdt-seen, crdt-session, etag, link, location, retry-after, www-authenticate, *";
+    let exposed =
+        "crdt-expires, crdt-seen, crdt-session, etag, link, location, retry-after, www-authenticate, *";
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
 }
 

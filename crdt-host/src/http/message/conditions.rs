@@ -8,6 +8,9 @@ use ring::digest::SHA256;
 
 use super::problem::Problem;
 
+/// With `return=minimal` (RFC 7240), the answer to a change has no `ETag`.
+pub(crate) const PREFER: &str = "prefer";
+
 /// A hash of a JSON value. It is equal on all hosts.
 pub(crate) type Digest = [u8; 15];
 
@@ -37,6 +40,7 @@ pub(crate) fn etag(digest: &Digest) -> String {
 pub(crate) struct Conditions {
     if_match: Option<Vec<String>>,
     if_none_match: Option<Vec<String>>,
+    is_minimal: bool,
 }
 
 impl Conditions {
@@ -48,11 +52,17 @@ impl Conditions {
         Ok(Self {
             if_match: tags(headers, &header::IF_MATCH)?,
             if_none_match: tags(headers, &header::IF_NONE_MATCH)?,
+            is_minimal: prefers_minimal(headers),
         })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.if_match.is_none() && self.if_none_match.is_none()
+    }
+
+    /// Returns whether the answer to a change has the `ETag` of the new value.
+    pub(crate) fn wants_etag(&self) -> bool {
+        !self.is_empty() && !self.is_minimal
     }
 
     /// Checks `If-Match`, and returns whether `If-None-Match` names the present value.
@@ -70,9 +80,7 @@ impl Conditions {
 
     /// Checks both conditions for a change of the value at `at`.
     pub(crate) fn check(&self, doc: Option<&Json>, at: &str) -> Result<(), Problem> {
-        if self.is_empty()
-            || !self.is_known(doc.and_then(|doc| json_at(doc, at)).map(|json| digest(&json)).as_ref())?
-        {
+        if self.is_empty() || !self.is_known(doc.and_then(|doc| self.digest_at(doc, at)).as_ref())? {
             return Ok(());
         }
         Err(Problem::new(
@@ -80,6 +88,23 @@ impl Conditions {
             "nothing was written: If-None-Match names the present value",
         ))
     }
+
+    /// Returns the hash of the value at `at`, if there is one. `*` matches each hash, so it needs no look at the value.
+    fn digest_at(&self, doc: &Json, at: &str) -> Option<Digest> {
+        let has_tag = self.if_match.iter().chain(&self.if_none_match).flatten().any(|tag| tag != "*");
+        if !has_tag && doc.kind().is_some() && doc.pointer(at).is_some() {
+            return Some(Digest::default());
+        }
+        json_at(doc, at).map(|json| digest(&json))
+    }
+}
+
+fn prefers_minimal(headers: &HeaderMap) -> bool {
+    let lines = headers.get_all(PREFER).iter().filter_map(|line| line.to_str().ok());
+    let mut preferences =
+        lines.flat_map(|line| line.split(',')).filter_map(|item| item.split(';').next()?.split_once('='));
+    let wanted = preferences.find(|(name, _)| name.trim().eq_ignore_ascii_case("return"));
+    wanted.is_some_and(|(_, value)| value.trim().trim_matches('"') == "minimal")
 }
 
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {

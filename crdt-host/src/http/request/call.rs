@@ -1,16 +1,17 @@
 //! A request about one document.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use crdt_core::json::pointer_steps;
 use serde::Deserialize;
 
 use super::placement::Detour;
-use super::session::{After, with_token};
+use super::session::After;
 use crate::access::Right;
 use crate::http::accounting::Hold;
 use crate::http::app::App;
@@ -49,9 +50,40 @@ pub(crate) struct Parameters {
     pub(crate) conflicts: bool,
     /// Whether a value is written only into a document that never had one.
     pub(crate) initial: bool,
+    /// Whether a value is written only under a free name that no other host can give.
+    pub(crate) unique: bool,
+    /// A JSON Pointer to a value that the answer to a change has.
+    #[serde(rename = "return")]
+    pub(crate) returned: Option<String>,
     /// See [`Caller`].
     #[serde(rename = "token")]
     pub(crate) _token: Option<String>,
+}
+
+impl Parameters {
+    /// Refuses parameters that do not fit the method or each other.
+    fn check(&self, method: &Method) -> Result<(), &'static str> {
+        let puts_document = method == Method::PUT && self.at.is_empty();
+        let mistakes = [
+            (self.expires.is_some() && method.is_safe(), "only a change can have the parameter `expires`"),
+            (self.returned.is_some() && method.is_safe(), "only a change can have the parameter `return`"),
+            (
+                self.returned.as_deref().is_some_and(|pointer| pointer_steps(pointer).is_err()),
+                "the parameter `return` must be a JSON Pointer, such as `/views`",
+            ),
+            (
+                self.initial && !puts_document,
+                "only a PUT of a whole document can have the parameter `initial`",
+            ),
+            (self.unique && !puts_document, "only a PUT of a whole document can have the parameter `unique`"),
+            (self.unique && self.initial, "a request can have only one of `unique` and `initial`"),
+            (
+                self.unique && matches!(self.commit, Some(Commit::Gathered)),
+                "a unique name needs its commit before the answer; leave out `commit=gathered`",
+            ),
+        ];
+        mistakes.into_iter().find(|(is_made, _)| *is_made).map_or(Ok(()), |(_, text)| Err(text))
+    }
 }
 
 /// The value of the parameter `expires`. `None` is never.
@@ -91,9 +123,6 @@ impl Call {
         let Path(name) = name.map_err(|error| invalid(error.body_text()))?;
         let parameters = Query::try_from_uri(&parts.uri);
         let Query::<Parameters>(parameters) = parameters.map_err(|error| invalid(error.body_text()))?;
-        if parameters.expires.is_some() && parts.method.is_safe() {
-            return Err(invalid("only a change can have the parameter `expires`".to_owned()));
-        }
         if parameters.conflicts && !(parts.method.is_safe() && parts.uri.path().starts_with("/documents/")) {
             return Err(invalid("only a read of a document can have the parameter `conflicts`".to_owned()));
         }
@@ -107,10 +136,7 @@ impl Call {
         parameters: Parameters,
         (method, headers): (&Method, &HeaderMap),
     ) -> Result<Self, Problem> {
-        if parameters.initial && (method != Method::PUT || !parameters.at.is_empty()) {
-            let text = "only a PUT of a whole document can have the parameter `initial`";
-            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
-        }
+        parameters.check(method).map_err(|text| Problem::new(StatusCode::BAD_REQUEST, text))?;
         let after = After::from_headers(headers, &name)?;
         Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None })
     }
@@ -134,10 +160,8 @@ impl Call {
         Ok(())
     }
 
-    /// Adds a token to an answer, also to a refusal that depends on the document. The request must have waited for its
-    /// own tokens.
-    pub(crate) async fn with_session(&self, answer: Result<Response, Problem>) -> Response {
-        let token = After::now(&self.app, &self.name, None).await.encode(&self.name);
-        with_token(answer.into_response(), &token)
+    /// Returns the deadline of the document in Unix seconds, if it has one.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        Some(self.app.documents.host().expires_at(&self.name)?.duration_since(UNIX_EPOCH).ok()?.as_secs())
     }
 }

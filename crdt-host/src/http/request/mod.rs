@@ -5,8 +5,12 @@
 // - `seen`: the header `crdt-seen`
 // - `placement`: redirects to a host that holds the document
 // - `call`: the name, the user and the parameters
+// - `reply`: the answer, also as a result in a batch
+// - `read`: the read of a value
 
 pub(super) mod call;
 pub(super) mod placement;
+pub(super) mod read;
+pub(super) mod reply;
 pub(super) mod seen;
 pub(super) mod session;

@@ -1,6 +1,6 @@
-//! Many changes in one request.
+//! Many changes and reads in one request.
 //!
-//! Each item becomes the same typed change as a request of its own. They run in their order, and then wait together for one commit.
+//! Each item becomes the same typed change or read as a request of its own. They run in their order, and then wait together for one commit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -19,15 +19,17 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
-use crate::http::message::body;
+use crate::http::message::conditions::{Conditions, PREFER};
 use crate::http::message::media::invalid;
 use crate::http::message::problem::{Problem, json_response, retry_after};
+use crate::http::message::{body, download};
 use crate::http::options::Commit;
 use crate::http::request::call::{Call, Expires, Parameters};
 use crate::http::request::placement::{Detour, later};
-use crate::http::request::seen;
+use crate::http::request::reply::Reply;
 use crate::http::request::session::{AFTER, SESSION};
-use crate::http::write::acknowledgement::{Pending, Reply};
+use crate::http::request::{read, seen};
+use crate::http::write::acknowledgement::Pending;
 use crate::http::write::change::{self, Head, KINDS};
 use crate::http::write::idempotency::{KEY, Key};
 
@@ -37,11 +39,13 @@ const SHARE: f64 = 0.1;
 /// The memory for each byte of a batch while it is parsed, and for each change until its answer.
 const PARSING: usize = 100;
 const ENTRY_BYTES: usize = 2 << 10;
+/// When the values in an answer reach this size, the batch refuses further items that return one.
+const MAX_VALUE_BYTES: usize = 16 << 20;
 /// The longest wait for other hosts before the changes, and the time after which no further change begins.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
-const HEADERS: [&str; 8] =
-    [AFTER, SESSION, KEY, KINDS, seen::SEEN, "if-match", "if-none-match", "if-unmodified-since"];
+const HEADERS: [&str; 9] =
+    [AFTER, SESSION, KEY, KINDS, seen::SEEN, PREFER, "if-match", "if-none-match", "if-unmodified-since"];
 
 /// The parameters of a batch. They apply to all its changes.
 #[derive(Default, Deserialize)]
@@ -66,6 +70,10 @@ struct Item<'a> {
     #[serde(default)]
     initial: bool,
     #[serde(default)]
+    unique: bool,
+    #[serde(rename = "return")]
+    returned: Option<String>,
+    #[serde(default)]
     headers: BTreeMap<String, String>,
     /// `null` is a value.
     #[serde(borrow, default, deserialize_with = "present")]
@@ -75,6 +83,7 @@ struct Item<'a> {
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 enum Verb {
+    Get,
     Put,
     Patch,
     Post,
@@ -101,6 +110,10 @@ struct Headers<'a> {
     session: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     etag: Option<&'a str>,
+    #[serde(rename = "crdt-seen", skip_serializing_if = "Option::is_none")]
+    seen: Option<&'a str>,
+    #[serde(rename = "crdt-expires", skip_serializing_if = "Option::is_none")]
+    expires: Option<String>,
     #[serde(rename = "retry-after", skip_serializing_if = "Option::is_none")]
     retry_after: Option<&'a str>,
 }
@@ -126,7 +139,18 @@ struct Entry<'a> {
     is_followed: bool,
 }
 
-/// Makes each change that is possible.
+/// An item after its turn.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most items are changes, and a box would cost each an allocation"
+)]
+enum Begun {
+    Change(Pending),
+    /// A read or a refusal.
+    Answered(Reply),
+}
+
+/// Makes each change and read that is possible.
 pub(crate) async fn perform(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -151,8 +175,12 @@ pub(crate) async fn perform(
     batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
 
     let refusals = prepare_all(&mut changes).await;
-    let pending = begin_all(changes.into_iter().zip(refusals).collect(), &share).await;
-    Ok(summarize(&reply_to_all(pending, batch.shared.copies).await))
+    let reads: Vec<bool> = changes.iter().map(Entry::is_read).collect();
+    let (begun, value_bytes) = begin_all(changes.into_iter().zip(refusals).collect(), &share).await;
+    let replies = reply_to_all(begun, batch.shared.copies).await;
+    let answer = heavy::run(value_bytes > heavy::BYTES << 4, || summarize(&replies, &reads));
+    share.shrink_to(value_bytes);
+    Ok(download::with_share(answer, share))
 }
 
 impl Batch {
@@ -177,6 +205,8 @@ impl Batch {
 
     fn entry<'a>(&self, item: Item<'a>) -> Result<Entry<'a>, Problem> {
         let (method, body) = match (item.method, item.body) {
+            (Verb::Get, None) => (Method::GET, ""),
+            (Verb::Get, Some(_)) => return Err(refusal("GET has no `body`".to_owned())),
             (Verb::Delete, None) => (Method::DELETE, ""),
             (Verb::Delete, Some(_)) => return Err(refusal("DELETE has no `body`".to_owned())),
             (_, None) => return Err(refusal("missing field `body`".to_owned())),
@@ -188,10 +218,12 @@ impl Batch {
         let expires = expires.map(Expires::try_from).transpose();
         let parameters = Parameters {
             at: item.at,
-            copies: self.shared.copies,
+            copies: if method == Method::GET { 0 } else { self.shared.copies },
             commit: self.shared.commit,
             expires: expires.map_err(|error| refusal(format!("`expires`: {error}")))?,
             initial: item.initial,
+            unique: item.unique,
+            returned: item.returned,
             ..Parameters::default()
         };
         let mut headers = HeaderMap::new();
@@ -211,18 +243,39 @@ impl Batch {
 }
 
 impl Entry<'_> {
-    /// Makes the change in memory.
-    async fn begin(self, share: &Share) -> Result<Pending, Problem> {
+    fn is_read(&self) -> bool {
+        self.method == Method::GET
+    }
+
+    fn returns_value(&self) -> bool {
+        self.is_read() || self.call.parameters.returned.is_some()
+    }
+
+    /// Reads the value, or makes the change in memory. Also returns the size of the value that it has read.
+    async fn begin(self, share: &Share) -> Result<(Begun, usize), Problem> {
+        if self.is_read() {
+            self.call.caller.check(&self.call.name, Right::Read)?;
+            let reserved = share.bytes();
+            let reply = read::read(&self.call, &Conditions::from_headers(&self.headers)?, share).await?;
+            // An answer without a body has taken the same work.
+            let bytes = reply.body.len().max(share.bytes().saturating_sub(reserved));
+            return Ok((Begun::Answered(reply), bytes));
+        }
         let head = Head::new(self.call, self.method, &self.headers)?.in_batch(self.key, self.is_followed);
-        head.with_body(self.body.as_bytes(), share).await?.begin().await
+        let pending = head.with_body(self.body.as_bytes(), share).await?.begin().await?;
+        let bytes = pending.value_bytes();
+        Ok((Begun::Change(pending), bytes))
     }
 }
 
 /// Relates the changes of each document to each other.
 fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
     let mut last = HashMap::with_capacity(changes.len());
-    let earlier: Vec<_> =
-        changes.iter().enumerate().map(|(index, change)| last.insert(&*change.call.name, index)).collect();
+    let earlier: Vec<_> = changes
+        .iter()
+        .enumerate()
+        .map(|(index, change)| if change.is_read() { None } else { last.insert(&*change.call.name, index) })
+        .collect();
     for (index, earlier) in earlier.into_iter().enumerate() {
         let Some(earlier) = earlier.map(|earlier| &mut changes[earlier]) else { continue };
         // A deletion has a commit of its own, and removes the keys that make a repeat safe.
@@ -256,19 +309,20 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
 async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
-    let calls: Vec<&mut Call> = changes.iter_mut().map(|change| &mut change.call).collect();
-    if calls.iter().all(|call| call.after.is_empty() && call.app.placement.is_none()) {
-        return calls.iter().map(|_| Ok(())).collect();
+    if changes.iter().all(|Entry { call, .. }| call.after.is_empty() && call.app.placement.is_none()) {
+        return changes.iter().map(|_| Ok(())).collect();
     }
-    join_all(calls.into_iter().map(prepare)).await
+    join_all(changes.iter_mut().map(prepare)).await
 }
 
 /// Waits until this host serves the document, and has the state that the client knows.
-async fn prepare(call: &mut Call) -> Result<(), Reply> {
+async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
+    let right = if entry.is_read() { Right::Read } else { Right::Write };
+    let call = &mut entry.call;
     if let Some(detour) = call.detour().await? {
         return Err(redirect(detour));
     }
-    call.caller.check(&call.name, Right::Write)?;
+    call.caller.check(&call.name, right)?;
     let waited = timeout(LIMIT, call.wait_for_session()).await;
     waited.map_err(|_| late("this host lacks changes that your session has seen"))??;
     call.after.clear();
@@ -286,35 +340,40 @@ fn redirect(detour: Detour) -> Reply {
     Reply::new(StatusCode::MISDIRECTED_REQUEST, &body)
 }
 
-/// Makes the changes in memory. A failure ends those of its document, so that a second attempt keeps their order.
-async fn begin_all(
-    changes: Vec<(Entry<'_>, Result<(), Reply>)>,
-    share: &Share,
-) -> Vec<Result<Pending, Reply>> {
-    let (mut all, mut failed, begun) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
-    let batch_bytes = share.bytes();
+/// Makes the changes in memory, and reads. A failed change ends the changes of its document, so that a second attempt keeps
+/// their order. Also returns the size of the values for the answer.
+async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) -> (Vec<Begun>, usize) {
+    let (mut all, mut failed, start) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
+    let (batch_bytes, mut value_bytes) = (share.bytes(), 0);
     for (index, (change, prepared)) in changes.into_iter().enumerate() {
         let name = change.is_followed.then(|| change.call.name.clone());
-        let pending = match (prepared, failed.get(&change.call.name)) {
+        let begun = match (prepared, failed.get(&change.call.name)) {
             (Err(refusal), _) => Err(refusal),
-            (Ok(()), Some(first)) => {
+            (Ok(()), Some(first)) if !change.is_read() => {
                 let text =
                     format!("nothing was written: the change of this document at index {first} has failed");
                 Err(Problem::new(StatusCode::FAILED_DEPENDENCY, text).into())
             }
-            (Ok(()), None) if begun.elapsed() > LIMIT => {
-                Err(late("the changes before this one took too long").into())
+            _ if start.elapsed() > LIMIT => Err(late("the changes before this one took too long").into()),
+            _ if change.returns_value() && value_bytes >= MAX_VALUE_BYTES => {
+                let text = format!(
+                    "nothing was read or written: the answer has {} MiB of values already; send this item in another batch",
+                    MAX_VALUE_BYTES >> 20
+                );
+                Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into())
             }
-            (Ok(()), None) => change.begin(share).await.map_err(Reply::from),
+            _ => change.begin(share).await.map_err(Reply::from),
         };
-        share.shrink_to(batch_bytes);
-        if let Some(name) = name.filter(|_| !matches!(pending, Ok(Pending { applied: Ok(_), .. }))) {
+        let (begun, bytes) = begun.unwrap_or_else(|refusal| (Begun::Answered(refusal), 0));
+        value_bytes += bytes;
+        share.shrink_to(batch_bytes + value_bytes);
+        if let Some(name) = name.filter(|_| !matches!(begun, Begun::Change(Pending { applied: Ok(_), .. }))) {
             failed.entry(name).or_insert(index);
         }
-        all.push(pending);
+        all.push(begun);
         tokio::task::coop::consume_budget().await;
     }
-    all
+    (all, value_bytes)
 }
 
 fn late(cause: &str) -> Problem {
@@ -325,7 +384,7 @@ fn late(cause: &str) -> Problem {
 }
 
 /// The first wait for the store starts a commit of all changes. Other hosts need a request for each document.
-async fn reply_to_all(changes: Vec<Result<Pending, Reply>>, copies: usize) -> Vec<Reply> {
+async fn reply_to_all(changes: Vec<Begun>, copies: usize) -> Vec<Reply> {
     let (mut replies, begun) = (Vec::with_capacity(changes.len()), Instant::now());
     let waits = changes.into_iter().map(|change| reply(change, begun));
     if copies > 0 {
@@ -337,32 +396,41 @@ async fn reply_to_all(changes: Vec<Result<Pending, Reply>>, copies: usize) -> Ve
     replies
 }
 
-async fn reply(change: Result<Pending, Reply>, begun: Instant) -> Reply {
+async fn reply(change: Begun, begun: Instant) -> Reply {
     match change {
-        Ok(pending) => pending.reply(begun).await,
-        Err(refusal) => refusal,
+        Begun::Change(pending) => pending.reply(begun).await,
+        Begun::Answered(reply) => reply,
     }
 }
 
-/// Returns the answer to the batch. It is a success only if each change is one, so that no client overlooks a refusal.
-fn summarize(replies: &[Reply]) -> Response {
-    let mut refused = replies.iter().enumerate().filter(|(_, reply)| !reply.status.is_success());
-    let error = refused.next().map(|(index, reply)| {
+/// Returns the answer to the batch. It is a success only if no item has failed, so that no client overlooks a refusal.
+/// `reads` tells which items are reads. For those, an absent or unchanged value is no failure.
+fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
+    let items = || replies.iter().zip(reads);
+    let mut refused = items().enumerate().filter(|(_, (reply, is_read))| match reply.status {
+        StatusCode::NOT_FOUND | StatusCode::NOT_MODIFIED => !**is_read,
+        status => !status.is_success(),
+    });
+    let error = refused.next().map(|(index, (reply, _))| {
         let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let (count, all, reason) =
             (1 + refused.count(), replies.len(), body["error"].as_str().unwrap_or_default());
-        format!("{count} of {all} changes failed, and {} are written; index {index}: {reason}", all - count)
+        let written = items().filter(|(reply, is_read)| !**is_read && reply.status.is_success()).count();
+        let what = if reads.contains(&true) { "items" } else { "changes" };
+        format!("{count} of {all} {what} failed, and {written} are written; index {index}: {reason}")
     });
     let status = match error {
         Some(_) => StatusCode::UNPROCESSABLE_ENTITY,
         None if replies.iter().any(|reply| reply.status == StatusCode::ACCEPTED) => StatusCode::ACCEPTED,
         None => StatusCode::OK,
     };
-    let results = replies.iter().map(|Reply { status, session, etag, body }| Outcome {
+    let results = replies.iter().map(|Reply { status, session, etag, seen, expires, body }| Outcome {
         status: status.as_u16(),
         headers: Headers {
             session: session.as_deref(),
             etag: etag.as_deref(),
+            seen: seen.as_deref(),
+            expires: expires.map(|seconds| seconds.to_string()),
             retry_after: retry_after(*status),
         },
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),

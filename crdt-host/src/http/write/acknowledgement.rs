@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
 use crdt_core::Json;
 use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
 use serde::Serialize;
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::http::message::conditions::{self, Digest};
-use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::message::problem::Problem;
 use crate::http::options::Commit;
 use crate::http::request::call::Call;
-use crate::http::request::session::{self, After};
+use crate::http::request::reply::Reply;
+use crate::http::request::session::After;
 
 /// The time to wait for the store and for other hosts.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -36,11 +37,13 @@ pub(crate) struct Applied {
     pub(crate) is_repeated: bool,
     /// The hash of the new value, for a request with a condition.
     pub(crate) digest: Option<Digest>,
+    /// The value that the parameter `return` names.
+    pub(crate) value: Option<Box<RawValue>>,
 }
 
 /// The body of the answer.
 #[derive(Default, Serialize)]
-struct Receipt {
+struct Receipt<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     commit: Option<&'static str>,
     copies: usize,
@@ -50,39 +53,20 @@ struct Receipt {
     repeated: bool,
     stored: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<String>,
 }
 
-/// The answer to a change.
-pub(crate) struct Reply {
-    pub(crate) status: StatusCode,
-    pub(crate) session: Option<String>,
-    pub(crate) etag: Option<String>,
-    /// An object in JSON.
-    pub(crate) body: Vec<u8>,
-}
-
-impl Reply {
-    pub(crate) fn new(status: StatusCode, body: &impl Serialize) -> Self {
-        Self { status, session: None, etag: None, body: conditions::json_of(body) }
-    }
-}
-
-impl From<Problem> for Reply {
-    fn from(problem: Problem) -> Self {
-        Self::new(problem.status, &serde_json::json!({ "error": problem.text }))
-    }
-}
-
-impl IntoResponse for Reply {
-    fn into_response(self) -> Response {
-        let etag = self.etag.map(|etag| [(header::ETAG, etag)]);
-        let answer = (etag, json_bytes(self.status, self.body)).into_response();
-        self.session.iter().fold(answer, |answer, token| session::with_token(answer, token))
-    }
-}
-
 impl Pending {
+    /// Returns the size of the value in the answer.
+    pub(crate) fn value_bytes(&self) -> usize {
+        match &self.applied {
+            Ok(Some(Applied { value: Some(value), .. })) => value.get().len(),
+            _ => 0,
+        }
+    }
+
     /// Waits for the store and for other hosts. The time for that counts from `begun`.
     pub(crate) async fn reply(self, begun: Instant) -> Reply {
         let Self { call, applied } = self;
@@ -126,12 +110,25 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
 /// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
 async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
     let (host, copies) = (call.app.documents.host(), call.parameters.copies);
-    let mut receipt =
-        Receipt { copies, created: change.created, repeated: change.is_repeated, ..Receipt::default() };
-    match call.parameters.commit.unwrap_or(call.app.options.commit) {
+    let mut receipt = Receipt {
+        copies,
+        created: change.created,
+        repeated: change.is_repeated,
+        value: change.value.as_deref(),
+        ..Receipt::default()
+    };
+    let usual = if call.parameters.unique { Commit::Now } else { call.app.options.commit };
+    match call.parameters.commit.unwrap_or(usual) {
         Commit::Now => match change.durable(host, LIMIT.saturating_sub(begun.elapsed())).await {
             Ok(()) => receipt.stored = true,
             Err(WaitError::Volatile) => {}
+            // A crash would free the name, so the client must not take it for its own.
+            Err(error) if call.parameters.unique => {
+                let text = format!(
+                    "the name is written but not stored: {error}; repeat the request with its Idempotency-Key"
+                );
+                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).into();
+            }
             Err(error) => receipt.waiting = Some(error.to_string()),
         },
         Commit::Gathered => {
@@ -147,5 +144,6 @@ async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
         receipt.waiting.get_or_insert(error.to_string());
     }
     let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    Reply { etag: change.digest.as_ref().map(conditions::etag), ..Reply::new(status, &receipt) }
+    let expires = change.update.as_ref().and_then(|_| call.deadline());
+    Reply { etag: change.digest.as_ref().map(conditions::etag), expires, ..Reply::new(status, &receipt) }
 }

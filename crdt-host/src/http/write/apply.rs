@@ -7,6 +7,7 @@ use crdt_core::json::{Kind, Request, Value};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
+use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::acknowledgement::{Applied, Pending};
@@ -15,7 +16,7 @@ use super::change::Change;
 use super::edit_error::{Cause, EditError, refusal};
 use super::idempotency::{as_answer, from_answer};
 use super::room::Room;
-use super::{deletion, expiry};
+use super::{deletion, expiry, pointer, unique};
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
 use crate::http::message::problem::Problem;
@@ -35,6 +36,8 @@ struct Outcome {
     is_repeated: bool,
     /// The hash of the new value, for a request with a condition.
     digest: Option<Digest>,
+    /// The value that the parameter `return` names.
+    value: Option<Box<RawValue>>,
 }
 
 impl Change<'_> {
@@ -83,10 +86,13 @@ impl Change<'_> {
             })?;
         }
         self.call.wait_for_session().await?;
-        match &self.seen {
-            Some(Seen::Read(read)) => read.session.wait(&self.call.app, &self.call.name).await,
-            _ => Ok(()),
+        if let Some(Seen::Read(read)) = &self.seen {
+            read.session.wait(&self.call.app, &self.call.name).await?;
         }
+        if self.call.parameters.unique {
+            unique::check_holder(&self.call, self.once.as_ref()).await?;
+        }
+        Ok(())
     }
 
     /// Writes a value if the document never had one.
@@ -123,9 +129,14 @@ impl Change<'_> {
             None => false,
         };
         let has_tombstone = is_created && expiry::set_expiry(&self.call, &node).await?;
-        let update = Some((node, written.token));
+        let value = self.present_value(&node);
+        // New content has its memory already, and must not be refused any more.
+        if !is_created {
+            self.reserve(value.as_deref())?;
+        }
         Ok(Applied {
-            update,
+            update: Some((node, written.token)),
+            value,
             has_tombstone,
             created: Some(is_created || is_repeated),
             is_repeated,
@@ -170,8 +181,15 @@ impl Change<'_> {
         };
         // A repeat must not move a deadline that a later request has set.
         let has_tombstone = !outcome.is_repeated && expiry::set_expiry(&self.call, &node).await?;
-        let Outcome { is_repeated, digest } = outcome;
-        Ok(Some(Applied { update: Some((node, token)), has_tombstone, created: None, is_repeated, digest }))
+        let Outcome { is_repeated, digest, value } = outcome;
+        Ok(Some(Applied {
+            update: Some((node, token)),
+            has_tombstone,
+            created: None,
+            is_repeated,
+            digest,
+            value,
+        }))
     }
 
     fn update(&self, node: &Node<Json>) -> Result<Written<Outcome>, TryError<EditError>> {
@@ -240,22 +258,45 @@ impl Change<'_> {
     ) -> Result<Outcome, EditError> {
         let (at, mut tag) = (&self.call.parameters.at, None);
         let mut run = || {
+            if self.call.parameters.unique {
+                unique::check_free(json.before())?;
+            }
             self.conditions.check(json.before(), at)?;
             edit(json)?;
-            let value =
-                (may_have_etag && !self.conditions.is_empty() && json.kind().is_some()).then(|| json.value());
-            tag = value.and_then(|value| Some(digest(&conditions::json_of(value.pointer(at)?))));
-            Ok(())
+            if may_have_etag && self.conditions.wants_etag() {
+                tag = pointer::value_at(json, at).map(|value| digest(&conditions::json_of(&value)));
+            }
+            Ok::<_, EditError>(())
         };
-        let Some(request) = self.request() else {
-            return run().map(|()| Outcome { is_repeated: false, digest: tag });
-        };
-        if !json.run_once(&request, run)? {
-            let answer = json.before().and_then(|doc| doc.answer(&request));
-            return Ok(Outcome { is_repeated: true, digest: answer.map(from_answer) });
+        let mut is_repeated = false;
+        match self.request() {
+            None => run()?,
+            Some(request) if json.run_once(&request, run)? => {
+                tag.into_iter().for_each(|tag| json.keep_answer(&request, as_answer(tag)));
+            }
+            Some(request) => {
+                is_repeated = true;
+                tag = json.before().and_then(|doc| doc.answer(&request)).map(from_answer);
+            }
         }
-        tag.into_iter().for_each(|tag| json.keep_answer(&request, as_answer(tag)));
-        Ok(Outcome { is_repeated: false, digest: tag })
+        let returned = self.call.parameters.returned.as_deref();
+        let value = returned.and_then(|at| to_raw_value(&pointer::value_at(json, at)?).ok());
+        self.reserve(value.as_deref())?;
+        Ok(Outcome { is_repeated, digest: tag, value })
+    }
+
+    /// Reads the value that the parameter `return` names, in a step of its own.
+    fn present_value(&self, node: &Node<Json>) -> Option<Box<RawValue>> {
+        let at = self.call.parameters.returned.as_deref()?;
+        let read =
+            |doc: &Doc<Json>| heavy::run(doc.live_len() > heavy::ENTRIES, || conditions::json_at(doc, at));
+        serde_json::from_slice(&node.read(read).ok()??).ok()
+    }
+
+    /// Reserves the memory for a value in the answer.
+    fn reserve(&self, value: Option<&RawValue>) -> Result<(), Problem> {
+        let Some(value) = value else { return Ok(()) };
+        Ok(self.share.try_resize(self.share.bytes().saturating_add(value.get().len()))?)
     }
 
     fn request(&self) -> Option<Request> {
@@ -295,20 +336,25 @@ impl Change<'_> {
     }
 
     /// Runs an edit, and writes its change if the rules accept it.
-    fn try_update<R>(
+    fn try_update(
         &self,
         node: &Node<Json>,
         observed: Option<&Observed>,
-        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, EditError>,
-    ) -> Result<Written<R>, TryError<EditError>> {
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<Outcome, EditError>,
+    ) -> Result<Written<Outcome>, TryError<EditError>> {
         let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| self.check_rules(change, doc);
         // A rule needs copies of the removed entries. Documents without rules save that.
-        match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
+        let mut written = match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
             (None, false) => node.try_update(edit),
             (None, true) => node.try_update_if(edit, rule),
             (Some(observed), false) => node.try_update_observed(observed, edit),
             (Some(observed), true) => node.try_update_observed_if(observed, edit, rule),
+        }?;
+        // The editor has seen only the observed part of the value.
+        if observed.is_some() {
+            written.value.value = self.present_value(node);
         }
+        Ok(written)
     }
 
     fn check_rules(&self, change: &Offered<'_, Json>, doc: &Doc<Json>) -> Result<(), EditError> {

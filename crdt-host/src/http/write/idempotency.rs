@@ -90,9 +90,12 @@ impl Key {
             content.push(self.batch.map_or_else(|| parsed(body), |(_, value)| etag(&value).into()));
         }
         bytes.extend(at.as_bytes());
-        if call.parameters.initial {
-            bytes.extend(b"initial");
-            content.push("initial".into());
+        for (is_set, parameter) in [(call.parameters.initial, "initial"), (call.parameters.unique, "unique")]
+        {
+            if is_set {
+                bytes.extend(parameter.as_bytes());
+                content.push(parameter.into());
+            }
         }
         let key = [call.caller.0.name.as_bytes(), b"\n", &self.text].concat();
         Once { parsed: Request::new(&key, &Value::List(content)), bytes }

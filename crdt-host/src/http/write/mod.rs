@@ -2,6 +2,7 @@
 
 // The layers. Each one uses only those above it.
 // - `edit_error`: a failed edit, with its cause
+// - `pointer`: reads at a JSON Pointer during an edit
 // - `room`: the memory of a change beyond its body
 // - `operation`: the operations of POST
 // - `json_patch`: JSON Patch
@@ -12,6 +13,7 @@
 // - `change`: one typed change, from a request of its own or from a batch
 // - `acknowledgement`: the wait for the store and for copies, and the answer
 // - `expiry`: the parameter `expires`
+// - `unique`: the parameter `unique`
 // - `deletion`: the deletion of a whole document
 // - `apply`: makes a change, within its conditions, its key and the rules
 
@@ -27,4 +29,6 @@ pub(super) mod idempotency;
 mod json_patch;
 mod merge_patch;
 mod operation;
+mod pointer;
 mod room;
+mod unique;

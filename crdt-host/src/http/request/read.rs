@@ -1,0 +1,81 @@
+//! The read of a document, from a request of its own or from a batch.
+
+use axum::http::StatusCode;
+use crdt_core::json::pointer_steps;
+use crdt_core::{Doc, Json, Observed};
+
+use super::call::{Call, Parameters};
+use super::reply::Reply;
+use super::seen;
+use super::session::After;
+use crate::http::limits::heavy;
+use crate::http::limits::memory::Share;
+use crate::http::message::conditions::{self, Conditions, Digest};
+use crate::http::message::problem::Problem;
+
+/// The result of one look at a document.
+struct Found {
+    body: Vec<u8>,
+    digest: Digest,
+    observed: Observed,
+    /// See [`seen::items_at`].
+    items: [u8; 4],
+}
+
+/// Returns a document or a part of it, or the conflicts in it. The user must have the right to read it. `share` grows by
+/// the size of the value.
+pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) -> Result<Reply, Problem> {
+    let Call { app, name, parameters, .. } = call;
+    pointer_steps(&parameters.at)?;
+    call.wait_for_session().await?;
+    let (node, reserved) = (app.documents.find(name).await?, share.bytes());
+    let found = loop {
+        let Some(node) = &node else { break None };
+        let found = node.read(|doc| look(doc, parameters))?;
+        let bytes = reserved + found.as_ref().map_or(0, |found| found.body.len());
+        if share.try_resize(bytes).is_ok() {
+            break found;
+        }
+        // The wait must not keep the answer.
+        drop(found);
+        share.resize(bytes).await?;
+    };
+    let token = After::now(app, name, node).await.encode(name);
+    let Some(Found { body, digest, observed, items }) = found else {
+        return Ok(Reply { session: Some(token), ..Problem::absent().into() });
+    };
+    let reply = match conditions.is_known(Some(&digest)) {
+        Ok(true) => Reply::of_json(StatusCode::NOT_MODIFIED, Vec::new()),
+        Ok(false) => Reply::of_json(StatusCode::OK, body),
+        Err(problem) => return Ok(Reply { session: Some(token), ..problem.into() }),
+    };
+    let seen = if parameters.conflicts {
+        None
+    } else if app.documents.host().all_members_have_0_1_2() {
+        Some(seen::encode(&token, &parameters.at, (items, &digest), &observed))
+    } else {
+        // The next request can reach a host of version 0.1.1.
+        seen::encode_old(&observed)
+    };
+    Ok(Reply {
+        session: Some(token),
+        etag: Some(conditions::etag(&digest)),
+        seen,
+        expires: call.deadline(),
+        ..reply
+    })
+}
+
+fn look(doc: &Doc<Json>, Parameters { at, conflicts, .. }: &Parameters) -> Option<Found> {
+    // The step `id=7` scans a list, so it counts as heavy and runs once.
+    let is_small = doc.live_len() < heavy::ENTRIES
+        || !at.contains('=') && doc.pointer(at).is_some_and(|json| json.size() == 0);
+    heavy::run(!is_small, || {
+        let body = match conflicts {
+            true => conditions::json_of(&doc.conflicts_at(at)),
+            false => conditions::json_at(doc, at)?,
+        };
+        let digest = conditions::digest(&body);
+        Some(Found { body, digest, observed: doc.observe_live(), items: seen::items_at(doc, at) })
+    })
+}

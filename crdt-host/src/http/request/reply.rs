@@ -1,0 +1,54 @@
+//! The answer about one document, for a request of its own or for an item of a batch.
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+
+use super::seen::SEEN;
+use super::session;
+use crate::http::message::conditions::json_of;
+use crate::http::message::problem::{Problem, json_bytes};
+
+/// The header with the deadline of a document.
+const EXPIRES: &str = "crdt-expires";
+
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) session: Option<String>,
+    pub(crate) etag: Option<String>,
+    pub(crate) seen: Option<String>,
+    /// The deadline of the document in Unix seconds.
+    pub(crate) expires: Option<u64>,
+    /// JSON, or nothing for the status 304.
+    pub(crate) body: Vec<u8>,
+}
+
+impl Reply {
+    pub(crate) fn new(status: StatusCode, body: &impl Serialize) -> Self {
+        Self::of_json(status, json_of(body))
+    }
+
+    pub(crate) fn of_json(status: StatusCode, body: Vec<u8>) -> Self {
+        Self { status, session: None, etag: None, seen: None, expires: None, body }
+    }
+}
+
+impl From<Problem> for Reply {
+    fn from(problem: Problem) -> Self {
+        Self::new(problem.status, &serde_json::json!({ "error": problem.text }))
+    }
+}
+
+impl IntoResponse for Reply {
+    fn into_response(self) -> Response {
+        let body = match self.status {
+            StatusCode::NOT_MODIFIED => self.status.into_response(),
+            status => json_bytes(status, self.body),
+        };
+        let etag = self.etag.map(|etag| [(header::ETAG, etag)]);
+        let seen = self.seen.map(|seen| [(SEEN, seen)]);
+        let expires = self.expires.map(|seconds| [(EXPIRES, seconds)]);
+        let answer = (etag, seen, expires, body).into_response();
+        self.session.iter().fold(answer, |answer, token| session::with_token(answer, token))
+    }
+}

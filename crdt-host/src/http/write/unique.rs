@@ -1,0 +1,65 @@
+//! The parameter `unique`. A name with one holder needs no agreement, so the host refuses all other names.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use crdt_core::Json;
+
+use super::idempotency::Once;
+use crate::http::message::problem::Problem;
+use crate::http::request::call::Call;
+
+/// The time that a request waits for the members to confirm the placement.
+const CONFIRMATION: Duration = Duration::from_secs(5);
+
+/// Checks that no other host can give this name, and that this host has its document if there is one.
+pub(crate) async fn check_holder(call: &Call, once: Option<&Once>) -> Result<(), Problem> {
+    // A repeat writes nothing, and gets the first answer.
+    if let Some(once) = once
+        && once.has_run(call).await
+    {
+        return Ok(());
+    }
+    match call.app.documents.host().is_sole_holder(&call.name, CONFIRMATION).await {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(shared(call)),
+        Err(silent) => {
+            let text = format!(
+                "nothing was written: another host may have this name, because {silent} with the same placement; \
+                 try again"
+            );
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        }
+    }
+}
+
+/// Checks that a document has no value. Call it in the same step as the write.
+pub(crate) fn check_free(doc: Option<&Json>) -> Result<(), Problem> {
+    match doc.and_then(Json::kind) {
+        None => Ok(()),
+        Some(_) => {
+            Err(Problem::new(StatusCode::PRECONDITION_FAILED, "nothing was written: the name is taken"))
+        }
+    }
+}
+
+/// Returns the refusal of a name with several holders. It shows a line that decides about the name.
+fn shared(Call { app, name, .. }: &Call) -> Problem {
+    let folder = name.rfind('/').map_or(name.len(), |slash| slash + 1);
+    let longest_line = app.placement.as_ref().and_then(|file| {
+        let file = file.read().unwrap_or_else(PoisonError::into_inner);
+        file.placement
+            .rules()
+            .filter(|(prefix, _)| name.starts_with(prefix))
+            .map(|(prefix, _)| prefix.len())
+            .max()
+    });
+    let text = format!(
+        "nothing was written: several hosts hold this name, so it cannot be unique; give it one holder with the line \
+         `{} = {}` in the file of --placement on all hosts",
+        &name[..folder.max(longest_line.unwrap_or(0))],
+        app.documents.host().name()
+    );
+    Problem::new(StatusCode::CONFLICT, text)
+}

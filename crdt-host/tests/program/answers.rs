@@ -1,0 +1,160 @@
+//! Values and deadlines in answers, and reads in a batch.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, header, token};
+
+const ADD: &str = r#"[{"op": "add", "at": "/n", "amount": 1}]"#;
+
+fn batch(host: &Host, headers: &str, items: &Value) -> (u16, Vec<Value>) {
+    let (status, answer) = host.ask_with("POST /batch", headers, &items.to_string());
+    (status, answer["results"].as_array().cloned().unwrap_or_default())
+}
+
+fn statuses(results: &[Value]) -> Vec<u64> {
+    results.iter().map(|result| result["status"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn a_change_returns_the_value_of_its_own_step_and_a_repeat_the_present_one() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let add =
+        |headers| host.ask_with("POST /documents/d?return=/n", headers, ADD).1["value"].as_u64().unwrap();
+    assert_eq!(add("Idempotency-Key: k\r\n"), 1);
+    let mut values: Vec<u64> = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..8).map(|_| scope.spawn(|| add(""))).collect();
+        writers.into_iter().map(|writer| writer.join().unwrap()).collect()
+    });
+    values.sort_unstable();
+    assert_eq!(values, [2, 3, 4, 5, 6, 7, 8, 9]);
+    assert_eq!(add("Idempotency-Key: k\r\n"), 9);
+}
+
+#[test]
+fn each_kind_of_change_returns_a_value_if_there_is_one() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let first = r#"{"a": null, "list": [{"id": 7, "b": 1}], "w": {"x": [5]}}"#;
+    for (line, body, value) in [
+        ("PUT /documents/d?initial=true&return=/w/x", first, Some(json!([5]))),
+        ("PUT /documents/d?initial=true&return=/a", "1", Some(Value::Null)),
+        ("PATCH /documents/d?at=/list/0&return=/list/id=7", r#"{"b": 2}"#, Some(json!({ "id": 7, "b": 2 }))),
+        ("DELETE /documents/d?at=/list&return=/list", "", None),
+        ("DELETE /documents/d?at=/w&return=", "", Some(json!({ "a": null }))),
+        ("DELETE /documents/d?return=", "", None),
+    ] {
+        let (status, answer) = host.ask(line, body);
+        assert_eq!((status, answer.get("value")), (200, value.as_ref()), "{line}");
+    }
+    let whole = host.ask_with("PUT /documents/d?return=/w/x/0", "crdt-kinds: {\"/w\": \"whole\"}\r\n", first);
+    assert_eq!(whole.1["value"], 5);
+
+    host.change("PUT /documents/e", r#"{"a": 1}"#);
+    let seen = host.header("GET /documents/e", "", "", ("crdt-seen", "crdt-seen"));
+    host.change("PATCH /documents/e", r#"{"theirs": 1}"#);
+    let stale = host.ask_with("PUT /documents/e?return=", &seen, r#"{"a": 2}"#);
+    assert_eq!(stale.1["value"], json!({ "a": 2, "theirs": 1 }));
+    for line in ["GET /documents/e?return=/a", "GET /events/e?return=/a", "PUT /documents/e?return=a"] {
+        assert_eq!(host.ask(line, "1").0, 400, "{line}");
+    }
+}
+
+#[test]
+fn an_answer_has_the_deadline_of_its_document() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let deadline = |line, body| header(&host.exchange(line, "", body).0, "crdt-expires").map(str::to_owned);
+    let (before, set, after) = (now(), deadline("PUT /documents/d?expires=600", "1"), now());
+    assert!((before + 600..=after + 600).contains(&set.as_ref().unwrap().parse().unwrap()), "{set:?}");
+    for (line, body) in [("GET /documents/d", ""), ("HEAD /documents/d", ""), ("PUT /documents/d", "2")] {
+        assert_eq!(deadline(line, body), set, "{line}");
+    }
+    let (_, results) = batch(&host, "", &json!([{ "method": "GET", "name": "d" }]));
+    assert_eq!(results[0]["headers"]["crdt-expires"], json!(set));
+    assert_eq!(deadline("PUT /documents/d?expires=never", "3"), None);
+    assert_eq!(deadline("GET /documents/d", ""), None);
+}
+
+#[test]
+fn a_client_can_decline_the_tag_of_a_conditional_change() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let minimal = "If-Match: *\r\nPrefer: wait=5, return=minimal\r\n";
+    assert_eq!(host.ask_with("PATCH /documents/d", minimal, "{}").0, 412);
+    host.change("PUT /documents/d", "{}");
+    for (headers, has_tag) in [(minimal, false), ("If-Match: *\r\n", true)] {
+        let (head, _) = host.exchange("PATCH /documents/d", headers, r#"{"a": 1}"#);
+        assert!(head.contains(" 200 ") && header(&head, "etag").is_some() == has_tag, "{head}");
+    }
+}
+
+#[test]
+fn a_batch_reads_in_its_order_and_an_absent_value_is_no_failure() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/a", r#"{"n": 1}"#);
+    let (head, _) = host.exchange("GET /documents/a", "", "");
+    let items = json!([
+        { "method": "GET", "name": "a" },
+        { "method": "GET", "name": "a", "headers": { "If-None-Match": header(&head, "etag") } },
+        { "method": "GET", "name": "b" },
+        { "method": "PUT", "name": "b", "body": [4], "return": "/0" },
+        { "method": "GET", "name": "b", "at": "/0" },
+        { "method": "DELETE", "name": "a" },
+        { "method": "GET", "name": "a" },
+    ]);
+    let (status, results) = batch(&host, "Idempotency-Key: k\r\n", &items);
+    assert_eq!((status, statuses(&results)), (200, vec![200, 304, 404, 200, 200, 200, 404]));
+    assert_eq!(results[0]["body"], json!({ "n": 1 }));
+    for name in ["etag", "crdt-seen", "crdt-session"] {
+        assert_eq!(results[0]["headers"][name], header(&head, name).unwrap(), "{name}");
+    }
+    assert_eq!((&results[3]["body"]["value"], &results[4]["body"]), (&json!(4), &json!(4)));
+    for (field, value) in
+        [("body", json!(1)), ("expires", json!(5)), ("return", json!("")), ("unique", json!(true))]
+    {
+        assert_eq!(
+            batch(&host, "", &json!([{ "method": "GET", "name": "b", field: value }])).0,
+            400,
+            "{field}"
+        );
+    }
+}
+
+#[test]
+fn a_batch_reads_with_the_rights_of_its_user() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let user = |name, right| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &[right]));
+    let (ann, bob) = (user("ann", "*=write"), user("bob", "open/*=read"));
+    let host = Host::start(&dir.0.join("data"), &["--tokens", &tokens]);
+    let names = ["open/1", "secret"];
+    assert_eq!(
+        batch(&host, &ann, &json!(names.map(|name| json!({ "method": "PUT", "name": name, "body": 1 })))).0,
+        200
+    );
+    for headers in [bob.clone(), format!("{bob}crdt-after: all\r\n")] {
+        let (status, results) =
+            batch(&host, &headers, &json!(names.map(|name| json!({ "method": "GET", "name": name }))));
+        assert_eq!((status, statuses(&results)), (200, vec![200, 404]));
+        assert_eq!(results[1]["headers"], json!({}));
+    }
+    assert_eq!(host.ask_with("POST /documents/secret?return=", &bob, "[]").0, 404);
+}
+
+#[test]
+fn the_values_in_the_answer_to_a_batch_have_a_limit() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/large", &json!("x".repeat(1_000_000)).to_string());
+    let mut items = vec![json!({ "method": "GET", "name": "large" }); 18];
+    items.push(json!({ "method": "PUT", "name": "a", "body": 1, "return": "" }));
+    items.push(json!({ "method": "PUT", "name": "b", "body": 1 }));
+    let (status, results) = batch(&host, "", &json!(items));
+    assert_eq!((status, statuses(&results)), (422, [vec![200; 17], vec![413, 413, 200]].concat()));
+    assert_eq!(host.get("/documents"), json!(["b", "large"]));
+}
