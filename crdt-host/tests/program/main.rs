@@ -21,6 +21,7 @@ mod monitoring;
 mod names;
 mod patches;
 mod placement;
+mod places;
 mod quotas;
 mod refusals;
 mod regions;

@@ -101,7 +101,7 @@ impl Read {
     }
 
     /// Returns the pointer that was read, if the place of the change is at or below it.
-    fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
+    pub(crate) fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
         let (scope, rest) = at.split_at_checked(self.at.0)?;
         (digest(scope.as_bytes())[..4] == self.at.1 && (rest.is_empty() || rest.starts_with('/')))
             .then_some(scope)
@@ -119,19 +119,26 @@ impl Read {
         (!last.is_empty()).then(|| dots.into())
     }
 
-    /// Returns whether the value that was read is still the present one.
-    pub(crate) fn is_current(&self, doc: Option<&Json>, at: &str) -> bool {
-        let Some((doc, scope)) = doc.zip(self.scope(at)) else { return false };
-        items_at(doc, scope) == self.items
-            && json_at(doc, scope).is_some_and(|json| digest(&json) == self.value)
+    /// Returns whether the value that was read at [`scope`](Self::scope) is still the present one. `resolved` is a pointer
+    /// to the same place that can have indices for steps such as `id=7`.
+    pub(crate) fn is_current(&self, doc: Option<&Json>, scope: &str, resolved: &str) -> bool {
+        let Some(doc) = doc else { return false };
+        self.has_items(doc, scope) && json_at(doc, resolved).is_some_and(|json| digest(&json) == self.value)
     }
 
-    /// Returns whether the observed part of the document is all that was read. Others have then only added.
-    pub(crate) fn is_intact(&self, (json, observed): (JsonEditor<'_>, &Value), at: &str) -> bool {
-        let Some(scope) = self.scope(at) else { return false };
-        // The value exists, so `at` creates nothing.
-        observed.pointer(scope).is_some_and(|value| digest(&json_of(value)) == self.value)
-            && hash_items(scope, &|list, index| json.at(list).ok()?.id(index)) == self.items
+    /// Returns whether this value was read. If it is the observed part of the present one, others have only added.
+    pub(crate) fn has_value(&self, value: &Value) -> bool {
+        digest(&json_of(value)) == self.value
+    }
+
+    /// Returns whether the indices in [`scope`](Self::scope) lead to the items that were read.
+    pub(crate) fn has_items(&self, doc: &Json, scope: &str) -> bool {
+        items_at(doc, scope) == self.items
+    }
+
+    /// Does the same in an editor. The value at `scope` must exist, because the search would create it.
+    pub(crate) fn has_items_of_editor(&self, json: JsonEditor<'_>, scope: &str) -> bool {
+        hash_items(scope, &|list, index| json.at(list).ok()?.id(index)) == self.items
     }
 }
 
@@ -144,10 +151,6 @@ fn hash_items(at: &str, id: &dyn Fn(&str, usize) -> Option<Dot>) -> [u8; 4] {
     let item = |(end, _)| id(&at[..end], at[end + 1..].split('/').next()?.parse().ok()?);
     let ids: Vec<Dot> = at.match_indices('/').filter_map(item).collect();
     *digest(&json_of(&ids)).first_chunk().expect("a digest is longer")
-}
-
-pub(crate) fn present(json: JsonEditor<'_>) -> Value {
-    json.before().map(Json::value).unwrap_or_default()
 }
 
 pub(crate) fn refusal() -> Problem {
@@ -227,7 +230,11 @@ pub(crate) fn changes_only_read_at(
 
 /// Returns whether a change from `present` to `new` replaces and removes only values that were read. `observed` is the part of
 /// `present` that was read.
-fn changes_only_read(observed: Option<&Value>, present: Option<&Value>, new: Option<&Value>) -> bool {
+pub(crate) fn changes_only_read(
+    observed: Option<&Value>,
+    present: Option<&Value>,
+    new: Option<&Value>,
+) -> bool {
     match (present, new) {
         _ if present == new => true,
         (Some(Value::Map(present)), Some(Value::Map(new))) => present.keys().chain(new.keys()).all(|key| {

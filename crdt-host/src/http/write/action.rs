@@ -1,5 +1,7 @@
 //! What a change does, by its method, its media type and its body.
 
+use std::sync::Mutex;
+
 use axum::http::{HeaderMap, Method};
 use crdt_core::JsonEditor;
 use crdt_core::json::Value;
@@ -8,7 +10,9 @@ use super::edit_error::EditError;
 use super::json_patch::JsonPatch;
 use super::merge_patch::MergePatch;
 use super::operation::{self, Operation};
+use super::pointer::Resolved;
 use super::room::Room;
+use crate::http::limits::quotas::lock;
 use crate::http::message::body;
 use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
 use crate::http::message::problem::Problem;
@@ -30,12 +34,26 @@ pub(crate) enum Form {
 /// A valid body.
 pub(crate) enum Action {
     /// Makes a document or a part of it equal to a value.
-    Replace(Value),
+    Replace(Replacement),
     MergePatch(MergePatch),
     JsonPatch(JsonPatch),
     /// Performs all operations or none.
     Operations(Vec<Operation>),
     Remove,
+}
+
+/// The value of a PUT. It takes many times the memory of its JSON, so the first edit consumes it instead of a copy.
+pub(crate) struct Replacement {
+    parsed: Mutex<Option<Value>>,
+    json: Box<[u8]>,
+}
+
+impl Replacement {
+    pub(crate) fn take(&self) -> Value {
+        let parsed = lock(&self.parsed).take();
+        parsed
+            .unwrap_or_else(|| serde_json::from_slice(&self.json).expect("the same bytes were parsed before"))
+    }
 }
 
 impl Form {
@@ -56,7 +74,9 @@ impl Form {
     pub(crate) fn parse(self, bytes: &[u8], at: &str, most: usize) -> Result<Action, Problem> {
         let value = || body::parse(bytes, at, most);
         Ok(match self {
-            Self::Value => Action::Replace(value()?),
+            Self::Value => {
+                Action::Replace(Replacement { parsed: Mutex::new(Some(value()?)), json: bytes.into() })
+            }
             Self::MergePatch { is_named } => Action::MergePatch(MergePatch::parse(value()?, is_named)?),
             Self::JsonPatch => Action::JsonPatch(JsonPatch::parse(value()?)?),
             Self::Operations => Action::Operations(body::parse(bytes, at, most)?),
@@ -66,14 +86,33 @@ impl Form {
 }
 
 impl Action {
-    /// Edits the value at the pointer `at`.
-    pub(crate) fn perform(&self, json: JsonEditor<'_>, at: &str, room: &Room<'_>) -> Result<(), EditError> {
+    /// Edits the value at a place.
+    pub(crate) fn perform(
+        &self,
+        json: JsonEditor<'_>,
+        place: &Resolved<'_>,
+        room: &Room<'_>,
+    ) -> Result<(), EditError> {
+        let at = place.text();
+        room.enter_at(json, at)?;
         match self {
-            Self::Replace(value) => Ok(json.set_at(at, value.clone())?),
-            Self::MergePatch(patch) => patch.apply(json, at),
-            Self::JsonPatch(patch) => patch.apply(json, at, room),
-            Self::Operations(operations) => operation::perform(json.at(at)?, at, operations, room),
+            Self::Replace(value) => Ok(place.set(json, value.take())?),
+            Self::MergePatch(patch) => json.edit_at(at, |json, at| patch.apply(json, at)),
+            Self::JsonPatch(patch) => json.edit_at(at, |json, at| patch.apply(json, at, room)),
+            Self::Operations(all) => {
+                json.edit_at(at, |json, at| operation::perform(json.at(at)?, at, all, room))
+            }
             Self::Remove => Ok(json.remove_at(at)?),
+        }
+    }
+
+    /// Returns the steps from the place of the action to each value that it can change.
+    pub(crate) fn paths(&self) -> Vec<Vec<String>> {
+        match self {
+            Self::Replace(_) | Self::Remove => vec![Vec::new()],
+            Self::MergePatch(patch) => patch.paths(),
+            Self::JsonPatch(patch) => patch.paths(),
+            Self::Operations(operations) => operations.iter().map(Operation::path).collect(),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use crdt_core::json::{Kind, Request, Value};
+use crdt_core::json::{Kind, Request};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{Engine, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
@@ -11,17 +11,17 @@ use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::acknowledgement::{Applied, Pending};
-use super::action::Action;
+use super::action::{Action, Replacement};
 use super::change::Change;
 use super::edit_error::{Cause, EditError, refusal};
 use super::idempotency::{as_answer, from_answer};
-use super::room::Room;
+use super::pointer::Resolved;
 use super::{deletion, expiry, pointer, unique};
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
-use crate::http::request::seen::{self, Dependence, Read, Seen};
+use crate::http::request::seen::{self, Seen};
 use crate::rules::misfit;
 
 /// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
@@ -30,6 +30,18 @@ const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mi
 const ANNOUNCEMENT: Duration = Duration::from_secs(2);
 /// The time that a request waits for a new or restored host to get the data of its cluster.
 const CERTAINTY: Duration = Duration::from_secs(10);
+
+type Edit<'a> = dyn Fn(JsonEditor<'_>, &Resolved<'_>) -> Result<(), EditError> + 'a;
+
+/// The state that an editor shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum View {
+    Present,
+    /// The observed state, by the header of version 0.1.1.
+    Dots,
+    /// The value that was read. It lacks the additions of others, so the answer has no `ETag`.
+    AsRead,
+}
 
 /// The result of an edit.
 struct Outcome {
@@ -96,7 +108,7 @@ impl Change<'_> {
     }
 
     /// Writes a value if the document never had one.
-    async fn initialize(&self, value: &Value) -> Result<Applied, Problem> {
+    async fn initialize(&self, value: &Replacement) -> Result<Applied, Problem> {
         let Call { app, name, .. } = &self.call;
         if !self.conditions.is_empty() || self.seen.is_some() {
             let text =
@@ -104,7 +116,7 @@ impl Change<'_> {
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         let write =
-            |json: JsonEditor<'_>| Ok::<_, EditError>(json.with_kinds(&self.kinds).set(value.clone())?);
+            |json: JsonEditor<'_>| Ok::<_, EditError>(json.with_kinds(&self.kinds).set(value.take())?);
         let locate = |error| self.locate(error, &Doc::new());
         let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
         self.wait().await?;
@@ -193,78 +205,38 @@ impl Change<'_> {
     }
 
     fn update(&self, node: &Node<Json>) -> Result<Written<Outcome>, TryError<EditError>> {
-        let (at, plain) = (&self.call.parameters.at, |json: JsonEditor<'_>| self.edit(json));
+        let plain: &Edit<'_> = &|json, place| self.edit(json, place);
         let read = match &self.seen {
-            None => return self.try_update(node, None, |json| self.guard(json, true, &plain)),
+            None => return self.try_update(node, None, |json| self.guard(json, View::Present, plain)),
             Some(Seen::Dots(observed)) => {
-                return self.try_update(node, Some(observed), |json| self.guard(json, true, &plain));
+                return self.try_update(node, Some(observed), |json| self.guard(json, View::Dots, plain));
             }
             Some(Seen::Read(read)) => read,
         };
-        let observed = node.read(|doc| read.observed(doc)).map_err(TryError::Node)?;
+        let known = self.known(node, read).map_err(TryError::Node)?;
         let first = self.try_update(node, None, |json| {
-            self.guard(json, true, &|json| self.edit_present(json, read, observed.as_ref()))
+            self.guard(json, View::Present, &|json, place| self.edit_present(json, place, &known))
         });
         let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
-        let Some(observed) = observed.filter(|_| is_stale) else { return first };
-        let as_read = |json: JsonEditor<'_>| {
-            let before = json.value();
-            if !read.is_intact((json, &before), at) {
-                return Err(EditError::stale());
-            }
-            self.edit(json)?;
-            let is_safe =
-                seen::keeps_additions(Some(&before), Some(&seen::present(json)), Some(&json.value()));
-            if is_safe { Ok(()) } else { Err(EditError::stale()) }
-        };
-        // The editor does not see the whole new value, so the answer has no `ETag`.
-        self.try_update(node, Some(&observed), |json| self.guard(json, false, &as_read))
-    }
-
-    /// Edits the present document for a client that has read an earlier state. Refuses if the difference matters.
-    fn edit_present(
-        &self,
-        json: JsonEditor<'_>,
-        read: &Read,
-        observed: Option<&Observed>,
-    ) -> Result<(), EditError> {
-        if read.is_current(json.before(), &self.call.parameters.at) {
-            return self.edit(json);
-        }
-        let dependence = self.action.dependence(&self.call.parameters.at);
-        self.edit(json).map_err(|error| match error.cause {
-            Cause::Mismatch if dependence == Dependence::Everything => EditError::stale(),
-            _ => error,
-        })?;
-        let (present, new) = (seen::present(json), json.value());
-        let observed = observed
-            .filter(|_| dependence == Dependence::Fields)
-            .map(|observed| json.observed_value(observed));
-        let is_safe = present == new
-            || dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
-            || observed.is_some_and(|observed| {
-                let places = self.action.dependent_places(&self.call.parameters.at);
-                seen::changes_only_read_at(&places, &observed, &present, &new)
-            });
-        if is_safe { Ok(()) } else { Err(EditError::stale()) }
+        let Some(observed) = known.observed.filter(|_| is_stale) else { return first };
+        self.try_update(node, Some(&observed), |json| {
+            self.guard(json, View::AsRead, &|json, place| self.edit_as_read(json, place, read))
+        })
     }
 
     /// Runs an edit, unless the request has run before or one of its conditions fails. A repeat gets the first answer.
-    fn guard(
-        &self,
-        json: JsonEditor<'_>,
-        may_have_etag: bool,
-        edit: &dyn Fn(JsonEditor<'_>) -> Result<(), EditError>,
-    ) -> Result<Outcome, EditError> {
+    fn guard(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
         let (at, mut tag) = (&self.call.parameters.at, None);
         let mut run = || {
             if self.call.parameters.unique {
                 unique::check_free(json.before())?;
             }
-            self.conditions.check(json.before(), at)?;
-            edit(json)?;
-            if may_have_etag && self.conditions.wants_etag() {
-                tag = pointer::value_at(json, at).map(|value| digest(&conditions::json_of(&value)));
+            let place = Resolved::new(json, at);
+            self.conditions.check(json.before(), if view == View::Present { place.text() } else { at })?;
+            edit(json, &place)?;
+            if view != View::AsRead && self.conditions.wants_etag() {
+                tag = pointer::value_at(json, place.after_edit(json))
+                    .map(|value| digest(&conditions::json_of(&value)));
             }
             Ok::<_, EditError>(())
         };
@@ -303,16 +275,6 @@ impl Change<'_> {
         Some(self.once.as_ref()?.request(self.call.app.documents.host()))
     }
 
-    fn edit(&self, json: JsonEditor<'_>) -> Result<(), EditError> {
-        self.perform(json.with_kinds(&self.kinds))
-    }
-
-    fn perform(&self, json: JsonEditor<'_>) -> Result<(), EditError> {
-        let room = Room::new(self.call.app.limits.request_bytes, self.share, self.reserved);
-        room.enter_at(json, &self.call.parameters.at)?;
-        json.edit_at(&self.call.parameters.at, |json, at| self.action.perform(json, at, &room))
-    }
-
     /// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
     /// or has no effect must not open it.
     fn changes_empty_document(&self) -> Result<bool, Problem> {
@@ -327,7 +289,8 @@ impl Change<'_> {
         let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
         let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
         let mut engine = engine.map_err(|error| failed(error.to_string()))?;
-        match engine.try_update_if(now, |json| self.edit(json), |change, doc| self.check_rules(change, doc)) {
+        let edit = |json: JsonEditor<'_>| self.edit(json, &Resolved::new(json, &self.call.parameters.at));
+        match engine.try_update_if(now, edit, |change, doc| self.check_rules(change, doc)) {
             Ok(written) => Ok(written.update.is_some()),
             Err(TryUpdateError::Closure(error)) => Err(self.locate(error, &Doc::new())),
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
@@ -374,7 +337,8 @@ impl Change<'_> {
         }
         let Some(kinds) = self.call.app.rules.kinds(&self.call.name) else { return problem };
         let mut nobody = Replica::new(ReplicaId::from_u128(1));
-        let trial = doc.stage(&mut nobody, |json| self.perform(json));
+        let trial =
+            doc.stage(&mut nobody, |json| self.perform(json, &Resolved::new(json, &self.call.parameters.at)));
         let violation = trial.ok().and_then(|((), change)| misfit(&kinds, &doc.offered(&change), doc));
         violation.map_or(problem, Problem::from)
     }

@@ -1,11 +1,15 @@
 //! One typed change, from a request of its own or from a batch.
 
 use axum::http::{HeaderMap, Method, StatusCode};
+use crdt_core::JsonEditor;
 use crdt_core::json::Kinds;
 
 use super::action::{Action, Form};
+use super::edit_error::EditError;
 use super::growth;
 use super::idempotency::{KEY, Key, Once};
+use super::pointer::Resolved;
+use super::room::Room;
 use crate::access::Right;
 use crate::documents::check_name;
 use crate::http::limits::heavy;
@@ -47,6 +51,21 @@ pub(crate) struct Change<'a> {
     pub(super) share: &'a Share,
     /// The size of `share` before the edit.
     pub(super) reserved: usize,
+}
+
+impl Change<'_> {
+    /// Performs the action with the declared kinds.
+    pub(super) fn edit(&self, json: JsonEditor<'_>, place: &Resolved<'_>) -> Result<(), EditError> {
+        self.perform(json.with_kinds(&self.kinds), place)
+    }
+
+    pub(super) fn perform(&self, json: JsonEditor<'_>, place: &Resolved<'_>) -> Result<(), EditError> {
+        self.action.perform(
+            json,
+            place,
+            &Room::new(self.call.app.limits.request_bytes, self.share, self.reserved),
+        )
+    }
 }
 
 /// Refuses a second value of a header that can have only one.

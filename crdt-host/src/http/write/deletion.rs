@@ -28,7 +28,7 @@ pub(crate) async fn delete(change: &Change<'_>) -> Result<Option<Applied>, Probl
         let Some(node) = call.app.documents.find(&call.name).await? else { return Ok(None) };
         let is_read = |doc: &Json| {
             seen.as_ref()
-                .is_none_or(|seen| matches!(seen, Seen::Read(read) if read.is_current(Some(doc), "")))
+                .is_none_or(|seen| matches!(seen, Seen::Read(read) if read.scope("").is_some() && read.is_current(Some(doc), "", "")))
         };
         match node.delete_if(|doc| is_read(doc) && conditions.check(Some(doc), "").is_ok()).await {
             Ok(false) => return Ok(None),

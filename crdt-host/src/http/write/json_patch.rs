@@ -88,6 +88,16 @@ impl JsonPatch {
         self.0.iter().all(|operation| matches!(operation.action, Action::Remove | Action::Test(_)))
     }
 
+    /// Returns the steps to each value that the patch writes or removes.
+    pub(crate) fn paths(&self) -> Vec<Vec<String>> {
+        let changed = self.0.iter().flat_map(|Operation { path, action }| match action {
+            Action::Test(_) => [None, None],
+            Action::Move(from) => [Some(path), Some(from)],
+            _ => [Some(path), None],
+        });
+        changed.flatten().map(|pointer| pointer.steps.clone()).collect()
+    }
+
     /// Performs the operations in their order on the value at `at`. After an error, the caller must cancel the change.
     pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, room: &Room<'_>) -> Result<(), EditError> {
         if self.0.is_empty() {
@@ -164,7 +174,7 @@ impl<'a> Target<'a, '_> {
             Action::Move(from) if self.move_in_place(from, path)? => Ok(()),
             Action::Move(from) => self.copy(from, path, true),
             Action::Copy(from) => self.copy(from, path, false),
-            Action::Test(value) if canonical(&self.find(path)?.value()) == canonical(value) => Ok(()),
+            Action::Test(value) if self.find(path)?.equals(value) => Ok(()),
             Action::Test(_) => {
                 let text = format!("the test failed: \"{:.200}\" has another value", path.text);
                 Err(conflict(text))
@@ -305,6 +315,12 @@ impl<'a> Target<'a, '_> {
 }
 
 impl Found<'_> {
+    /// Compares as `test` does. A short value is refused without a copy of a long one.
+    fn equals(&self, value: &Value) -> bool {
+        let may_equal = if let Self::Place(place) = self { has_sizes_of(*place, value) } else { true };
+        may_equal && canonical(&self.value()) == canonical(value)
+    }
+
     fn value(&self) -> Value {
         match self {
             Self::Place(place) => place.value(),
@@ -354,6 +370,21 @@ impl Shape {
         self.below
             .iter()
             .try_for_each(|(step, shape)| child(copy, step).map_or(Ok(()), |copy| shape.restore(copy)))
+    }
+}
+
+/// Returns whether each map and list at a place has the size that it has in a value.
+fn has_sizes_of(place: JsonEditor<'_>, value: &Value) -> bool {
+    let fits = |child: Option<JsonEditor<'_>>, value| child.is_some_and(|child| has_sizes_of(child, value));
+    match (place.kind(), value) {
+        (Some(Kind::Map), Value::Map(map)) => {
+            place.size() == map.len() && map.iter().all(|(key, value)| fits(place.get(key), value))
+        }
+        (Some(Kind::List), Value::List(items)) => {
+            place.size() == items.len()
+                && items.iter().enumerate().all(|(at, value)| fits(place.item(at).ok(), value))
+        }
+        (kind, _) => !matches!(kind, Some(Kind::Map | Kind::List)),
     }
 }
 

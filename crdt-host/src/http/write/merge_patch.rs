@@ -27,6 +27,13 @@ impl MergePatch {
         Ok(place.merge_patch(&self.patch)?)
     }
 
+    /// Returns the steps to each value that the patch writes or removes.
+    pub(crate) fn paths(&self) -> Vec<Vec<String>> {
+        let mut paths = Vec::new();
+        collect_paths(&self.patch, &mut Vec::new(), &mut paths);
+        paths
+    }
+
     /// Returns whether the patch has only `null` in objects that exist. It would create the others.
     pub(crate) fn only_removes(&self, json: &Json) -> bool {
         removes_keys(&self.patch, json)
@@ -35,6 +42,17 @@ impl MergePatch {
     /// Returns whether the patch has `null` for a key that exists.
     pub(crate) fn has_removal(&self, json: &Json) -> bool {
         removes_a_key(&self.patch, json)
+    }
+}
+
+fn collect_paths(patch: &Value, path: &mut Vec<String>, paths: &mut Vec<Vec<String>>) {
+    let Some(fields) = patch.as_map().filter(|fields| !fields.is_empty()) else {
+        return paths.push(path.clone());
+    };
+    for (key, patch) in fields {
+        path.push(key.clone());
+        collect_paths(patch, path, paths);
+        path.pop();
     }
 }
 

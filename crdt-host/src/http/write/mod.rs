@@ -2,15 +2,17 @@
 
 // The layers. Each one uses only those above it.
 // - `edit_error`: a failed edit, with its cause
-// - `pointer`: reads at a JSON Pointer during an edit
+// - `pointer`: JSON Pointers during an edit
 // - `room`: the memory of a change beyond its body
 // - `operation`: the operations of POST
 // - `json_patch`: JSON Patch
 // - `merge_patch`: JSON Merge Patch
 // - `action`: what a change does, by its method and its body
+// - `reach`: the parts of a document that a change can alter
 // - `idempotency`: the header `Idempotency-Key`, and the hash of a request
 // - `growth`: the share of a change in the quotas of its user
 // - `change`: one typed change, from a request of its own or from a batch
+// - `stale`: edits with `crdt-seen`
 // - `acknowledgement`: the wait for the store and for copies, and the answer
 // - `expiry`: the parameter `expires`
 // - `unique`: the parameter `unique`
@@ -30,5 +32,7 @@ mod json_patch;
 mod merge_patch;
 mod operation;
 mod pointer;
+mod reach;
 mod room;
+mod stale;
 mod unique;

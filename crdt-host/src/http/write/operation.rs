@@ -2,10 +2,11 @@
 
 use axum::http::StatusCode;
 use crdt_core::JsonEditor;
-use crdt_core::json::{Value, step_index, unescape_step};
+use crdt_core::json::{Value, pointer_steps, step_index, unescape_step};
 use serde::Deserialize;
 
 use super::edit_error::EditError;
+use super::pointer::Resolved;
 use super::room::Room;
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
@@ -50,23 +51,25 @@ pub(crate) fn perform(
 ) -> Result<(), EditError> {
     let mut copied = 0;
     for (number, operation) in (1..).zip(operations) {
-        room.enter_at(json, operation.at())
-            .map_err(|problem| EditError::from(problem).in_operation(number))?;
+        let place = Resolved::new(json, operation.at());
+        room.enter_at(json, place.text()).map_err(|problem| EditError::from(problem).in_operation(number))?;
         let done = match operation {
             Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
                 StatusCode::BAD_REQUEST,
                 "`upgrade` applies to a whole document, so `at` must be empty",
             )
             .into()),
-            _ => json.edit_at(operation.at(), |json, at| {
+            _ => json.edit_at(place.text(), |json, at| {
                 // A shorter pointer leads into the copy of a whole value.
-                if at.len() < operation.at().len() {
+                if at.len() < place.text().len() {
                     if copied > MAX_COPIED_BYTES {
                         let text =
                             "each operation inside a `whole` value rewrites it; write the value once instead";
                         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into());
                     }
                     copied += json_of(&json.value()).len();
+                } else if let Operation::Set { value, .. } = operation {
+                    return Ok(place.set(json, value.clone())?);
                 }
                 operation.perform(json, at)
             }),
@@ -106,6 +109,11 @@ impl Operation {
             Self::Text { remove, insert, .. } => insert.is_empty() && *remove > 0,
             _ => false,
         }
+    }
+
+    /// Returns the steps to the value that the operation writes or removes.
+    pub(crate) fn path(&self) -> Vec<String> {
+        pointer_steps(if let Self::Insert { at, .. } = self { at } else { self.at() }).unwrap_or_default()
     }
 
     /// Returns the pointer of the changed value. An insertion changes its list.

@@ -1,7 +1,86 @@
-//! Reads at a JSON Pointer during an edit. They copy only the place that the pointer names.
+//! JSON Pointers during an edit. A read copies only the place that it names, and a step such as `id=7` scans its list once.
+
+use std::borrow::Cow;
 
 use crdt_core::JsonEditor;
-use crdt_core::json::{Kind, Value, unescape_step};
+use crdt_core::json::{self, Kind, Value, unescape_step};
+
+/// A pointer in which each step such as `id=7` has become the index of its item. A step without an item stays.
+pub(crate) struct Resolved<'a> {
+    given: &'a str,
+    text: Cow<'a, str>,
+    selected: Vec<Selected>,
+}
+
+/// An item that a step has selected by a field.
+struct Selected {
+    /// The length of the resolved pointer up to the item.
+    end: usize,
+    field: String,
+    value: Value,
+}
+
+impl<'a> Resolved<'a> {
+    pub(crate) fn new(json: JsonEditor<'_>, given: &'a str) -> Self {
+        let (mut text, mut selected, mut place, mut rest) = (String::new(), Vec::new(), json, given);
+        while rest.contains('=')
+            && let Some((step, after)) = first_step(rest)
+        {
+            if let (Some(Kind::List), Some((field, _))) = (place.kind(), step.split_once('=')) {
+                let Ok(index) = place.index(&step) else { break };
+                let Ok(item) = place.item(index) else { break };
+                text.push('/');
+                text.push_str(&index.to_string());
+                let value = item.get(field).map(|field| field.value()).unwrap_or_default();
+                selected.push(Selected { end: text.len(), field: field.to_owned(), value });
+                place = item;
+            } else {
+                let Some(next) = child(place, &step) else { break };
+                text.push_str(&rest[..rest.len() - after.len()]);
+                place = next;
+            }
+            rest = after;
+        }
+        let text = if selected.is_empty() { given.into() } else { (text + rest).into() };
+        Self { given, text, selected }
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the resolved form of a beginning of the given pointer.
+    pub(crate) fn start(&self, start: &str) -> &str {
+        split(&self.text, start.matches('/').count()).0
+    }
+
+    /// Returns the pointer for a read after an edit at this place. The edit can have changed or removed a selected item.
+    pub(crate) fn after_edit(&self, json: JsonEditor<'_>) -> &str {
+        let is_selected = |Selected { end, field, value }: &Selected| {
+            follow(json, &self.text[..*end])
+                .and_then(|(item, _)| item.get(field))
+                .is_some_and(|field| field.value() == *value)
+        };
+        if self.selected.iter().all(is_selected) { &self.text } else { self.given }
+    }
+
+    /// Works like [`JsonEditor::set_at`] with the given pointer.
+    pub(crate) fn set(&self, json: JsonEditor<'_>, value: Value) -> Result<(), json::Error> {
+        match self.selected.last().filter(|last| last.end == self.text.len()) {
+            None => json.set_at(&self.text, value),
+            // An index would let another item replace this one.
+            Some(last) if value.get(&last.field) == Some(&last.value) => {
+                json.edit_at(&self.text, |json, at| json.at(at)?.set(value))
+            }
+            Some(_) => json.set_at(self.given, value),
+        }
+    }
+}
+
+/// Splits a pointer after this many steps.
+pub(crate) fn split(pointer: &str, steps: usize) -> (&str, &str) {
+    pointer.split_at(pointer.match_indices('/').nth(steps).map_or(pointer.len(), |(end, _)| end))
+}
 
 /// Returns the editor of an existing key or list item. `step` has no escapes.
 fn child<'a>(place: JsonEditor<'a>, step: &str) -> Option<JsonEditor<'a>> {

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use crdt_core::JsonEditor;
 use crdt_core::json::{Kind, Value, pointer_steps};
 
+use super::pointer;
 use crate::http::limits::memory::{self, Share};
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
@@ -36,11 +37,8 @@ impl<'a> Room<'a> {
 
     /// Does the same if a pointer leads to such a value, or into one.
     pub(crate) fn enter_at(&self, json: JsonEditor<'_>, at: &str) -> Result<(), Problem> {
-        let place = pointer_steps(at)?.iter().try_fold(json, |place, step| match place.kind()? {
-            Kind::Value => Some(place),
-            Kind::List => place.item(place.index(step).ok()?).ok(),
-            _ => place.get(step),
-        });
+        pointer_steps(at)?;
+        let place = pointer::follow(json, at).map(|(place, _)| place);
         match place.filter(|place| place.kind() == Some(Kind::Value)).map(|place| place.value()) {
             Some(whole @ (Value::Map(_) | Value::List(_))) => self.enter(&json_of(&whole)),
             _ => Ok(()),

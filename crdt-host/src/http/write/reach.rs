@@ -1,0 +1,143 @@
+//! The parts of a document that a change can alter. The checks for `crdt-seen` copy and compare only these.
+
+use crdt_core::json::{Kind, Value, pointer_steps};
+use crdt_core::{Dot, Json, JsonEditor};
+
+use super::action::Action;
+
+/// The places that a change names, as a tree.
+pub(crate) enum Reach {
+    All,
+    Keys(Vec<(String, Reach)>),
+    /// The length of a list, and some of its items.
+    Items(Vec<(usize, Reach)>),
+    /// Only the fact that the value is a list.
+    List,
+}
+
+/// The way to a place. It has list items by their ids, so it stays valid when indices change.
+pub(crate) struct Trail(Vec<Step>);
+
+enum Step {
+    Key(String),
+    Item(Dot),
+}
+
+impl Reach {
+    /// Returns the reach of an action at the pointer `at`. Call it before the action runs.
+    pub(crate) fn new(json: JsonEditor<'_>, action: &Action, at: &str) -> Self {
+        Self::below(Some(json), &paths(action, at), 0, true)
+    }
+
+    /// Does the same, but stops at each list on the way. An editor of an observed state visits all items of a list to open it.
+    pub(crate) fn in_maps(json: JsonEditor<'_>, action: &Action, at: &str) -> Self {
+        Self::below(Some(json), &paths(action, at), 0, false)
+    }
+
+    /// Copies these parts. Two copies are equal only if the action has changed nothing between them.
+    pub(crate) fn copy(&self, place: JsonEditor<'_>) -> Value {
+        match (self, place.kind()) {
+            (Self::Keys(keys), Some(Kind::Map)) => Value::Map(
+                keys.iter()
+                    .filter_map(|(key, reach)| Some((key.clone(), reach.copy(place.get(key)?))))
+                    .collect(),
+            ),
+            (Self::Items(items), Some(Kind::List)) => {
+                let items =
+                    items.iter().filter_map(|(index, reach)| Some(reach.copy(place.item(*index).ok()?)));
+                Value::List([Value::from(place.size() as u64)].into_iter().chain(items).collect())
+            }
+            (Self::List, Some(Kind::List)) => Value::List(Vec::new()),
+            _ => place.value(),
+        }
+    }
+
+    /// `paths` are sorted, and their first `depth` steps lead to `place`.
+    fn below(place: Option<JsonEditor<'_>>, paths: &[Vec<String>], depth: usize, in_lists: bool) -> Self {
+        let Some(place) = place else { return Self::All };
+        if paths.iter().any(|path| path.len() == depth) {
+            return Self::All;
+        }
+        // An operation on an item, or on its id, can change the item that a later operation names.
+        let keeps_items =
+            |path: &Vec<String>| path[depth] == "-" || path.len() > depth + 1 && !path[depth].contains('=');
+        let groups = paths.chunk_by(|a, b| a[depth] == b[depth]).map(|group| (&group[0][depth], group));
+        match place.kind() {
+            Some(Kind::Map) => Self::Keys(
+                groups
+                    .map(|(key, group)| {
+                        (key.clone(), Self::below(place.get(key), group, depth + 1, in_lists))
+                    })
+                    .collect(),
+            ),
+            Some(Kind::List) if !in_lists => Self::List,
+            Some(Kind::List) if paths.len() == 1 || paths.iter().all(keeps_items) => {
+                let items = groups.filter_map(|(step, group)| Some((place.index(step).ok()?, group)));
+                Self::Items(
+                    items
+                        .map(|(index, group)| {
+                            (index, Self::below(place.item(index).ok(), group, depth + 1, in_lists))
+                        })
+                        .collect(),
+                )
+            }
+            _ => Self::All,
+        }
+    }
+}
+
+impl Trail {
+    /// Returns the way to the place at a pointer, or to the whole value that has this place.
+    pub(crate) fn new(json: JsonEditor<'_>, pointer: &str) -> Option<Self> {
+        let (mut place, mut steps) = (json, Vec::new());
+        for step in pointer_steps(pointer).ok()? {
+            match place.kind()? {
+                Kind::Value => break,
+                Kind::List => {
+                    let index = place.index(&step).ok()?;
+                    steps.push(Step::Item(place.id(index)?));
+                    place = place.item(index).ok()?;
+                }
+                _ => {
+                    place = place.get(&step)?;
+                    steps.push(Step::Key(step));
+                }
+            }
+        }
+        Some(Self(steps))
+    }
+
+    pub(crate) fn has_item(&self) -> bool {
+        self.0.iter().any(|step| matches!(step, Step::Item(_)))
+    }
+
+    pub(crate) fn depth(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the value as the editor shows it.
+    pub(crate) fn edited(&self, json: JsonEditor<'_>) -> Option<Value> {
+        let place = self.0.iter().try_fold(json, |place, step| match step {
+            Step::Key(key) => place.get(key),
+            Step::Item(id) => place.item(place.index_of(*id)?).ok(),
+        });
+        place.map(|place| place.value())
+    }
+
+    /// Returns the value in a document.
+    pub(crate) fn stored(&self, doc: Option<&Json>) -> Option<Value> {
+        let place = self.0.iter().try_fold(doc?, |place, step| match step {
+            Step::Key(key) => place.get(key),
+            Step::Item(id) => place.item(place.index_of(*id)?),
+        });
+        place.map(Json::value)
+    }
+}
+
+/// Returns the sorted steps from the root to each value that an action can change.
+fn paths(action: &Action, at: &str) -> Vec<Vec<String>> {
+    let base = pointer_steps(at).unwrap_or_default();
+    let mut paths: Vec<_> = action.paths().into_iter().map(|path| [base.clone(), path].concat()).collect();
+    paths.sort_unstable();
+    paths
+}
