@@ -28,6 +28,18 @@ pub(crate) struct Nesting {
     pub(crate) containers: usize,
 }
 
+/// A JSON text with its cost. It need not be valid.
+pub(crate) struct Measured<'a> {
+    pub(crate) bytes: &'a [u8],
+    pub(crate) nesting: Nesting,
+}
+
+impl<'a> Measured<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, nesting: nesting(bytes) }
+    }
+}
+
 /// Measures a text, which need not be valid.
 pub(crate) fn nesting(json: &[u8]) -> Nesting {
     const LEVEL: usize = 128;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::heavy;
+use super::heavy::Measured;
 use super::quotas::lock;
 
 /// A share up to this size does not count, because each connection can take as much.
@@ -31,8 +31,7 @@ const PER_VALUE: usize = 900;
 const PER_CONTAINER: usize = 1500;
 
 /// Estimates the memory of a change that writes this JSON at a pointer of `at_bytes`. The text need not be valid.
-pub(crate) fn of_change(json: &[u8], at_bytes: usize) -> usize {
-    let nesting = heavy::nesting(json);
+pub(crate) fn of_change(Measured { bytes: json, nesting }: &Measured<'_>, at_bytes: usize) -> usize {
     let parts =
         [(json.len(), PER_BYTE), (nesting.values, PER_VALUE + at_bytes), (nesting.containers, PER_CONTAINER)];
     parts
@@ -105,7 +104,7 @@ impl Share {
     /// Sets the size without a wait. A smaller size always fits.
     pub(crate) fn try_resize(&self, bytes: usize) -> Result<(), NoRoom> {
         let (old, new) = (self.bytes(), bytes.min(LARGEST));
-        if old.max(new) > FREE {
+        if old != new && old.max(new) > FREE {
             let mut pools = lock(&self.budget.pools);
             if new > old {
                 let pool = pool_of(new);

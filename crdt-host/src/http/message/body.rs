@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::media::{self, invalid};
 use super::numbers;
 use super::problem::Problem;
-use crate::http::limits::heavy;
+use crate::http::limits::heavy::{self, Measured};
 use crate::http::limits::memory::Share;
 
 /// The time for the body of a request.
@@ -65,8 +65,8 @@ async fn receive(body: Body, most: usize, share: &Share) -> Result<Option<Bytes>
 }
 
 /// Parses the body of a change at the pointer `at`. Refuses what a document cannot hold. `most` is the limit of a request.
-pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], at: &str, most: usize) -> Result<T, Problem> {
-    let nesting = heavy::nesting(bytes);
+pub(crate) fn parse<T: DeserializeOwned>(text: &Measured<'_>, at: &str, most: usize) -> Result<T, Problem> {
+    let Measured { bytes, nesting } = text;
     let body = serde_json::from_slice(bytes).map_err(|error| match nesting.depth {
         PARSER_DEPTH.. => crdt_core::json::Error::TooDeep.into(),
         _ => invalid(error.to_string()),

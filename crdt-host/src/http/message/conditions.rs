@@ -36,7 +36,7 @@ pub(crate) fn etag(digest: &Digest) -> String {
 }
 
 /// The conditions of a request. Each is a list of tags with their quotes, or of `*`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Conditions {
     if_match: Option<Vec<String>>,
     if_none_match: Option<Vec<String>>,

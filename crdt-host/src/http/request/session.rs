@@ -48,6 +48,9 @@ pub(crate) enum After {
 
 impl After {
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
+        if headers.is_empty() {
+            return Ok(Vec::new());
+        }
         let values = [AFTER, SESSION].into_iter().flat_map(|header| headers.get_all(header));
         // A client without a token can send an empty header.
         let tokens =

@@ -131,6 +131,7 @@ struct Batch {
 struct Entry<'a> {
     call: Call,
     method: Method,
+    /// Most items have none.
     headers: HeaderMap,
     body: &'a str,
     /// The key of the batch, or one that is derived from it.
@@ -186,18 +187,9 @@ pub(crate) async fn perform(
 impl Batch {
     /// Returns the changes. A mistake in the form of one change refuses all.
     fn read<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Entry<'a>>, Problem> {
-        let items: Vec<&RawValue> = serde_json::from_slice(bytes)
-            .map_err(|error| invalid(format!("send a list of changes: {error}")))?;
-        if items.len() > MAX_CHANGES {
-            let text = format!("a batch has up to {MAX_CHANGES} changes, and this one has {}", items.len());
-            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
-        }
-        let read = |(index, item): (usize, &'a RawValue)| {
-            let item = serde_json::from_str(item.get()).map_err(|error| refusal(error.to_string()));
-            item.and_then(|item| self.entry(item)).map_err(|problem| {
-                Problem::new(problem.status, format!("nothing was written; index {index}: {}", problem.text))
-            })
-        };
+        let items: Vec<Item<'_>> = serde_json::from_slice(bytes).map_err(|error| mistake(bytes, &error))?;
+        check_count(items.len())?;
+        let read = |(index, item)| self.entry(item).map_err(|problem| at_index(index, &problem.text));
         let mut changes: Vec<_> = items.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
         relate(&mut changes)?;
         Ok(changes)
@@ -236,7 +228,9 @@ impl Batch {
         for (name, value) in inherited {
             headers.append(name, value.clone());
         }
-        headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
+        if !headers.is_empty() {
+            headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
+        }
         let call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
         Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false })
     }
@@ -261,11 +255,40 @@ impl Entry<'_> {
             let bytes = reply.body.len().max(share.bytes().saturating_sub(reserved));
             return Ok((Begun::Answered(reply), bytes));
         }
-        let head = Head::new(self.call, self.method, &self.headers)?.in_batch(self.key, self.is_followed);
+        let headers = (!self.headers.is_empty()).then_some(&self.headers);
+        let head = Head::new(self.call, self.method, headers)?.in_batch(self.key, self.is_followed);
         let pending = head.with_body(self.body.as_bytes(), share).await?.begin().await?;
         let bytes = pending.value_bytes();
         Ok((Begun::Change(pending), bytes))
     }
+}
+
+/// Parses a body with a mistake again, to find the item that has it.
+fn mistake(bytes: &[u8], error: &serde_json::Error) -> Problem {
+    let no_list = |error: &serde_json::Error| invalid(format!("send a list of changes: {error}"));
+    let items: Vec<&RawValue> = match serde_json::from_slice(bytes) {
+        Ok(items) => items,
+        Err(error) => return no_list(&error),
+    };
+    let of_item = |(index, item): (usize, &&RawValue)| {
+        Some(at_index(index, &serde_json::from_str::<Item<'_>>(item.get()).err()?.to_string()))
+    };
+    check_count(items.len())
+        .err()
+        .or_else(|| items.iter().enumerate().find_map(of_item))
+        .unwrap_or_else(|| no_list(error))
+}
+
+fn check_count(count: usize) -> Result<(), Problem> {
+    if count <= MAX_CHANGES {
+        return Ok(());
+    }
+    let text = format!("a batch has up to {MAX_CHANGES} changes, and this one has {count}");
+    Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text))
+}
+
+fn at_index(index: usize, text: &str) -> Problem {
+    refusal(format!("nothing was written; index {index}: {text}"))
 }
 
 /// Relates the changes of each document to each other.
@@ -281,7 +304,7 @@ fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
         // A deletion has a commit of its own, and removes the keys that make a repeat safe.
         if earlier.method == Method::DELETE && earlier.call.parameters.at.is_empty() {
             let text = "no change of a document can follow its deletion; PUT alone replaces it";
-            return Err(refusal(format!("nothing was written; index {index}: {text}")));
+            return Err(at_index(index, text));
         }
         earlier.is_followed = true;
         let later = &mut changes[index];

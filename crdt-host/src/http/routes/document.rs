@@ -27,7 +27,7 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
     let most = call.app.limits.request_bytes;
     let share = call.app.memory.share(&call.caller.0.name);
-    let head = Head::new(call, request.method().clone(), request.headers())?;
+    let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
     let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };
     let change = head.with_body(&body, &share).await?;
     drop(body);

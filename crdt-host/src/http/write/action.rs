@@ -12,6 +12,7 @@ use super::merge_patch::MergePatch;
 use super::operation::{self, Operation};
 use super::pointer::Resolved;
 use super::room::Room;
+use crate::http::limits::heavy::Measured;
 use crate::http::limits::quotas::lock;
 use crate::http::message::body;
 use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
@@ -61,25 +62,33 @@ impl Form {
         if method == Method::DELETE {
             return Ok(Self::Removal);
         }
-        let media_type = media::json_type(method, headers)?;
-        Ok(match *method {
-            Method::PUT => Self::Value,
-            Method::PATCH if media_type == JSON_PATCH => Self::JsonPatch,
-            Method::PATCH => Self::MergePatch { is_named: media_type == MERGE_PATCH },
-            _ => Self::Operations,
+        Ok(match (Self::of_plain_json(method), media::json_type(method, headers)?.as_str()) {
+            (Self::MergePatch { .. }, JSON_PATCH) => Self::JsonPatch,
+            (Self::MergePatch { .. }, MERGE_PATCH) => Self::MergePatch { is_named: true },
+            (form, _) => form,
         })
     }
 
+    /// Returns the form for the media type `application/json`.
+    pub(crate) fn of_plain_json(method: &Method) -> Self {
+        match *method {
+            Method::DELETE => Self::Removal,
+            Method::PUT => Self::Value,
+            Method::PATCH => Self::MergePatch { is_named: false },
+            _ => Self::Operations,
+        }
+    }
+
     /// Parses the body of a change at the pointer `at`. `most` is the limit of a request.
-    pub(crate) fn parse(self, bytes: &[u8], at: &str, most: usize) -> Result<Action, Problem> {
-        let value = || body::parse(bytes, at, most);
+    pub(crate) fn parse(self, text: &Measured<'_>, at: &str, most: usize) -> Result<Action, Problem> {
+        let value = || body::parse(text, at, most);
         Ok(match self {
             Self::Value => {
-                Action::Replace(Replacement { parsed: Mutex::new(Some(value()?)), json: bytes.into() })
+                Action::Replace(Replacement { parsed: Mutex::new(Some(value()?)), json: text.bytes.into() })
             }
             Self::MergePatch { is_named } => Action::MergePatch(MergePatch::parse(value()?, is_named)?),
             Self::JsonPatch => Action::JsonPatch(JsonPatch::parse(value()?)?),
-            Self::Operations => Action::Operations(body::parse(bytes, at, most)?),
+            Self::Operations => Action::Operations(body::parse(text, at, most)?),
             Self::Removal => Action::Remove,
         })
     }
@@ -94,16 +103,14 @@ impl Action {
         room: &Room<'_>,
     ) -> Result<(), EditError> {
         let at = place.text();
-        room.enter_at(json, at)?;
-        match self {
-            Self::Replace(value) => Ok(place.set(json, value.take())?),
-            Self::MergePatch(patch) => json.edit_at(at, |json, at| patch.apply(json, at)),
-            Self::JsonPatch(patch) => json.edit_at(at, |json, at| patch.apply(json, at, room)),
-            Self::Operations(all) => {
-                json.edit_at(at, |json, at| operation::perform(json.at(at)?, at, all, room))
-            }
-            Self::Remove => Ok(json.remove_at(at)?),
-        }
+        room.edit_at(json, at, |json, inside| match self {
+            Self::Replace(value) if inside == at => Ok(place.set(json, value.take())?),
+            Self::Replace(value) => Ok(json.set_at(inside, value.take())?),
+            Self::MergePatch(patch) => patch.apply(json, inside),
+            Self::JsonPatch(patch) => patch.apply(json, inside, room),
+            Self::Operations(operations) => operation::perform(json.at(inside)?, inside, operations, room),
+            Self::Remove => Ok(json.remove_at(inside)?),
+        })
     }
 
     /// Returns the steps from the place of the action to each value that it can change.

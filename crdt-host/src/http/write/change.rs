@@ -12,7 +12,7 @@ use super::pointer::Resolved;
 use super::room::Room;
 use crate::access::Right;
 use crate::documents::check_name;
-use crate::http::limits::heavy;
+use crate::http::limits::heavy::{self, Measured};
 use crate::http::limits::memory::{self, Share};
 use crate::http::message::conditions::Conditions;
 use crate::http::message::problem::Problem;
@@ -20,17 +20,24 @@ use crate::http::request::call::Call;
 use crate::http::request::seen::{SEEN, Seen};
 
 pub(crate) const KINDS: &str = "crdt-kinds";
+/// A change that needs at most this memory does not ask the budget. A batch makes one change at a time.
+const UNCOUNTED: usize = 16 << 10;
 
 /// A change without its body. The host reads the body only of a change that the user may make.
 pub(crate) struct Head {
     call: Call,
     method: Method,
+    terms: Terms,
+    is_followed: bool,
+}
+
+/// The meaning of the headers of a change.
+struct Terms {
     form: Form,
     conditions: Conditions,
     seen: Option<Seen>,
     kinds: Kinds,
     key: Option<Key>,
-    is_followed: bool,
 }
 
 /// A valid change that the user may make, and that counts for the user's quotas.
@@ -80,8 +87,33 @@ fn invalid(text: String) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, text)
 }
 
+impl Terms {
+    fn from_headers(method: &Method, headers: &HeaderMap, name: &str) -> Result<Self, Problem> {
+        check_headers(headers)?;
+        let key = Key::from_headers(headers)?;
+        let kinds =
+            headers.get(KINDS).map(|kinds| serde_json::from_slice::<Kinds>(kinds.as_bytes())).transpose();
+        let kinds = kinds
+            .map_err(|error| invalid(format!("the header {KINDS} is not valid: {error}")))?
+            .unwrap_or_default();
+        Ok(Self {
+            conditions: Conditions::from_headers(headers)?,
+            seen: Seen::from_headers(headers, name)?,
+            form: Form::of(method, headers)?,
+            kinds,
+            key,
+        })
+    }
+
+    fn plain(method: &Method) -> Self {
+        let form = Form::of_plain_json(method);
+        Self { form, conditions: Conditions::default(), seen: None, kinds: Kinds::default(), key: None }
+    }
+}
+
 impl Head {
-    pub(crate) fn new(call: Call, method: Method, headers: &HeaderMap) -> Result<Self, Problem> {
+    /// Checks a change. Without `headers`, its body is plain JSON.
+    pub(crate) fn new(call: Call, method: Method, headers: Option<&HeaderMap>) -> Result<Self, Problem> {
         call.caller.check(&call.name, Right::Write)?;
         check_name(&call.name)?;
         if call.app.documents.host().is_refused() {
@@ -92,42 +124,37 @@ impl Head {
         if call.parameters.expires.is_some() {
             call.app.rules.check_deletion(&call.name, &call.caller.0)?;
         }
-        check_headers(headers)?;
-        let key = Key::from_headers(headers)?;
-        let kinds =
-            headers.get(KINDS).map(|kinds| serde_json::from_slice::<Kinds>(kinds.as_bytes())).transpose();
-        let kinds = kinds
-            .map_err(|error| invalid(format!("the header {KINDS} is not valid: {error}")))?
-            .unwrap_or_default();
-        Ok(Self {
-            conditions: Conditions::from_headers(headers)?,
-            seen: Seen::from_headers(headers, &call.name)?,
-            form: Form::of(&method, headers)?,
-            kinds: call.app.rules.kinds(&call.name).unwrap_or_default().overridden_by(&kinds),
-            key,
-            is_followed: false,
-            method,
-            call,
-        })
+        let mut terms = match headers {
+            Some(headers) => Terms::from_headers(&method, headers, &call.name)?,
+            None => Terms::plain(&method),
+        };
+        if let Some(declared) = call.app.rules.kinds(&call.name) {
+            terms.kinds = declared.overridden_by(&terms.kinds);
+        }
+        Ok(Self { call, method, terms, is_followed: false })
     }
 
     /// Makes it a change of a batch. It gets `key` unless it has its own.
-    pub(crate) fn in_batch(self, key: Option<Key>, is_followed: bool) -> Self {
-        Self { key: self.key.or(key), is_followed, ..self }
+    pub(crate) fn in_batch(mut self, key: Option<Key>, is_followed: bool) -> Self {
+        self.terms.key = self.terms.key.or(key);
+        Self { is_followed, ..self }
     }
 
     pub(crate) fn has_body(&self) -> bool {
-        self.form != Form::Removal
+        self.terms.form != Form::Removal
     }
 
     /// Parses the body, which is UTF-8, and counts it for the limits of the user. `share` grows by the memory for the change.
     pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Problem> {
-        let Self { mut call, method, form, conditions, seen, kinds, key, is_followed } = self;
-        let is_large = body.len() > heavy::BYTES;
-        let needed = heavy::run(is_large, || memory::of_change(body, call.parameters.at.len()));
-        share.resize(share.bytes().saturating_add(needed)).await?;
-        let action =
-            heavy::run(is_large, || form.parse(body, &call.parameters.at, call.app.limits.request_bytes))?;
+        let Self { mut call, method, terms: Terms { form, conditions, seen, kinds, key }, is_followed } =
+            self;
+        let (at, is_large) = (&call.parameters.at, body.len() > heavy::BYTES);
+        let text = heavy::run(is_large, || Measured::new(body));
+        let needed = memory::of_change(&text, at.len());
+        if needed > UNCOUNTED {
+            share.resize(share.bytes().saturating_add(needed)).await?;
+        }
+        let action = heavy::run(is_large, || form.parse(&text, at, call.app.limits.request_bytes))?;
         let once = key.map(|key| heavy::run(is_large, || key.once(&call, &method, body)));
         let admitted = growth::admit(&call, &action, body.len(), once.is_some(), seen.as_ref()).await;
         call.hold = match (admitted, &once) {

@@ -52,14 +52,13 @@ pub(crate) fn perform(
     let mut copied = 0;
     for (number, operation) in (1..).zip(operations) {
         let place = Resolved::new(json, operation.at());
-        room.enter_at(json, place.text()).map_err(|problem| EditError::from(problem).in_operation(number))?;
         let done = match operation {
             Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
                 StatusCode::BAD_REQUEST,
                 "`upgrade` applies to a whole document, so `at` must be empty",
             )
             .into()),
-            _ => json.edit_at(place.text(), |json, at| {
+            _ => room.edit_at(json, place.text(), |json, at| {
                 // A shorter pointer leads into the copy of a whole value.
                 if at.len() < place.text().len() {
                     if copied > MAX_COPIED_BYTES {

@@ -3,9 +3,11 @@
 use std::cell::Cell;
 
 use crdt_core::JsonEditor;
-use crdt_core::json::{Kind, Value, pointer_steps};
+use crdt_core::json::{Kind, Value};
 
+use super::edit_error::EditError;
 use super::pointer;
+use crate::http::limits::heavy::Measured;
 use crate::http::limits::memory::{self, Share};
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
@@ -26,23 +28,34 @@ impl<'a> Room<'a> {
 
     /// Reserves the memory for a copy of this JSON at a pointer of `at_bytes`.
     pub(crate) fn copy(&self, json: &[u8], at_bytes: usize) -> Result<(), Problem> {
-        self.bytes.set(self.bytes.get().saturating_add(memory::of_change(json, at_bytes)));
+        self.bytes.set(self.bytes.get().saturating_add(memory::of_change(&Measured::new(json), at_bytes)));
         self.reserve(0)
     }
 
     /// Reserves the memory for an edit inside a value of the kind `whole`. The editor makes a document of it for that time.
     pub(crate) fn enter(&self, whole: &[u8]) -> Result<(), Problem> {
-        self.reserve(memory::of_change(whole, 0))
+        self.reserve(memory::of_change(&Measured::new(whole), 0))
     }
 
-    /// Does the same if a pointer leads to such a value, or into one.
-    pub(crate) fn enter_at(&self, json: JsonEditor<'_>, at: &str) -> Result<(), Problem> {
-        pointer_steps(at)?;
-        let place = pointer::follow(json, at).map(|(place, _)| place);
-        match place.filter(|place| place.kind() == Some(Kind::Value)).map(|place| place.value()) {
-            Some(whole @ (Value::Map(_) | Value::List(_))) => self.enter(&json_of(&whole)),
-            _ => Ok(()),
+    /// Works like [`JsonEditor::edit_at`], and reserves that memory if the pointer leads to such a value, or into one.
+    pub(crate) fn edit_at(
+        &self,
+        json: JsonEditor<'_>,
+        at: &str,
+        edit: impl FnOnce(JsonEditor<'_>, &str) -> Result<(), EditError>,
+    ) -> Result<(), EditError> {
+        let Some((place, inside)) = pointer::follow(json, at) else { return json.edit_at(at, edit) };
+        match place.kind() {
+            // A missing value can be declared as `whole`.
+            None => {}
+            Some(Kind::Value) => match place.value() {
+                whole @ (Value::Map(_) | Value::List(_)) => self.enter(&json_of(&whole))?,
+                _ if inside.is_empty() => return edit(json, at),
+                _ => {}
+            },
+            Some(_) => return edit(json, at),
         }
+        json.edit_at(at, edit)
     }
 
     fn reserve(&self, more: usize) -> Result<(), Problem> {
