@@ -3,6 +3,7 @@
 mod moves;
 mod queries;
 mod stock;
+mod unique;
 
 use std::fs;
 

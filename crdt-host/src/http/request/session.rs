@@ -48,6 +48,9 @@ pub(crate) enum After {
 
 impl After {
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
+        if headers.is_empty() {
+            return Ok(Vec::new());
+        }
         let tokens = tokens(headers).take(MAX_TOKENS + 1);
         let states = tokens.map(|token| Self::parse(token, name)).collect::<Result<Vec<_>, _>>()?;
         if states.len() > MAX_TOKENS {
