@@ -1,0 +1,262 @@
+"""Gets an answer from one of the hosts: connections, redirects, retries and failover."""
+
+import contextlib
+import json
+import os
+import random
+import selectors
+import ssl
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, HTTPSConnection, IncompleteRead
+from typing import Any
+from urllib.parse import SplitResult, unquote, urlsplit
+
+CONNECT_SECONDS = 2
+ATTEMPT_SECONDS = 12  # a host waits up to ten seconds for other hosts
+FAILED_SECONDS = 5
+IDLE_SECONDS = 30
+IDLE_CONNECTIONS = 32
+SILENCE_SECONDS = 35  # a quiet event stream has a comment every 15 seconds
+
+
+class Refused(Exception):
+    """A host has refused the request with `status`, and has written nothing."""
+
+    def __init__(self, text: str, status: int = 0) -> None:
+        super().__init__(text)
+        self.status = status
+
+
+class Unavailable(Exception):
+    """No host has answered in time. If `unsure`, the change may be written: repeat it only with `key`."""
+
+    def __init__(self, text: str, unsure: bool = False, key: str | None = None) -> None:
+        super().__init__(text)
+        self.unsure = unsure
+        self.key = key
+
+
+class Unconfirmed(Unavailable):
+    """The change is written, but the disk or the requested copies have not confirmed it."""
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    body: bytes | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    end: float | None = None  # of `time.monotonic`
+    writes: bool = False
+    needs_all: bool = False  # whether a repeat must wait for the changes of all hosts
+    streams: bool = False
+    unsure: bool = False  # whether an attempt may have written the change
+
+    def unavailable(self, cause: str) -> Unavailable:
+        result = "the change may have been written" if self.unsure else "nothing was written"
+        key = unquote(self.headers.get("idempotency-key", "")) or None
+        return Unavailable(f"{self.method} {self.path} failed, and {result}: {cause}", self.unsure, key)
+
+
+@dataclass
+class Answer:
+    status: int
+    headers: HTTPMessage
+    body: Any = None
+    is_json: bool = False  # the error page of a proxy is not
+    stream: HTTPResponse | None = None
+
+    def field(self, name: str) -> Any:
+        return self.body.get(name) if isinstance(self.body, dict) else None
+
+    @property
+    def cause(self) -> str:
+        return f"status {self.status}: {self.field('error') or 'the answer is not from a host; check the URL'}"
+
+
+class Hosts:
+    def __init__(self, urls: Sequence[str], token: str | None, timeout: float, tls: ssl.SSLContext | None) -> None:
+        self.urls = [url.rstrip("/") for url in urls]
+        if not urls or not all(is_plain(urlsplit(url)) for url in urls):
+            raise ValueError("give at least one URL such as http://127.0.0.1:8080, without a user or a query")
+        if token and not (token.isascii() and token.isprintable()):
+            raise ValueError("the access token has a line break or another invalid character")
+        if not timeout > 0:
+            raise ValueError("the timeout must be a positive number of seconds")
+        self.headers = {"content-type": "application/json", **({"authorization": f"Bearer {token}"} if token else {})}
+        self.timeout = timeout
+        self.tls = tls
+        self.failed: dict[str, float] = {}  # the time of the next probe
+        self.idle: dict[tuple[int, str, str], list[tuple[HTTPConnection, float]]] = {}
+
+    def order(self) -> list[str]:
+        """Returns the failed hosts last. A probe brings one back, so that no visitor waits for a frozen host."""
+        for url, due in self.failed.copy().items():
+            if due < time.monotonic():
+                self.failed[url] = time.monotonic() + FAILED_SECONDS
+                threading.Thread(target=self.probe, args=[url], daemon=True).start()
+        return sorted(self.urls, key=self.failed.__contains__)
+
+    def probe(self, url: str) -> None:
+        with contextlib.suppress(OSError, HTTPException):
+            if self.exchange(url + "/ready", Request("GET", ""), time.monotonic() + CONNECT_SECONDS).status < 500:
+                self.failed.pop(url, None)
+
+    def send(self, request: Request) -> Answer:
+        """Repeats a request with the same bytes and key, until a host gives a final answer."""
+        end = request.end = request.end or time.monotonic() + self.timeout
+        pause, cause = 0.05, "the time is over"
+        while True:
+            wait = pause * random.uniform(1, 2)
+            for base in self.order():
+                if time.monotonic() >= end:
+                    raise request.unavailable(cause)
+                result = self.attempt(base, request, end)
+                if isinstance(result, str):
+                    cause = result
+                    if request.unsure and request.method == "DELETE":
+                        raise request.unavailable(cause)  # a repeat could delete the next document of the name
+                elif result.status == 429:
+                    cause, seconds = result.cause, result.headers.get("retry-after", "")
+                    wait += int(seconds) if seconds.isdecimal() else 1
+                    break
+                else:
+                    return result
+            time.sleep(max(0, min(wait, end - time.monotonic())))
+            pause = min(2 * pause, 1)
+
+    def attempt(self, base: str, request: Request, end: float) -> Answer | str:
+        """Returns an answer, or the reason for another attempt."""
+        has_all = request.unsure and request.needs_all
+        if has_all:
+            request.headers["crdt-after"] = "all"
+        # A frozen host must leave time for the others.
+        end = min(end, time.monotonic() + min(ATTEMPT_SECONDS, 0.4 * self.timeout))
+        url = base + request.path
+        try:
+            for _ in range(4):
+                answer = self.exchange(url, request, end)
+                if answer.status not in (307, 421):
+                    break
+                target = str(answer.field("location") or answer.headers.get("location"))
+                if not target.startswith(("https://", urlsplit(url).scheme + "://")):
+                    raise Refused(f"{base} redirects to {target}, which is not safe for the token", answer.status)
+                url = target
+            else:
+                return f"{base}: too many redirects"
+            if answer.status not in (502, 503, 504):
+                self.failed.pop(base, None)
+                return self.judge(request, answer, has_all)
+            # Only the 503 of a host says that nothing was written.
+            request.unsure |= request.writes and not (answer.status == 503 and answer.field("error") is not None)
+            cause = answer.cause
+        except (OSError, HTTPException) as error:
+            cause = repr(error)
+        if url == base + request.path:
+            self.failed[base] = time.monotonic() + FAILED_SECONDS
+        return f"{urlsplit(url).netloc}: {cause}"
+
+    @staticmethod
+    def judge(request: Request, answer: Answer, has_all: bool) -> Answer | str:
+        """A refusal of a repeat does not prove that the first attempt has failed."""
+        request.unsure |= request.writes and answer.status >= 500 and answer.field("error") is None
+        if request.unsure and answer.status in (404, 409, 412, 422) and not has_all:
+            request.needs_all = True
+            return answer.cause
+        if request.unsure and (answer.status in (401, 403) or answer.status >= 500):
+            raise request.unavailable(answer.cause)
+        return answer
+
+    def exchange(self, url: str, request: Request, end: float) -> Answer:
+        parts = urlsplit(url)
+        # A forked process must not use the connections of its parent.
+        idle = self.idle.setdefault((os.getpid(), parts.scheme, parts.netloc), [])
+        link = take_open(idle) or self.connect(parts, min(CONNECT_SECONDS, remaining(end)))
+        socket = link.sock
+        try:
+            socket.settimeout(remaining(end))
+            target = parts.path + (f"?{parts.query}" if parts.query else "")
+            link.request(request.method, target, request.body, {**self.headers, **request.headers})
+            socket.settimeout(remaining(end))
+            response = link.getresponse()
+            answer, kind = Answer(response.status, response.headers), response.headers.get_content_type()
+            if request.streams and kind == "text/event-stream":
+                socket.settimeout(SILENCE_SECONDS)
+                link.sock, answer.stream = None, response
+                socket.close()  # the response keeps it open
+                return answer
+            body = bytearray()
+            while not response.isclosed() and response.length != 0:
+                socket.settimeout(remaining(end))
+                body += response.read1(1 << 16)
+            if response.length:
+                raise IncompleteRead(b"", response.length)
+            response.close()
+            if kind == "application/json":
+                answer.body, answer.is_json = json.loads(body), True
+        except BaseException as error:
+            link.close()
+            request.unsure |= request.writes
+            if isinstance(error, ValueError):
+                raise HTTPException(f"invalid answer: {error}") from error
+            raise
+        if response.will_close or len(idle) >= IDLE_CONNECTIONS:
+            link.close()
+        else:
+            idle.append((link, time.monotonic()))
+        return answer
+
+    def connect(self, parts: SplitResult, seconds: float) -> HTTPConnection:
+        if parts.scheme == "https":
+            self.tls = self.tls or ssl.create_default_context()
+            link: HTTPConnection = HTTPSConnection(parts.netloc, timeout=seconds, context=self.tls)
+        else:
+            link = HTTPConnection(parts.netloc, timeout=seconds)
+        link.connect()
+        return link
+
+    def close(self) -> None:
+        for idle in self.idle.copy().values():
+            while link := take_open(idle):
+                link.close()
+
+
+def is_plain(url: SplitResult) -> bool:
+    return url.scheme in ("http", "https") and bool(url.hostname) and not (url.username or url.query or url.fragment)
+
+
+def remaining(end: float) -> float:
+    seconds = end - time.monotonic()
+    if seconds <= 0:
+        raise TimeoutError("timed out")
+    return seconds
+
+
+def take_open(idle: list[tuple[HTTPConnection, float]]) -> HTTPConnection | None:
+    """Skips the connections that a host has closed, because a change on one of them would have an unknown result."""
+    while True:
+        try:
+            link, since = idle.pop()
+        except IndexError:
+            return None
+        with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
+            selector.register(link.sock, selectors.EVENT_READ)
+            if time.monotonic() - since < IDLE_SECONDS and not selector.select(0):
+                return link
+        link.close()
+
+
+def events(stream: HTTPResponse) -> Iterator[dict[str, str]]:
+    """Yields the fields of each complete event, until the connection ends."""
+    event: dict[str, str] = {}
+    with contextlib.suppress(OSError, HTTPException):
+        while (line := stream.readline()).endswith(b"\n"):
+            if line.strip():
+                name, _, value = line.decode().partition(":")
+                event[name] = value.strip(" \r\n")
+            else:
+                yield event
+                event = {}

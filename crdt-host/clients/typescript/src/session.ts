@@ -1,0 +1,358 @@
+// The calls of an application, and the session that lets a visitor read its own writes.
+
+import { type Answer, Hosts, Refused, type Request, Unavailable, Unconfirmed, causeOf, field, sleep } from "./hosts.js";
+import { add, decode, difference, encode, isObject, only, pointer, random, same, selector } from "./values.js";
+import type { Json, Operation, Path, Where } from "./values.js";
+
+const COOKIE_BYTES = 2000;
+const COOKIE_DOCUMENTS = 16;
+const ATTEMPTS = 8; // of a read and a conditional write
+const STRICT_ATTEMPTS = 4; // those that need the whole document unchanged, which a busy document never is
+const BATCH_NAMES = 200;
+
+/** The options of a write. */
+export interface Options {
+  /** Seconds until the document is deleted. */
+  expires?: number | "never";
+  /** Such as `{ "/seats": "stock" }`. */
+  kinds?: Record<string, "whole" | "text" | "counter" | "stock" | { id: string }>;
+  /** The number of other hosts to wait for. */
+  copies?: number;
+  commit?: "now" | "gathered";
+  /** Calls with one key count once. */
+  key?: string;
+}
+
+export interface FindOptions {
+  /** `"-date"` begins with the highest date. */
+  sort?: string | string[];
+  /** 25 by default, and at most 1,000. */
+  limit?: number;
+  fields?: string[];
+  bookmark?: string | null;
+}
+
+type Found<T> = { docs: { name: string; value: T }[]; bookmark: string | null };
+type Tokens = [name: string, token: string][];
+
+/** The values of documents by their names, in the order of the query. `bookmark` is `null` on the last page. */
+export class Page<T> extends Map<string, T> {
+  readonly bookmark: string | null;
+  /** @internal */
+  constructor(answer: unknown) {
+    const { docs, bookmark } = answer as Found<T>;
+    super(docs.map(({ name, value }) => [name, value]));
+    this.bookmark = bookmark;
+  }
+}
+
+/** The hosts of a cluster, with the nearest first. `timeoutMs` limits each call. */
+export class Client {
+  readonly #hosts: Hosts;
+
+  constructor(urls: string | readonly string[], token?: string, options: { timeoutMs?: number } = {}) {
+    this.#hosts = new Hosts([urls].flat(), token, only(options, "timeoutMs").timeoutMs ?? 30_000);
+  }
+
+  /** Returns the session of one visitor. Invalid parts of the cookie are ignored. */
+  session(cookie?: string | null): Session {
+    return new Session(this.#hosts, cookie);
+  }
+}
+
+/** Reads and writes for one visitor. Each call can throw `Refused` or `Unavailable`. */
+export class Session {
+  readonly #hosts: Hosts;
+  /** The oldest first. */
+  #tokens: Tokens = [];
+
+  /** @internal */
+  constructor(hosts: Hosts, cookie: unknown) {
+    this.#hosts = hosts;
+    for (const entry of typeof cookie === "string" && cookie.length <= COOKIE_BYTES ? cookie.split("~") : []) {
+      const [, name, token] = /^([\w-]{2,340})\.(.*)$/.exec(entry) ?? [];
+      try {
+        if (name) this.#remember(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes(name)), token);
+      } catch {
+        continue;
+      }
+    }
+  }
+
+  /** The value for the visitor's cookie. Save it after the last call, also if that call has failed. */
+  get token(): string {
+    const base64 = (name: string) => btoa(String.fromCharCode(...new TextEncoder().encode(name)));
+    const safe = (name: string) => base64(name).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+    return this.#tokens.map(([name, token]) => `${safe(name)}.${token}`).join("~");
+  }
+
+  /** Returns the value of a document, or `null` if it is missing. */
+  async get<T = Json>(name: string): Promise<T | null> {
+    const answer = await this.#read(name);
+    return answer.status === 404 ? null : (answer.body as T);
+  }
+
+  /** Returns the documents that exist, by their names. */
+  async getMany<T = Json>(names: Iterable<string>): Promise<Map<string, T>> {
+    if (typeof names === "string") throw new TypeError("getMany takes a list of names");
+    const [wanted, found, end] = [[...new Set(names)], new Map<string, T>(), this.#end()];
+    for (let start = 0; start < wanted.length; start += BATCH_NAMES) {
+      const part = wanted.slice(start, start + BATCH_NAMES);
+      const body = encode(part.map((name) => ({ method: "GET", name, headers: { "crdt-after": this.#tokenOf(name) } })));
+      // One attempt may wait for a token. The single reads then try the other hosts.
+      const batch = { method: "POST", path: "/batch", body, end: Math.min(end, this.#end(0.4)) };
+      const results = await this.#send(batch, "", [422]).then(
+        (answer) => field(answer, "results") as { status: number; body?: Json }[] | undefined,
+        (error) => (error instanceof Unavailable ? undefined : Promise.reject(error)),
+      );
+      for (const [index, name] of part.entries()) {
+        let result = results?.[index];
+        if (result?.status !== 200 && result?.status !== 404) result = await this.#read(name, end);
+        if (result.status === 200) found.set(name, result.body as T);
+      }
+    }
+    return found;
+  }
+
+  /** Creates a document, or replaces its whole value. */
+  async put(name: string, value: unknown, options: Options = {}): Promise<void> {
+    await this.#send(write("PUT", name, value, {}, options), name);
+  }
+
+  /** Returns `false` if this host has the document. Two hosts can both create it; `claim` prevents that. */
+  async create(name: string, value: unknown, options: Options = {}): Promise<boolean> {
+    return (await this.#send(write("PUT", name, value, { "if-none-match": "*" }, options), name, [412])).status !== 412;
+  }
+
+  /** Returns `true` for one caller in the whole cluster. The placement must give the name one holder. */
+  async claim(name: string, value: unknown, options: Options = {}): Promise<boolean> {
+    return (await this.#send(write("PUT", name, value, {}, options, { unique: true }), name, [412])).status !== 412;
+  }
+
+  /** Performs all operations or none. Returns `false` if the document is missing, unless `upsert` creates it. */
+  async change(name: string, operations: Operation | Operation[], options: Options & { upsert?: boolean } = {}): Promise<boolean> {
+    const [list, { upsert, ...rest }] = [[operations].flat(), options];
+    const request = write("POST", name, list, upsert ? {} : { "if-match": "*" }, rest);
+    request.needsAll = list.some(({ op, amount = 0 }) => op === "text" || amount < 0);
+    return (await this.#send(request, name, [412])).status !== 412;
+  }
+
+  /** Adds to a counter, and returns its value on this host. Creates a missing document. */
+  async increment(name: string, path: Path, amount: number | bigint = 1, options: Options = {}): Promise<number | bigint> {
+    const request = write("POST", name, [add(path, amount)], {}, options, { return: pointer(path) });
+    return field(await this.#send({ ...request, needsAll: amount < 0 }, name), "value") as number | bigint;
+  }
+
+  /**
+   * Lets `edit` change the value in place, and writes the difference. Returns the value, or `null` if it is missing.
+   * If this host has a newer value in a changed place, `edit` runs again.
+   */
+  async update<T = Record<string, Json>>(name: string, edit: (value: T) => unknown, options: Omit<Options, "key"> = {}): Promise<T | null> {
+    only(options, "expires", "kinds", "copies", "commit");
+    const end = this.#end();
+    for (let attempt = 0; ; attempt++) {
+      const read = await this.#read(name, end);
+      if (read.status === 404) return null;
+      const [old, draft] = [read.body ?? null, structuredClone(read.body)];
+      const result = await edit(draft as T);
+      const value = decode(encode(draft));
+      const patch = difference(old, value);
+      if (patch.length === 0 && isChangedCopy(result, old)) {
+        throw new TypeError("the function of update must change its argument in place, and its result is not used");
+      }
+      if (patch.length === 0 && options.expires === undefined) return value as T;
+      // A patch cannot test that a key is missing.
+      const isStrict = attempt < STRICT_ATTEMPTS && patch.some(({ op, path }) => op === "add" && !path.endsWith("/-"));
+      const headers = { "content-type": "application/json-patch+json", "if-match": isStrict ? etag(read) : "*" };
+      const answer = await this.#send({ ...write("PATCH", name, patch, headers, options), end }, name, [409, 412], read);
+      if (answer.status === 200) return value as T;
+      if (attempt + 1 === ATTEMPTS) throw new Refused(`the update of ${name} failed ${ATTEMPTS} times: ${causeOf(answer)}`, 409);
+      await sleep(Math.min(Math.random() * 20 * 2 ** attempt, end - performance.now()));
+    }
+  }
+
+  /** Deletes the present document of a name, and never a later one. */
+  async delete(name: string, options: Pick<Options, "copies" | "commit"> = {}): Promise<void> {
+    const [path, end] = [address(name, only(options, "copies", "commit")), this.#end()];
+    const first = await this.#read(name, end);
+    let [read, conflicts, isLost] = [first, 0, false];
+    try {
+      while (deletions(read) <= deletions(first) && !(isLost && first.status === 404)) {
+        const condition = { [read.status === 404 ? "if-none-match" : "if-match"]: etag(read) };
+        const request = { method: "DELETE", path, headers: conflicts < STRICT_ATTEMPTS ? condition : {}, end, writes: true };
+        try {
+          read = await this.#send(request, name, [412], read);
+          if (read.status === 200) return;
+          conflicts++;
+        } catch (error) {
+          if (!(error instanceof Unavailable && error.unsure) || error instanceof Unconfirmed) throw error;
+          isLost = true;
+          await sleep(50 + 150 * Math.random());
+        }
+        read = await this.#read(name, end, read);
+      }
+    } catch (error) {
+      if (!isLost || error instanceof Unconfirmed) throw error;
+      throw new Unavailable(`${name} may have been deleted, but no host confirms that: ${error}`, true);
+    }
+    this.#remember(name, read.headers.get("crdt-session") ?? "");
+    if (options.copies) throw new Unconfirmed(`${name} is deleted, but the copies are not confirmed`, true);
+  }
+
+  /** Returns one page of the documents that meet all conditions. */
+  async find<T = Json>(prefix: string, ...rest: [where?: Where, options?: FindOptions]): Promise<Page<T>> {
+    const options = only(rest[1] ?? {}, "sort", "limit", "fields", "bookmark");
+    return new Page((await this.#query(prefix, query(rest, options))).body);
+  }
+
+  /** Returns the number of documents that meet all conditions. */
+  async count(prefix: string, ...rest: [where?: Where]): Promise<number> {
+    return field(await this.#query(prefix, { ...query(rest, { limit: 0 }), count: true }), "count") as number;
+  }
+
+  /** Returns the sum of a field in the documents that meet all conditions. */
+  async sum(prefix: string, name: string, ...rest: [where?: Where]): Promise<number | bigint> {
+    const answer = await this.#query(prefix, { ...query(rest, { limit: 0 }), sum: [name] });
+    return (field(answer, "sum") as Record<string, number | bigint>)[name];
+  }
+
+  /** Yields the value now and after changes, or `null` while it is missing. Continues on another host. */
+  async *follow<T = Json>(name: string, options: { signal?: AbortSignal } = {}): AsyncGenerator<T | null, void> {
+    const path = address(name, {}, "events");
+    const connect = (stream: AbortSignal, id?: string) =>
+      this.#send({ method: "GET", path, headers: id ? { "last-event-id": id } : {}, stream }, name);
+    for await (const value of follow(connect, only(options, "signal").signal)) yield value as T;
+  }
+
+  /** Yields the first page of `find`, and again when it differs. */
+  async *followQuery<T = Json>(
+    prefix: string,
+    ...rest: [where?: Where, options?: Omit<FindOptions, "bookmark"> & { signal?: AbortSignal }]
+  ): AsyncGenerator<Page<T>, void> {
+    const { signal, ...options } = only(rest[1] ?? {}, "sort", "limit", "fields", "signal");
+    const asked = query(rest, options);
+    for await (const answer of follow((stream) => this.#query(prefix, asked, stream), signal)) yield new Page(answer);
+  }
+
+  async #query(prefix: string, asked: object, stream?: AbortSignal): Promise<Answer> {
+    const end = this.#end();
+    const build = (after: Tokens): Request => {
+      const body = encode({ prefix, ...asked, ...(after.length > 0 && { after: Object.fromEntries(after) }) }, true);
+      if (stream) return { method: "GET", path: `/query/events?q=${encodeURIComponent(body)}`, end, stream };
+      return { method: "POST", path: "/query", body, end };
+    };
+    return checked(await this.#withTokens(this.#tokens.filter(([name]) => name.startsWith(prefix)), build), []);
+  }
+
+  #read(name: string, end?: number, after?: Answer): Promise<Answer> {
+    return this.#send({ method: "GET", path: address(name), end }, name, [404], after);
+  }
+
+  /** Sends a request about one document to a host that has the visitor's writes, or the state of `read`. */
+  async #send(request: Request, name: string, allow: number[] = [], read?: Answer): Promise<Answer> {
+    const token = read ? read.headers.get("crdt-session") : this.#tokenOf(name);
+    const build = (after: Tokens) => Object.assign(request, { headers: { ...request.headers, "crdt-after": after[0]?.[1] ?? "" } });
+    const answer = await this.#withTokens(token ? [[name, token]] : [], build);
+    if (request.writes) this.#remember(name, answer.headers.get("crdt-session") ?? "");
+    if (answer.status === 202) {
+      throw new Unconfirmed(`the change of ${name} is written, but not confirmed: ${field(answer, "waiting")}`, true, request.key);
+    }
+    return checked(answer, allow);
+  }
+
+  async #withTokens(tokens: Tokens, build: (after: Tokens) => Request): Promise<Answer> {
+    const request = build(tokens);
+    let answer = await this.#hosts.send(request).catch((error) => {
+      // The only host with a write may be lost, and the visitor must not wait for it again.
+      if (tokens.length > 0 && performance.now() >= (request.end ?? 0)) this.#tokens = [];
+      throw error;
+    });
+    if (answer.status === 400 && tokens.length > 0) {
+      // The visitor may have changed the cookie.
+      answer = await this.#hosts.send(build([]));
+      if (answer.status !== 400) this.#tokens = this.#tokens.filter(([name]) => !tokens.some(([sent]) => sent === name));
+    }
+    return answer;
+  }
+
+  #remember(name: string, token: string): void {
+    if (!/^[\w-]{7,200}$/.test(token)) return;
+    this.#tokens = [...this.#tokens.filter(([other]) => other !== name), [name, token]];
+    while (this.#tokens.length > COOKIE_DOCUMENTS || this.token.length > COOKIE_BYTES) this.#tokens.shift();
+  }
+
+  #tokenOf(name: string): string {
+    return this.#tokens.find(([other]) => other === name)?.[1] ?? "";
+  }
+
+  #end(share = 1): number {
+    return performance.now() + share * this.#hosts.timeoutMs;
+  }
+}
+
+function address(name: string, parameters: object = {}, route = "documents"): string {
+  if (typeof name !== "string" || ["", ".", ".."].includes(name)) throw new TypeError(`"${name}" is no name of a document`);
+  const given = Object.entries(parameters).filter(([, value]) => value !== undefined && value !== null);
+  const search = given.map(([key, value]) => `${key}=${encodeURIComponent(value)}`).join("&");
+  // With plain slashes, `fetch` would resolve a `..` in a visitor's text, and reach another document.
+  return `/${route}/${encodeURIComponent(name)}${search && "?"}${search}`;
+}
+
+function write(method: string, name: string, body: unknown, own: Record<string, string>, options: Options, more = {}): Request {
+  const { key: given, kinds, ...parameters } = only(options, "expires", "kinds", "copies", "commit", "key");
+  const key = given ?? random();
+  const headers: Record<string, string> = { ...own, "idempotency-key": encodeURIComponent(key) };
+  const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  if (kinds) headers["crdt-kinds"] = encode(kinds, true).replace(/[^ -~]/g, escape);
+  return { method, path: address(name, { ...parameters, ...more }), body: encode(body), headers, key, writes: true };
+}
+
+/** Conditions that are `undefined` give an error, and only omitted ones match all documents. */
+function query(rest: unknown[], { sort = [], bookmark, ...others }: FindOptions): object {
+  const order = [sort].flat().map((name) => ({ [name.replace(/^-/, "")]: name.startsWith("-") ? "desc" : "asc" }));
+  const options = Object.entries({ ...others, sort: order.length > 0 ? order : undefined, bookmark: bookmark ?? undefined });
+  const given = Object.fromEntries(options.filter(([, value]) => value !== undefined));
+  return { selector: rest.length > 0 ? selector(rest[0]) : {}, ...given };
+}
+
+async function* follow(
+  connect: (stream: AbortSignal, id?: string) => Promise<Answer>,
+  signal = new AbortController().signal,
+): AsyncGenerator<Json, void> {
+  let last = new Map<string, string>();
+  while (!signal.aborted) {
+    const answer = await connect(signal, last.get("id")).catch((error) => (signal.aborted ? undefined : Promise.reject(error)));
+    if (!answer) return;
+    if (!answer.events) throw new Refused("the answer is no event stream; check the URL", answer.status);
+    for await (const event of answer.events) {
+      if (event.get("event") !== "value") continue;
+      const isNew = event.get("data") !== last.get("data");
+      last = event;
+      if (isNew) yield decode(event.get("data") ?? "");
+    }
+    if (!signal.aborted) await sleep(100 + 400 * Math.random());
+  }
+}
+
+function checked(answer: Answer, allow: number[]): Answer {
+  if ([200, ...allow].includes(answer.status) && (answer.body !== undefined || answer.events)) return answer;
+  throw new Refused(causeOf(answer), answer.status);
+}
+
+/** Recognises the result of a function such as `(post) => ({ ...post, title })`. */
+function isChangedCopy(result: unknown, old: Json): boolean {
+  if (result === undefined || typeof result !== typeof old || Array.isArray(result) !== Array.isArray(old)) return false;
+  const hasAllKeys = !isObject(old) || (isObject(result) && Object.keys(old).every((key) => Object.hasOwn(result, key)));
+  return hasAllKeys && !same(old, result as Json);
+}
+
+/** A proxy that compresses an answer marks its tag as weak. */
+const etag = (read: Answer): string => read.headers.get("etag")?.replace(/^W\//, "") ?? "*";
+const bytes = (text: string): Uint8Array =>
+  Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (unit) => unit.charCodeAt(0));
+
+/** Returns the part of a session token that grows with each deletion of the name. */
+function deletions(answer: Answer): number {
+  const token = bytes(answer.headers.get("crdt-session") ?? "");
+  return token[4] === 12 ? token.slice(5, 11).reduce((number, byte) => 256 * number + byte, 0) : -1;
+}
