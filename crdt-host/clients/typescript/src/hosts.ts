@@ -12,7 +12,10 @@ const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|CONNECT_TIMEOUT|Connection ?Ref
 /** A host has refused the request with `status`, and has written nothing. */
 export class Refused extends Error {
   override name = "Refused";
-  constructor(text: string, readonly status: number) {
+  constructor(
+    text: string,
+    readonly status: number,
+  ) {
     super(text);
   }
 }
@@ -20,7 +23,11 @@ export class Refused extends Error {
 /** No host has answered in time. If `unsure`, the change may be written: repeat it only with `key`. */
 export class Unavailable extends Error {
   override name = "Unavailable";
-  constructor(text: string, readonly unsure: boolean, readonly key?: string) {
+  constructor(
+    text: string,
+    readonly unsure: boolean,
+    readonly key?: string,
+  ) {
     super(text);
   }
 }
@@ -76,11 +83,16 @@ export class Hosts {
   /** The time of the next probe. */
   readonly #failed = new Map<string, number>();
 
-  constructor(urls: readonly string[], token: string | undefined, readonly timeoutMs: number) {
+  constructor(
+    urls: readonly string[],
+    token: string | undefined,
+    readonly timeoutMs: number,
+  ) {
     if (urls.length === 0 || !urls.every((url) => /^https?:\/\/[^/@?#]+(\/[^?#]*)?$/.test(url) && new URL(url))) {
       throw new TypeError("give at least one URL such as http://127.0.0.1:8080, without a user or a query");
     }
-    if (token && /[^ -~]/.test(token)) throw new TypeError("the access token has a line break or another invalid character");
+    if (token && /[^ -~]/.test(token))
+      throw new TypeError("the access token has a line break or another invalid character");
     if (!(timeoutMs > 0)) throw new TypeError("the timeout must be a positive number of milliseconds");
     this.#urls = urls.map((url) => url.replace(/\/+$/, ""));
     if (token) this.#headers.authorization = `Bearer ${token}`;
@@ -136,7 +148,8 @@ export class Hosts {
       if (typeof answer === "string" || [502, 503, 504].includes(answer.status)) {
         request.stream?.throwIfAborted();
         // Only the 503 of a host says that nothing was written.
-        const isSure = typeof answer === "string" ? UNSENT.test(answer) : answer.status === 503 && field(answer, "error");
+        const isSure =
+          typeof answer === "string" ? UNSENT.test(answer) : answer.status === 503 && field(answer, "error");
         request.unsure ||= request.writes && !isSure;
         if (hop === 0) this.#failed.set(base, performance.now() + FAILED_MS);
         return `${new URL(url).host}: ${typeof answer === "string" ? answer : causeOf(answer)}`;
@@ -195,7 +208,10 @@ function judge(request: Request, answer: Answer, hasAll: boolean): Answer | stri
 }
 
 /** Yields the fields of each complete event, until the connection ends. */
-async function* events(reader: ReadableStreamDefaultReader<Uint8Array>, stop: () => void): AsyncGenerator<Map<string, string>> {
+async function* events(
+  reader: ReadableStreamDefaultReader<Uint8Array>,
+  stop: () => void,
+): AsyncGenerator<Map<string, string>> {
   const decoder = new TextDecoder();
   let event = new Map<string, string>();
   let rest = "";

@@ -98,7 +98,9 @@ export class Session {
     const [wanted, found, end] = [[...new Set(names)], new Map<string, T>(), this.#end()];
     for (let start = 0; start < wanted.length; start += BATCH_NAMES) {
       const part = wanted.slice(start, start + BATCH_NAMES);
-      const body = encode(part.map((name) => ({ method: "GET", name, headers: { "crdt-after": this.#tokenOf(name) } })));
+      const body = encode(
+        part.map((name) => ({ method: "GET", name, headers: { "crdt-after": this.#tokenOf(name) } })),
+      );
       // One attempt may wait for a token. The single reads then try the other hosts.
       const batch = { method: "POST", path: "/batch", body, end: Math.min(end, this.#end(0.4)) };
       const results = await this.#send(batch, "", [422]).then(
@@ -130,7 +132,11 @@ export class Session {
   }
 
   /** Performs all operations or none. Returns `false` if the document is missing, unless `upsert` creates it. */
-  async change(name: string, operations: Operation | Operation[], options: Options & { upsert?: boolean } = {}): Promise<boolean> {
+  async change(
+    name: string,
+    operations: Operation | Operation[],
+    options: Options & { upsert?: boolean } = {},
+  ): Promise<boolean> {
     const [list, { upsert, ...rest }] = [[operations].flat(), options];
     const request = write("POST", name, list, upsert ? {} : { "if-match": "*" }, rest);
     request.needsAll = list.some(({ op, amount = 0 }) => op === "text" || amount < 0);
@@ -138,7 +144,12 @@ export class Session {
   }
 
   /** Adds to a counter, and returns its value on this host. Creates a missing document. */
-  async increment(name: string, path: Path, amount: number | bigint = 1, options: Options = {}): Promise<number | bigint> {
+  async increment(
+    name: string,
+    path: Path,
+    amount: number | bigint = 1,
+    options: Options = {},
+  ): Promise<number | bigint> {
     const request = write("POST", name, [add(path, amount)], {}, options, { return: pointer(path) });
     return field(await this.#send({ ...request, needsAll: amount < 0 }, name), "value") as number | bigint;
   }
@@ -147,7 +158,11 @@ export class Session {
    * Lets `edit` change the value in place, and writes the difference. Returns the value, or `null` if it is missing.
    * If this host has a newer value in a changed place, `edit` runs again.
    */
-  async update<T = Record<string, Json>>(name: string, edit: (value: T) => unknown, options: Omit<Options, "key"> = {}): Promise<T | null> {
+  async update<T = Record<string, Json>>(
+    name: string,
+    edit: (value: T) => unknown,
+    options: Omit<Options, "key"> = {},
+  ): Promise<T | null> {
     only(options, "expires", "kinds", "copies", "commit");
     const end = this.#end();
     for (let attempt = 0; ; attempt++) {
@@ -164,9 +179,15 @@ export class Session {
       // A patch cannot test that a key is missing.
       const isStrict = attempt < STRICT_ATTEMPTS && patch.some(({ op, path }) => op === "add" && !path.endsWith("/-"));
       const headers = { "content-type": "application/json-patch+json", "if-match": isStrict ? etag(read) : "*" };
-      const answer = await this.#send({ ...write("PATCH", name, patch, headers, options), end }, name, [409, 412], read);
+      const answer = await this.#send(
+        { ...write("PATCH", name, patch, headers, options), end },
+        name,
+        [409, 412],
+        read,
+      );
       if (answer.status === 200) return value as T;
-      if (attempt + 1 === ATTEMPTS) throw new Refused(`the update of ${name} failed ${ATTEMPTS} times: ${causeOf(answer)}`, 409);
+      if (attempt + 1 === ATTEMPTS)
+        throw new Refused(`the update of ${name} failed ${ATTEMPTS} times: ${causeOf(answer)}`, 409);
       await sleep(Math.min(Math.random() * 20 * 2 ** attempt, end - performance.now()));
     }
   }
@@ -179,7 +200,13 @@ export class Session {
     try {
       while (deletions(read) <= deletions(first) && !(isLost && first.status === 404)) {
         const condition = { [read.status === 404 ? "if-none-match" : "if-match"]: etag(read) };
-        const request = { method: "DELETE", path, headers: conflicts < STRICT_ATTEMPTS ? condition : {}, end, writes: true };
+        const request = {
+          method: "DELETE",
+          path,
+          headers: conflicts < STRICT_ATTEMPTS ? condition : {},
+          end,
+          writes: true,
+        };
         try {
           read = await this.#send(request, name, [412], read);
           if (read.status === 200) return;
@@ -207,12 +234,12 @@ export class Session {
 
   /** Returns the number of documents that meet all conditions. */
   async count(prefix: string, ...rest: [where?: Where]): Promise<number> {
-    return field(await this.#query(prefix, { ...query(rest, { limit: 0 }), count: true }), "count") as number;
+    return field(await this.#query(prefix, { ...total(rest), count: true }), "count") as number;
   }
 
   /** Returns the sum of a field in the documents that meet all conditions. */
   async sum(prefix: string, name: string, ...rest: [where?: Where]): Promise<number | bigint> {
-    const answer = await this.#query(prefix, { ...query(rest, { limit: 0 }), sum: [name] });
+    const answer = await this.#query(prefix, { ...total(rest), sum: [name] });
     return (field(answer, "sum") as Record<string, number | bigint>)[name];
   }
 
@@ -241,7 +268,13 @@ export class Session {
       if (stream) return { method: "GET", path: `/query/events?q=${encodeURIComponent(body)}`, end, stream };
       return { method: "POST", path: "/query", body, end };
     };
-    return checked(await this.#withTokens(this.#tokens.filter(([name]) => name.startsWith(prefix)), build), []);
+    return checked(
+      await this.#withTokens(
+        this.#tokens.filter(([name]) => name.startsWith(prefix)),
+        build,
+      ),
+      [],
+    );
   }
 
   #read(name: string, end?: number, after?: Answer): Promise<Answer> {
@@ -251,11 +284,16 @@ export class Session {
   /** Sends a request about one document to a host that has the visitor's writes, or the state of `read`. */
   async #send(request: Request, name: string, allow: number[] = [], read?: Answer): Promise<Answer> {
     const token = read ? read.headers.get("crdt-session") : this.#tokenOf(name);
-    const build = (after: Tokens) => Object.assign(request, { headers: { ...request.headers, "crdt-after": after[0]?.[1] ?? "" } });
+    const build = (after: Tokens) =>
+      Object.assign(request, { headers: { ...request.headers, "crdt-after": after[0]?.[1] ?? "" } });
     const answer = await this.#withTokens(token ? [[name, token]] : [], build);
     if (request.writes) this.#remember(name, answer.headers.get("crdt-session") ?? "");
     if (answer.status === 202) {
-      throw new Unconfirmed(`the change of ${name} is written, but not confirmed: ${field(answer, "waiting")}`, true, request.key);
+      throw new Unconfirmed(
+        `the change of ${name} is written, but not confirmed: ${field(answer, "waiting")}`,
+        true,
+        request.key,
+      );
     }
     return checked(answer, allow);
   }
@@ -270,7 +308,8 @@ export class Session {
     if (answer.status === 400 && tokens.length > 0) {
       // The visitor may have changed the cookie.
       answer = await this.#hosts.send(build([]));
-      if (answer.status !== 400) this.#tokens = this.#tokens.filter(([name]) => !tokens.some(([sent]) => sent === name));
+      if (answer.status !== 400)
+        this.#tokens = this.#tokens.filter(([name]) => !tokens.some(([sent]) => sent === name));
     }
     return answer;
   }
@@ -291,14 +330,22 @@ export class Session {
 }
 
 function address(name: string, parameters: object = {}, route = "documents"): string {
-  if (typeof name !== "string" || ["", ".", ".."].includes(name)) throw new TypeError(`"${name}" is no name of a document`);
+  if (typeof name !== "string" || ["", ".", ".."].includes(name))
+    throw new TypeError(`"${name}" is no name of a document`);
   const given = Object.entries(parameters).filter(([, value]) => value !== undefined && value !== null);
   const search = given.map(([key, value]) => `${key}=${encodeURIComponent(value)}`).join("&");
   // With plain slashes, `fetch` would resolve a `..` in a visitor's text, and reach another document.
   return `/${route}/${encodeURIComponent(name)}${search && "?"}${search}`;
 }
 
-function write(method: string, name: string, body: unknown, own: Record<string, string>, options: Options, more = {}): Request {
+function write(
+  method: string,
+  name: string,
+  body: unknown,
+  own: Record<string, string>,
+  options: Options,
+  more = {},
+): Request {
   const { key: given, kinds, ...parameters } = only(options, "expires", "kinds", "copies", "commit", "key");
   const key = given ?? random();
   const headers: Record<string, string> = { ...own, "idempotency-key": encodeURIComponent(key) };
@@ -310,9 +357,18 @@ function write(method: string, name: string, body: unknown, own: Record<string, 
 /** Conditions that are `undefined` give an error, and only omitted ones match all documents. */
 function query(rest: unknown[], { sort = [], bookmark, ...others }: FindOptions): object {
   const order = [sort].flat().map((name) => ({ [name.replace(/^-/, "")]: name.startsWith("-") ? "desc" : "asc" }));
-  const options = Object.entries({ ...others, sort: order.length > 0 ? order : undefined, bookmark: bookmark ?? undefined });
+  const options = Object.entries({
+    ...others,
+    sort: order.length > 0 ? order : undefined,
+    bookmark: bookmark ?? undefined,
+  });
   const given = Object.fromEntries(options.filter(([, value]) => value !== undefined));
   return { selector: rest.length > 0 ? selector(rest[0]) : {}, ...given };
+}
+
+function total(rest: unknown[]): object {
+  if (rest.length > 1) throw new TypeError("count and sum take all conditions in one object, and no options");
+  return query(rest, { limit: 0 });
 }
 
 async function* follow(
@@ -321,7 +377,9 @@ async function* follow(
 ): AsyncGenerator<Json, void> {
   let last = new Map<string, string>();
   while (!signal.aborted) {
-    const answer = await connect(signal, last.get("id")).catch((error) => (signal.aborted ? undefined : Promise.reject(error)));
+    const answer = await connect(signal, last.get("id")).catch((error) =>
+      signal.aborted ? undefined : Promise.reject(error),
+    );
     if (!answer) return;
     if (!answer.events) throw new Refused("the answer is no event stream; check the URL", answer.status);
     for await (const event of answer.events) {
@@ -341,8 +399,10 @@ function checked(answer: Answer, allow: number[]): Answer {
 
 /** Recognises the result of a function such as `(post) => ({ ...post, title })`. */
 function isChangedCopy(result: unknown, old: Json): boolean {
-  if (result === undefined || typeof result !== typeof old || Array.isArray(result) !== Array.isArray(old)) return false;
-  const hasAllKeys = !isObject(old) || (isObject(result) && Object.keys(old).every((key) => Object.hasOwn(result, key)));
+  if (result === undefined || typeof result !== typeof old || Array.isArray(result) !== Array.isArray(old))
+    return false;
+  const hasAllKeys =
+    !isObject(old) || (isObject(result) && Object.keys(old).every((key) => Object.hasOwn(result, key)));
   return hasAllKeys && !same(old, result as Json);
 }
 

@@ -41,7 +41,8 @@ export function encode(value: unknown, isQuery = false): string {
   const mark = random();
   const text = JSON.stringify(value, (key, part: unknown) => {
     if (typeof part === "bigint") return `${mark}${part}`;
-    const isLost = part === undefined ? isQuery || part === value : typeof part === "function" || typeof part === "symbol";
+    const isLost =
+      part === undefined ? isQuery || part === value : typeof part === "function" || typeof part === "symbol";
     if (isLost || part instanceof Map || part instanceof Set || (typeof part === "number" && !Number.isFinite(part))) {
       throw new TypeError(`the value of "${key}" is no JSON: ${String(part)}`);
     }
@@ -73,13 +74,21 @@ export function difference(old: Json, value: Json, path = ""): Patch {
       const at = path + pointer(key);
       if (!Object.hasOwn(old, key)) return [{ op: "add", path: at, value: value[key] }];
       if (Object.hasOwn(value, key)) return difference(old[key], value[key], at);
-      return [{ op: "test", path: at, value: old[key] }, { op: "remove", path: at }];
+      return [
+        { op: "test", path: at, value: old[key] },
+        { op: "remove", path: at },
+      ];
     });
   }
   if (Array.isArray(old) && Array.isArray(value) && old.every((item, index) => same(item, value[index]))) {
     return value.slice(old.length).map((item) => ({ op: "add", path: `${path}/-`, value: item }));
   }
-  return old === value ? [] : [{ op: "test", path, value: old }, { op: "replace", path, value }];
+  return old === value
+    ? []
+    : [
+        { op: "test", path, value: old },
+        { op: "replace", path, value },
+      ];
 }
 
 /** Returns the selector that needs all conditions. A plain value never becomes an operator. */
@@ -92,7 +101,9 @@ export function selector(where: unknown): Record<string, unknown> {
     return [field.startsWith("$") ? pointer(field.split(".")) : field, test] as const;
   });
   const merged = Object.fromEntries(parts);
-  return Object.keys(merged).length === parts.length ? merged : { $and: parts.map(([field, test]) => ({ [field]: test })) };
+  return Object.keys(merged).length === parts.length
+    ? merged
+    : { $and: parts.map(([field, test]) => ({ [field]: test })) };
 }
 
 /** Throws for an option that would have no effect. */
