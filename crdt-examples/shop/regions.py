@@ -1,6 +1,7 @@
 """Three hosts on this machine, with a delay between them and nginx in front."""
 
 import contextlib
+import json
 import queue
 import re
 import shutil
@@ -11,8 +12,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-
-import requests
+from urllib.request import Request, urlopen
 
 NAMES = ["tokyo", "oslo", "lima"]
 DELAY_SECONDS = 0.04  # in each direction
@@ -97,8 +97,9 @@ class Regions:
             site = site.replace(f"{name}.internal:8080", url.removeprefix("http://"))
         kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         paths = "".join(f"{kind}_temp_path {self.folder};" for kind in kinds)
+        log = f"log_format regions '$upstream_addr $uri'; access_log {self.folder}/visits regions;"
         head = f"daemon off; master_process off; pid {self.folder}/nginx.pid; events {{}}"
-        (self.folder / "nginx.conf").write_text(f"{head} http {{ access_log off; {paths}\n{site}}}")
+        (self.folder / "nginx.conf").write_text(f"{head} http {{ {log} {paths}\n{site}}}")
         program = shutil.which("nginx") or "/usr/sbin/nginx"
         nginx = self.spawn("nginx", program, "-e", "stderr", "-c", self.folder / "nginx.conf")
         # nginx writes this file after it has opened its port.
@@ -110,10 +111,19 @@ class Regions:
     def wait_for_links(self) -> None:
         until(lambda: all(self.ask(name, "GET", "/status")["connections"]["open"] == 2 for name in NAMES))
 
-    def ask(self, name: str, method: str, path: str) -> Any:
-        answer = requests.request(method, self.hosts[name] + path, headers=self.headers, timeout=30)
-        answer.raise_for_status()
-        return answer.json()
+    def ask(self, name: str, method: str, path: str, headers: dict[str, str] | None = None) -> Any:
+        request = Request(self.hosts[name] + path, method=method, headers=self.headers | (headers or {}))
+        with urlopen(request, timeout=30) as answer:
+            return json.load(answer)
+
+    def visited(self, prefix: str, count: int) -> list[str]:
+        """Returns the hosts that got the first requests for a prefix from the load balancer."""
+
+        def hosts() -> list[str]:
+            return re.findall(rf"(\S+) /documents/{prefix}", (self.folder / "visits").read_text())
+
+        until(lambda: len(hosts()) >= count)
+        return hosts()[:count]
 
 
 def until(holds: Callable[[], bool]) -> None:

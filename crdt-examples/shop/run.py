@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from crdt_client import Client
 from regions import DELAY_SECONDS, NAMES, Regions, until
 from shop import Shop
 
@@ -22,58 +23,53 @@ def check(claim: str, found: object, expected: object) -> None:
         raise AssertionError(f"{claim}: expected {expected}")
 
 
-def check_everywhere(claim: str, regions: Regions, read: Callable[[Shop], Any], expected: object) -> None:
-    """Checks a value in each region, after that region has received all writes of the others."""
-    found = []
-    for url in regions.hosts.values():
-        shop = Shop(url, regions.token, "ann")
-        shop.http.headers["crdt-after"] = "all"
-        found.append(read(shop))
+def check_everywhere(
+    claim: str, regions: Regions, name: str, expected: object, view: Callable[[Any], object] = lambda value: value
+) -> None:
+    """Checks a document in each region, after that region has received all writes of the others."""
+    found = [view(regions.ask(region, "GET", f"/documents/{name}", {"crdt-after": "all"})) for region in NAMES]
     check(claim, found[0] if found.count(found[0]) == len(found) else found, expected)
 
 
-def visitor(regions: Regions, visited: list[str] | None = None) -> Shop:
-    """Returns a visitor behind the load balancer. `visited` gets the region of each answer."""
-    shop = Shop(regions.url, regions.token, "ann")
-    if visited is not None:
-        shop.http.hooks["response"].append(lambda answer, **_: visited.append(answer.headers["X-Region"]))
-    return shop
+def visitor(regions: Regions, region: str | None = None, cookie: str = "") -> Shop:
+    """Returns a visitor in one region, or behind the load balancer."""
+    return Shop(Client(regions.hosts[region] if region else regions.url, regions.token).session(cookie), "ann")
 
 
 def distance(regions: Regions) -> None:
     begun = time.monotonic()
-    visitor(regions).send("PUT", "probe", 1, copies="1", commit="gathered").raise_for_status()
+    visitor(regions).db.put("probe", 1, copies=1, commit="gathered")
     check("a copy in another region takes a round trip", time.monotonic() - begun >= 2 * DELAY_SECONDS, True)
 
 
 def cart(regions: Regions) -> None:
-    visited: list[str] = []
-    ann = visitor(regions, visited)
+    ann = visitor(regions)
     stale = 0
     for count in range(1, 41):
         ann.add_to_cart("tea", 1)
         stale += ann.cart() != {"tea": count}
+    visited = regions.visited("carts", 80)
     moves = sum(wrote != read for wrote, read in zip(visited[::2], visited[1::2], strict=True))
     check("reads in another region than the write", moves, 40)
     check("stale reads after an own write", stale, 0)
     ann.add_to_cart("cup/blue", 2)
-    ann.remove_from_cart("tea")
+    for _ in range(2):
+        ann.remove_from_cart("tea")
     check("cart after a removal", ann.cart(), {"cup/blue": 2})
     ann.delete_cart()
     check("cart after its deletion", ann.cart(), {})
     ann.add_to_cart("pot", 1)
-    check_everywhere("new cart", regions, Shop.cart, {"pot": 1})
+    check_everywhere("new cart", regions, "carts/ann", {"items": {"pot": 1}})
 
 
 def views(regions: Regions) -> None:
     def view(number: int) -> None:
-        shop = visitor(regions)
         for _ in range(2 if number % 10 == 0 else 1):
-            shop.count_view("tea", f"view-{number}")
+            visitor(regions).count_view("tea", f"view-{number}")
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(view, range(200)))
-    check_everywhere("200 views, a tenth repeated on any host", regions, lambda shop: shop.views("tea"), 200)
+    check_everywhere("200 views, a tenth repeated on any host", regions, "views/tea", {"views": 200})
 
 
 def stock(regions: Regions) -> None:
@@ -82,28 +78,27 @@ def stock(regions: Regions) -> None:
 
     def buy(_: int) -> bool:
         # The buyer has seen the offer.
-        return Shop(regions.url, regions.token, "buyer", dict(manager.sessions)).change_stock("tea", -1)
+        return visitor(regions, cookie=manager.db.token).change_stock("tea", -1)
 
     with ThreadPoolExecutor(24) as pool:
         check("units sold of 5, to 24 buyers at once", sum(pool.map(buy, range(24))), 5)
-    check_everywhere("units left", regions, lambda shop: shop.stock("tea"), 0)
+    check_everywhere("units left", regions, "stock/tea", {"units": 0})
 
 
 def payment(regions: Regions) -> None:
-    visited: list[str] = []
     for _ in range(2):
-        visitor(regions, visited).book_payment("pay-1", 1999)
-    check("regions that got the payment", len(set(visited)), 2)
+        visitor(regions).book_payment("pay-1", 1999)
+    check("regions that got the payment", len(set(regions.visited("accounts", 2))), 2)
     account = {"paid": 1999, "payments": [{"cents": 1999, "payment": "pay-1"}]}
-    check_everywhere("account", regions, Shop.account, account)
+    check_everywhere("account", regions, "accounts/ann", account)
 
 
 def partition(regions: Regions) -> None:
     """Lima loses its links. Both sides change the profile, and get the same payment."""
     old = {"name": "Ann", "address": {"city": "Tokyo", "street": "Ginza"}}
     visitor(regions).change_profile(old)
-    check_everywhere("profile", regions, Shop.profile, old)
-    tokyo, _, lima = (Shop(regions.hosts[name], regions.token, "ann") for name in NAMES)
+    check_everywhere("profile", regions, "profiles/ann", old)
+    tokyo, lima = visitor(regions, "tokyo"), visitor(regions, "lima")
     regions.ask("lima", "POST", "/admin/cut")
     addresses = [{"city": "Oslo", "street": "Ginza"}, {"city": "Tokyo", "street": "Omotesando"}]
     tokyo.change_profile({"name": "Anna", "address": addresses[0]})
@@ -117,13 +112,13 @@ def partition(regions: Regions) -> None:
         booked.result()
     regions.wait_for_links()
 
-    def summary(shop: Shop) -> object:
-        profile = shop.profile()
+    def summary(profile: Any) -> object:
         return profile["name"], profile["phone"], profile["address"] in addresses
 
-    check_everywhere("name, phone, and an unmixed address after a partition", regions, summary, ("Anna", "555", True))
+    claim = "name, phone, and an unmixed address after a partition"
+    check_everywhere(claim, regions, "profiles/ann", ("Anna", "555", True), summary)
     payments = [{"cents": 1999, "payment": "pay-1"}, {"cents": 500, "payment": "pay-2"}]
-    check_everywhere("account after a partition", regions, Shop.account, {"paid": 2499, "payments": payments})
+    check_everywhere("account after a partition", regions, "accounts/ann", {"paid": 2499, "payments": payments})
 
 
 def guide() -> None:
