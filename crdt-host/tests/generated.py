@@ -1,0 +1,118 @@
+"""Calls each route with a client from the OpenAPI file: `python3 crdt-host/tests/generated.py PATH/crdt-host`.
+
+It needs the package openapi-python-client.
+"""
+
+import contextlib
+import importlib
+import json
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import httpx
+
+DESCRIPTION = Path(__file__).resolve().parents[1] / "openapi.json"
+# This generator writes invalid code for a body with several media types, so PATCH keeps only one of them.
+SETTINGS = """
+post_hooks: []
+content_type_overrides: {application/merge-patch+json: text/skipped, application/json-patch+json: text/skipped}
+"""
+
+
+class Opened(Exception):
+    """A generated client reads an answer to its end, and a stream has none."""
+
+
+def stop_at_stream(answer):
+    if answer.headers.get("content-type", "").startswith("text/event-stream"):
+        raise Opened(next(line for line in answer.iter_lines() if line.startswith("data: ")))
+
+
+def generate(folder):
+    (folder / "settings.yml").write_text(SETTINGS)
+    command = [sys.executable, "-m", "openapi_python_client", "generate", "--path", DESCRIPTION, "--meta", "none"]
+    command += ["--config", "settings.yml", "--output-path", "host_api"]
+    subprocess.run(command, cwd=folder, check=True)
+    sys.path.append(str(folder))
+
+
+def documents(call, models):
+    name = "posts/é 1"
+    assert call("replaceDocument", name, body={"title": "Tea", "n": 1}).stored
+    assert call("patchDocument", name, body={"title": "Green tea"}).stored
+    addition = {"op": "add", "at": "/n", "amount": 2}
+    operations = []
+    for model in (getattr(models, model) for model in dir(models) if re.fullmatch(r"OperationType\d", model)):
+        with contextlib.suppress(KeyError, ValueError):
+            operations.append(model.from_dict(addition))
+    assert call("operate", name, body=operations).stored
+    assert call("readDocument", name) == {"title": "Green tea", "n": 3}
+    assert call("listDocuments", prefix="posts/") == [name]
+    assert [change.name for change in call("listChanges").changes] == [name]
+    assert "Green tea" in call("followDocument", name)
+    query = {"prefix": "posts/", "selector": {"n": {"$gt": 2}}, "sort": [{"n": "desc"}]}
+    assert [doc.name for doc in call("queryDocuments", body=models.Query.from_dict(query)).docs] == [name]
+    assert "Green tea" in call("followQuery", q=json.dumps(query))
+    batch = [models.Change.from_dict({"method": "PUT", "name": "other", "body": 1})]
+    assert [result.status for result in call("changeMany", body=batch).results] == [200]
+    assert call("deleteDocument", name).stored
+    assert call("explainAbsence", body=[name]).deleted == [name]
+    # The generated client has no WebSocket, so the host refuses it.
+    call("attachReplica", name, status=400)
+
+
+def operation(call, peer):
+    for name in ["ready", "live", "status", "metrics", "backup", "describe", "index", "reclaim", "cutAll", "heal"]:
+        assert call(name) is not None, name
+    for name in ["cut", "revoke", "reinstate", "retire"]:
+        call(name, "oslo")
+    for name in ["addPeer", "removePeer"]:
+        call(name, peer)
+
+
+def check(folder, url, token, peer):
+    package, models = importlib.import_module("host_api"), importlib.import_module("host_api.models")
+    client = package.AuthenticatedClient(url, token, timeout=httpx.Timeout(60), raise_on_unexpected_status=True)
+    client.get_httpx_client().event_hooks["response"].append(stop_at_stream)
+    paths = json.loads(DESCRIPTION.read_text())["paths"].values()
+    missing = {route["operationId"] for path in paths for route in path.values() if "operationId" in route}
+
+    def call(name, *arguments, status=200, **options):
+        missing.discard(name)
+        [file] = folder.glob("host_api/api/*/" + re.sub("([A-Z])", r"_\1", name).lower() + ".py")
+        module = importlib.import_module(f"host_api.api.{file.parent.name}.{file.stem}")
+        try:
+            answer = module.sync_detailed(*arguments, client=client, **options)
+        except Opened as stream:
+            return stream.args[0]
+        assert answer.status_code == status, (name, answer)
+        return answer.parsed
+
+    documents(call, models)
+    operation(call, peer)
+    assert not missing, f"no call for {missing}"
+
+
+def main():
+    program = Path(sys.argv[1]).resolve()
+    with tempfile.TemporaryDirectory() as folder, socket.socket(type=socket.SOCK_DGRAM) as peer:
+        generate(Path(folder))
+        peer.bind(("127.0.0.1", 0))
+        users = ["--tokens", f"{folder}/tokens"]
+        token = subprocess.check_output([program, "token", *users, "tester", "*=write", "admin"], text=True).strip()
+        options = ["--data", f"{folder}/data", "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
+        with subprocess.Popen([program, *users, *options], stdout=subprocess.PIPE, text=True) as host:
+            try:
+                url = re.search(r"http://\S+", host.stdout.readline())[0]
+                check(Path(folder), url, token, f"127.0.0.1:{peer.getsockname()[1]}")
+            finally:
+                host.kill()
+    print("a generated client has called each route")
+
+
+if __name__ == "__main__":
+    main()
