@@ -6,6 +6,8 @@
 #   git        the same, with the last commit from a git URL
 #   npm        the example of the npm package, with the program of the archive
 #   host       the archive, and the example of its README
+#   python     the wheel of the client, with the examples of its README and of the guide
+#   typescript the npm package of the client, with the examples of its README
 #   sources    `cargo check` for the packed crdt-host, which uses all crates
 set -euo pipefail
 
@@ -14,7 +16,7 @@ shift
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly REPOSITORY="$PWD"
 scratch="$(mktemp -d)"
-host=''
+host='' site=''
 trap 'stop_host; rm -rf "$scratch"' EXIT
 
 # The Rust programs share their dependencies. The settings are those of the workspace, so that Cargo can reuse its builds.
@@ -122,6 +124,51 @@ install_host() {
     stop_host
 }
 
+install_python() {
+    local page=crdt-host/clients/python/README.md
+    python3 -m pip install --quiet --disable-pip-version-check --no-index --target . "$dist"/crdt_client-*.whl
+    test -e crdt_client/py.typed
+    test -s crdt_client-*.dist-info/licenses/LICENSE-MIT
+    start_host
+    block docs/http/clients.md python | sed "s/127.0.0.1:8080/$address/; s/posts/notes/" | python3 - | grep 'Green tea'
+    { echo "from crdt_client import Client; db = Client('http://$address').session()" && later_blocks "$page" python; } |
+        python3 - | grep 'posts/7 TEA'
+    check_site "$page" python guest_book.py python3
+}
+
+install_typescript() {
+    local page=crdt-host/clients/typescript/README.md
+    echo '{}' >package.json
+    npm install --no-audit --no-fund "$dist"/crdt-client-*.tgz
+    has_notices node_modules/crdt-client
+    test -s node_modules/crdt-client/dist/index.d.ts
+    start_host
+    { echo "import { Client } from 'crdt-client'; const db = new Client('http://$address').session();" && later_blocks "$page" js; } |
+        node --input-type=module | grep 'posts/7 TEA'
+    check_site "$page" js site.mjs node
+}
+
+# later_blocks PAGE INFO: prints the code blocks of this kind after the first.
+later_blocks() {
+    awk -v start="\`\`\`$2" '/^```/ { inside = $0 == start && seen++; next } inside' "$REPOSITORY/$1"
+}
+
+# check_site PAGE INFO FILE PROGRAM: the guest book of a README shows a new entry, and sets its cookie.
+check_site() {
+    local url
+    block "$1" "$2" | sed "s/127.0.0.1:8080/$address/; s/8000/0/" >"$3"
+    "$4" "$3" >site.log &
+    site=$!
+    until url="$(grep -so 'http://.*' site.log)"; do
+        kill -0 "$site" || fail "the site of $1 has ended"
+        sleep 0.1
+    done
+    curl -fsS --noproxy '*' --cookie-jar jar -d text=Hello "$url" | grep Hello
+    grep -E 'db.[A-Za-z0-9_-]+\.' jar
+    curl -fsS --noproxy '*' --cookie jar "$url" | grep Hello
+    stop_host
+}
+
 # Unpacks the archive, starts its program, and sets `address`.
 start_host() {
     cp "$dist/"crdt-host-*-"$(rustc -vV | sed -n 's/^host: //p')".tar.gz .
@@ -136,6 +183,10 @@ start_host() {
 }
 
 stop_host() {
+    if [[ -n "$site" ]]; then
+        kill "$site" 2>/dev/null || true
+        site=''
+    fi
     if [[ -n "$host" ]]; then
         kill "$host" 2>/dev/null || true
         wait "$host" || true
@@ -147,7 +198,7 @@ checksum=(sha256sum)
 command -v sha256sum >/dev/null || checksum=(shasum -a 256)
 (cd "$dist" && "${checksum[@]}" -c SHA256SUMS)
 if (($# == 0)); then
-    set -- crates git npm host sources
+    set -- crates git npm host python typescript sources
 fi
 for part in "$@"; do
     declare -F "install_$part" >/dev/null || fail "there is no part '$part'"

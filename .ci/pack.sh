@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the files of a release, with their checksums: `bash .ci/pack.sh [OPTION]... [crates] [npm] [host]`.
-# Without a name, it builds all three parts. docs/running/installing.md describes the files.
+# Builds the files of a release, with their checksums: `bash .ci/pack.sh [OPTION]... [crates] [npm] [host] [python] [typescript]`.
+# Without a name, it builds all parts. docs/running/installing.md describes the files.
 #
 #   --out FOLDER      the folder for the files; default target/dist
 #   --profile NAME    the profile of Cargo for crdt-host; default release-lto
@@ -31,7 +31,7 @@ while (($# > 0)); do
     --out) out="$(absolute "$2")" && shift ;;
     --profile) profile="$2" && shift ;;
     --program) program="$(absolute "$2")" && shift ;;
-    crates | npm | host) parts="$parts $1" ;;
+    crates | npm | host | python | typescript) parts="$parts $1" ;;
     *) usage "unknown argument $1" ;;
     esac
     shift
@@ -62,8 +62,24 @@ pack_crates() {
 # The script `prepack` of the package builds the module.
 pack_npm() {
     npm pack ./crdt-web/npm --ignore-scripts=false --loglevel=warn --pack-destination "$files"
-    if [[ ! -f "$files/crdt-web-$version.tgz" ]]; then
-        echo "pack: crdt-web/npm/package.json does not have the version $version" >&2
+    has_version "crdt-web-$version.tgz" crdt-web/npm/package.json
+}
+
+pack_python() {
+    python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir "$files" ./crdt-host/clients/python
+    has_version "crdt_client-$version-py3-none-any.whl" crdt-host/clients/python/pyproject.toml
+}
+
+# The script `prepare` of the package compiles it.
+pack_typescript() {
+    npm pack ./crdt-host/clients/typescript --ignore-scripts=false --loglevel=warn --pack-destination "$files"
+    has_version "crdt-client-$version.tgz" crdt-host/clients/typescript/package.json
+}
+
+# has_version FILE MANIFEST
+has_version() {
+    if [[ ! -f "$files/$1" ]]; then
+        echo "pack: $2 does not have the version $version" >&2
         return 1
     fi
 }
@@ -109,13 +125,13 @@ licences_of_dependencies() {
     done
 }
 
-for part in ${parts:-crates npm host}; do
+for part in ${parts:-crates npm host python typescript}; do
     "pack_$part"
 done
 
 checksum=(sha256sum)
 command -v sha256sum >/dev/null || checksum=(shasum -a 256)
-(cd "$files" && "${checksum[@]}" -- crdt-* >SHA256SUMS)
+(cd "$files" && "${checksum[@]}" -- crdt[-_]* >SHA256SUMS)
 mkdir -p "$out"
 cp "$files"/* "$out"
 echo "pack: $out has these files:"

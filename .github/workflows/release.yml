@@ -18,7 +18,7 @@ jobs:
       matrix:
         include:
           # A program needs at least the glibc of its build, so it is built in a container with Ubuntu 22.04.
-          - { system: ubuntu-24.04, container: "buildpack-deps:jammy", parts: crates npm host }
+          - { system: ubuntu-24.04, container: "buildpack-deps:jammy", parts: crates npm host python typescript }
           - { system: ubuntu-24.04-arm, container: "buildpack-deps:jammy", parts: host }
           - { system: macos-15, parts: host }
           - { system: windows-2025, parts: host }
@@ -32,6 +32,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
+      - if: contains(matrix.parts, 'python')
+        run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
       - name: The tag names the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install rustup in the container, whose user does not own the checkout
@@ -48,7 +50,7 @@ jobs:
       - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.system }}
-          path: target/dist/crdt-*
+          path: target/dist/crdt*
           if-no-files-found: error
 
   # Only this job can write, and it runs no code of the repository.
@@ -62,8 +64,8 @@ jobs:
       - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
-      - run: sha256sum crdt-* > SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes 'See CHANGELOG.md.' crdt-* SHA256SUMS
+      - run: sha256sum crdt[-_]* > SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes 'See CHANGELOG.md.' crdt[-_]* SHA256SUMS
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
