@@ -70,7 +70,7 @@ pack_python() {
     has_version "crdt_client-$version-py3-none-any.whl" crdt-host/clients/python/pyproject.toml
 }
 
-# The script `prepare` of the package compiles it.
+# The script `prepack` of the package compiles it.
 pack_typescript() {
     npm pack ./crdt-host/clients/typescript --ignore-scripts=false --loglevel=warn --pack-destination "$files"
     has_version "crdt-client-$version.tgz" crdt-host/clients/typescript/package.json
