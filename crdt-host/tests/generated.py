@@ -67,7 +67,7 @@ def documents(call, models):
 
 def operation(call, peer):
     for name in ["ready", "live", "status", "metrics", "backup", "describe", "index", "reclaim", "cutAll", "heal"]:
-        assert call(name) is not None, name
+        assert call(name) not in (None, b""), name
     for name in ["cut", "revoke", "reinstate", "retire"]:
         call(name, "oslo")
     for name in ["addPeer", "removePeer"]:
@@ -90,7 +90,7 @@ def check(folder, url, token, peer):
         except Opened as stream:
             return stream.args[0]
         assert answer.status_code == status, (name, answer)
-        return answer.parsed
+        return answer.content if name == "backup" else answer.parsed
 
     documents(call, models)
     operation(call, peer)
