@@ -7,10 +7,10 @@ import contextlib
 import importlib
 import json
 import re
-import socket
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import httpx
@@ -36,7 +36,8 @@ def generate(folder):
     (folder / "settings.yml").write_text(SETTINGS)
     command = [sys.executable, "-m", "openapi_python_client", "generate", "--path", DESCRIPTION, "--meta", "none"]
     command += ["--config", "settings.yml", "--output-path", "host_api"]
-    subprocess.run(command, cwd=folder, check=True)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+    assert done.returncode == 0 and done.stderr.count("WARNING") <= 2, done.stderr
     sys.path.append(str(folder))
 
 
@@ -68,10 +69,14 @@ def documents(call, models):
 def operation(call, peer):
     for name in ["ready", "live", "status", "metrics", "backup", "describe", "index", "reclaim", "cutAll", "heal"]:
         assert call(name) not in (None, b""), name
+    call("addPeer", peer)
+    end = time.monotonic() + 60
+    while "oslo" not in [member["name"] for member in call("status").to_dict()["members"]]:
+        assert time.monotonic() < end, "the hosts did not link in a minute"
+        time.sleep(0.05)
+    call("removePeer", peer)
     for name in ["cut", "revoke", "reinstate", "retire"]:
         call(name, "oslo")
-    for name in ["addPeer", "removePeer"]:
-        call(name, peer)
 
 
 def check(folder, url, token, peer):
@@ -99,18 +104,22 @@ def check(folder, url, token, peer):
 
 def main():
     program = Path(sys.argv[1]).resolve()
-    with tempfile.TemporaryDirectory() as folder, socket.socket(type=socket.SOCK_DGRAM) as peer:
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as cleanup:
+
+        def run(arguments):
+            return subprocess.check_output([program, *arguments.split()], cwd=folder, text=True).strip()
+
+        def start(name):
+            options = f"--name {name} --data {name} --certs certs --tokens tokens --http 127.0.0.1:0"
+            command = [program, *options.split(), "--listen", "127.0.0.1:0"]
+            host = cleanup.enter_context(subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True))
+            cleanup.callback(host.kill)
+            return re.search(r"(http://\S+) and links on (\S+:\d+)", host.stdout.readline())
+
         generate(Path(folder))
-        peer.bind(("127.0.0.1", 0))
-        users = ["--tokens", f"{folder}/tokens"]
-        token = subprocess.check_output([program, "token", *users, "tester", "*=write", "admin"], text=True).strip()
-        options = ["--data", f"{folder}/data", "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
-        with subprocess.Popen([program, *users, *options], stdout=subprocess.PIPE, text=True) as host:
-            try:
-                url = re.search(r"http://\S+", host.stdout.readline())[0]
-                check(Path(folder), url, token, f"127.0.0.1:{peer.getsockname()[1]}")
-            finally:
-                host.kill()
+        run("certs --dir certs tokyo oslo")
+        token = run("token --tokens tokens tester *=write admin")
+        check(Path(folder), start("tokyo")[1], token, start("oslo")[2])
     print("a generated client has called each route")
 
 

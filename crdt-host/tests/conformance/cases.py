@@ -51,6 +51,18 @@ def at_once(function, count):
         return list(pool.map(function, range(count)))
 
 
+# This case waits longest, so it starts first.
+@case(php=False)
+def a_frozen_host_goes_last_until_it_answers_a_probe(rig):
+    frozen, second = Proxy(rig.tokyo, PUT=[freeze], GET=[freeze] * 99), Proxy(rig.oslo)
+    db = rig.visitor(rig.closed_url(), frozen, second, timeout=10)
+    assert db.create("frozen", 1)
+    until(lambda: db.get("frozen") == 1 and len(frozen.seen) > 1)
+    equal([request.path for request in frozen.seen], ["/documents/frozen", "/ready"])
+    frozen.faults.clear()
+    until(lambda: db.get("frozen") == 1 and frozen.seen[-1].path != "/ready")
+
+
 @case()
 def a_visitor_reads_its_own_writes_on_each_host(rig):
     db = rig.visitor(Proxy(*rig.hosts))
@@ -156,17 +168,6 @@ def a_call_ends_at_its_deadline(rig):
     for fault in (freeze, drip, status(429, **{"retry-after": "3600"})):
         db = rig.visitor(Proxy(rig.tokyo, GET=[fault] * 99), timeout=0.3)
         equal(failure(db.get, "late").error, "Unavailable")
-
-
-@case(php=False)
-def a_frozen_host_goes_last_until_it_answers_a_probe(rig):
-    frozen, second = Proxy(rig.tokyo, PUT=[freeze], GET=[freeze] * 99), Proxy(rig.oslo)
-    db = rig.visitor(rig.closed_url(), frozen, second, timeout=10)
-    assert db.create("frozen", 1)
-    until(lambda: db.get("frozen") == 1 and len(frozen.seen) > 1)
-    equal([request.path for request in frozen.seen], ["/documents/frozen", "/ready"])
-    frozen.faults.clear()
-    until(lambda: db.get("frozen") == 1 and frozen.seen[-1].path != "/ready")
 
 
 @case()

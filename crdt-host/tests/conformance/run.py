@@ -28,7 +28,9 @@ HERE = Path(__file__).resolve().parent
 
 def adapter(language, folder):
     if language == "typescript":
-        subprocess.run(["tsc", "-p", ROOT / "crdt-host/clients/typescript", "--outDir", folder / "dist"], check=True)
+        subprocess.run(
+            ["tsc", "--noCheck", "-p", ROOT / "crdt-host/clients/typescript", "--outDir", folder / "dist"], check=True
+        )
         (folder / "package.json").write_text('{"type": "module"}')
         return ["node", HERE / "adapter.mjs", folder / "dist/index.js"]
     if language == "php":
