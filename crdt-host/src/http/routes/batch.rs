@@ -141,10 +141,6 @@ struct Entry<'a> {
 }
 
 /// An item after its turn.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "most items are changes, and a box would cost each an allocation"
-)]
 enum Begun {
     Change(Pending),
     /// A read or a refusal.
