@@ -176,6 +176,7 @@ fn parameters_and_headers_that_do_not_fit_are_refused() {
     for (line, headers, status) in [
         ("PATCH /documents/d?initial=true", "", 400),
         ("PUT /documents/d?conflicts=true", "", 400),
+        ("PUT /documents/d?at=a", "If-Match: *\r\n", 400),
         (PUT, other.as_str(), 400),
         (PUT, "crdt-kinds: {\"/a\": \"txet\"}\r\n", 400),
         (PUT, "crdt-kinds: {\"/a\": \"text\"}\r\n", 422),

@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_core::JsonEditor;
-use crdt_core::json::Kinds;
+use crdt_core::json::{Kinds, pointer_steps};
 
 use super::action::{Action, Form};
 use super::edit_error::EditError;
@@ -116,6 +116,7 @@ impl Head {
     pub(crate) fn new(call: Call, method: Method, headers: Option<&HeaderMap>) -> Result<Self, Problem> {
         call.caller.check(&call.name, Right::Write)?;
         check_name(&call.name)?;
+        pointer_steps(&call.parameters.at)?;
         if call.app.documents.host().is_refused() {
             // The remedy is an empty store, which would lose the change.
             let text = "nothing was written: the other hosts refuse the store of this one; use another host";
