@@ -316,6 +316,7 @@ def write(method: str, name: str, body: Any, headers: dict[str, str], options: O
         raise TypeError(f"a write has no option {min(unknown)!r}")
     key, kinds = options.get("key"), options.get("kinds")
     headers["idempotency-key"] = uuid.uuid4().hex if key is None else quote(key, safe="!'()*")
+    headers["prefer"] = "return=minimal"  # the host then need not hash the document
     if kinds:
         headers["crdt-kinds"] = json.dumps(dict(kinds))
     parameters = {option: options.get(option) for option in ("expires", "copies", "commit")}

@@ -349,6 +349,7 @@ function write(
   const { key: given, kinds, ...parameters } = only(options, "expires", "kinds", "copies", "commit", "key");
   const key = given ?? random();
   const headers: Record<string, string> = { ...own, "idempotency-key": encodeURIComponent(key) };
+  headers["prefer"] = "return=minimal"; // the host then need not hash the document
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
   if (kinds) headers["crdt-kinds"] = encode(kinds, true).replace(/[^ -~]/g, escape);
   return { method, path: address(name, { ...parameters, ...more }), body: encode(body), headers, key, writes: true };
