@@ -17,10 +17,11 @@ struct Site {
 impl Site {
     fn new() -> Self {
         let (config, now) = (Config::new("c"), Now::default());
-        let mut host = Engine::recover(config.clone(), [9; 32], now, &Stored::default()).unwrap();
+        let mut host =
+            Engine::recover(config.clone(), [9; 32], now, &Stored::default()).expect("the engine accepts it");
         host.will_ask_to_save();
         let guests = [0, 1].map(|id| {
-            let mut guest = Engine::new(config.clone(), [id; 32], now).unwrap();
+            let mut guest = Engine::new(config.clone(), [id; 32], now).expect("the engine accepts it");
             guest.will_ask_to_save();
             guest.connected(PeerId(0), "host", now);
             host.connected_guest(PeerId(id.into()), &id.to_string(), true, now);
@@ -36,10 +37,10 @@ impl Site {
         for _ in 0..8 {
             for (id, guest) in (0..).map(PeerId).zip(&mut self.guests) {
                 while let Some(bytes) = guest.poll_message(PeerId(0), 1 << 20, self.now) {
-                    self.host.handle_message(id, &bytes, self.now).unwrap();
+                    self.host.handle_message(id, &bytes, self.now).expect("the engine accepts it");
                 }
                 while let Some(bytes) = self.host.poll_message(id, 1 << 20, self.now) {
-                    guest.handle_message(PeerId(0), &bytes, self.now).unwrap();
+                    guest.handle_message(PeerId(0), &bytes, self.now).expect("the engine accepts it");
                 }
             }
         }
@@ -47,7 +48,7 @@ impl Site {
 
     /// The first guest writes, and the host commits.
     fn write(&mut self, element: u8) {
-        self.guests[0].update(self.now, |set| set.insert(element)).unwrap();
+        self.guests[0].update(self.now, |set| set.insert(element)).expect("the engine accepts it");
         self.wait(1);
         while self.host.poll_persist().is_some() {
             self.host.persisted(self.now);
@@ -97,7 +98,8 @@ fn a_large_first_write_is_its_own_snapshot_unless_another_write_follows() {
     let now = Now::default();
     for writes in [1, 2] {
         let mut stored = Stored::default();
-        let mut engine = Engine::<Json>::recover(config.clone(), [1; 32], now, &stored).unwrap();
+        let mut engine =
+            Engine::<Json>::recover(config.clone(), [1; 32], now, &stored).expect("the engine accepts it");
         let value = |key: usize| format!("{key:04} ").repeat(40);
         for write in 0..writes {
             let keys = write * 1_000..(write + 1) * 1_000;
@@ -105,24 +107,31 @@ fn a_large_first_write_is_its_own_snapshot_unless_another_write_follows() {
                 .update(now, |json| {
                     keys.for_each(|key| {
                         json.entry("records")
-                            .unwrap()
+                            .expect("the engine accepts it")
                             .entry(&key.to_string())
-                            .unwrap()
+                            .expect("the engine accepts it")
                             .set(value(key))
-                            .unwrap()
+                            .expect("the engine accepts it")
                     })
                 })
-                .unwrap();
+                .expect("the engine accepts it");
         }
         while let Some(batch) = engine.poll_persist() {
             stored.apply(&batch);
             engine.persisted(now);
         }
         assert_eq!(stored.state.len() == 2, writes == 1, "{} pieces", stored.state.len());
-        let loaded = Engine::<Json>::recover(config.clone(), [2; 32], now, &stored).unwrap();
+        let loaded =
+            Engine::<Json>::recover(config.clone(), [2; 32], now, &stored).expect("the engine accepts it");
         for key in 0..writes * 1_000 {
             assert_eq!(
-                loaded.doc().get("records").unwrap().get(&key.to_string()).unwrap().value(),
+                loaded
+                    .doc()
+                    .get("records")
+                    .expect("the engine accepts it")
+                    .get(&key.to_string())
+                    .unwrap()
+                    .value(),
                 crdt_core::json::Value::from(value(key))
             );
         }
