@@ -21,7 +21,7 @@ fn metrics_count_answers_and_pages_and_have_all_names_of_the_alerts() {
         r#"crdt_host_http_requests_total{node="host",route="documents",status="404"} 1"#,
         r#"crdt_host_http_request_duration_seconds_count{node="host",route="documents"} 3"#,
         r#"crdt_host_pages{node="host"} 1"#,
-        r#"crdt_host_limit_use{node="host",limit="max-documents"} 0.0001"#,
+        r#"crdt_host_limit_use{node="host",limit="max-documents"} 0.000002"#,
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is not in {text}");
     }

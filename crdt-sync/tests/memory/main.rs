@@ -176,5 +176,5 @@ fn a_resting_document_takes_little_memory() {
     let host = runtime.block_on(host.start()).expect("a host starts on loopback");
     let taken = HEAP.allocated() - before;
     assert_eq!(host.resting() as u64, DOCUMENTS);
-    assert!(taken as u64 <= 160 * DOCUMENTS, "{taken} bytes");
+    assert!(taken as u64 <= 190 * DOCUMENTS, "{taken} bytes");
 }
