@@ -10,6 +10,8 @@
 
 mod client;
 #[cfg(target_arch = "wasm32")]
+mod headroom;
+#[cfg(target_arch = "wasm32")]
 mod json;
 mod key_value;
 #[cfg(target_arch = "wasm32")]
@@ -18,6 +20,9 @@ mod page;
 pub mod server;
 
 pub use client::{Client, OpenError, Rebuild, Refused};
+#[cfg(target_arch = "wasm32")]
+#[doc(hidden)]
+pub use headroom::keep_headroom;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub use js_sys;

@@ -128,6 +128,7 @@ macro_rules! replica {
             }
 
             pub fn receive(&mut self, message: &[u8]) -> Result<bool, wasm_bindgen::JsError> {
+                $crate::keep_headroom();
                 Ok(self.page.0.receive(message, $crate::now())?)
             }
 

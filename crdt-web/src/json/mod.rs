@@ -2,7 +2,6 @@
 //!
 //! Arguments and results cross the border as JSON. `crdt-web/npm/document.js` is the other side.
 
-mod headroom;
 mod integers;
 mod operation;
 mod text_copy;
@@ -181,7 +180,8 @@ impl JsonReplica {
     /// As [`import`](Self::import). The replica can then have a part of the bytes, and must be dropped.
     #[wasm_bindgen(js_name = loadBytes)]
     pub fn load(&mut self, bytes: &[u8]) -> Result<(), JsError> {
-        let is_loaded = self.page.0.load(crate::now(), bytes, &mut headroom::keeper()).map_err(not_saved)?;
+        let is_loaded =
+            self.page.0.load(crate::now(), bytes, &mut crate::keep_headroom).map_err(not_saved)?;
         if is_loaded { Ok(()) } else { self.import(bytes) }
     }
 
