@@ -98,8 +98,7 @@ fn a_large_first_write_is_its_own_snapshot_unless_another_write_follows() {
     let now = Now::default();
     for writes in [1, 2] {
         let mut stored = Stored::default();
-        let mut engine =
-            Engine::<Json>::recover(config.clone(), [1; 32], now, &stored).expect("the engine accepts it");
+        let mut engine = Engine::<Json>::recover(config.clone(), [1; 32], now, &stored).unwrap();
         let value = |key: usize| format!("{key:04} ").repeat(40);
         for write in 0..writes {
             let keys = write * 1_000..(write + 1) * 1_000;
@@ -107,31 +106,24 @@ fn a_large_first_write_is_its_own_snapshot_unless_another_write_follows() {
                 .update(now, |json| {
                     keys.for_each(|key| {
                         json.entry("records")
-                            .expect("the engine accepts it")
+                            .unwrap()
                             .entry(&key.to_string())
-                            .expect("the engine accepts it")
+                            .unwrap()
                             .set(value(key))
-                            .expect("the engine accepts it")
+                            .unwrap()
                     })
                 })
-                .expect("the engine accepts it");
+                .unwrap();
         }
         while let Some(batch) = engine.poll_persist() {
             stored.apply(&batch);
             engine.persisted(now);
         }
         assert_eq!(stored.state.len() == 2, writes == 1, "{} pieces", stored.state.len());
-        let loaded =
-            Engine::<Json>::recover(config.clone(), [2; 32], now, &stored).expect("the engine accepts it");
+        let loaded = Engine::<Json>::recover(config.clone(), [2; 32], now, &stored).unwrap();
         for key in 0..writes * 1_000 {
             assert_eq!(
-                loaded
-                    .doc()
-                    .get("records")
-                    .expect("the engine accepts it")
-                    .get(&key.to_string())
-                    .unwrap()
-                    .value(),
+                loaded.doc().get("records").unwrap().get(&key.to_string()).unwrap().value(),
                 crdt_core::json::Value::from(value(key))
             );
         }
