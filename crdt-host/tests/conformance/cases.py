@@ -4,6 +4,7 @@ import base64
 import json
 import re
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from rig import Failure, Proxy, as_browser, before, cut_answer, drip, freeze, lose_answer, lose_request, status, until
@@ -259,11 +260,40 @@ def an_update_keeps_other_changes_and_loses_none(rig):
         [{"op": "add", "at": "/views", "amount": 1}, {"op": "insert", "at": "/log/-", "value": 1}],
     )
     steps = [("raise", "n", 1), ("set", "on", True), ("push", "log", 2), ("drop", "a/~")]
-    equal(update(view, *steps)[1:], [{"n": 2, "on": True, "views": 1, "log": [1, 2]}, 1])
+    equal(update(view, *steps)[1:], [{"n": 2, "on": True, "views": 1, "log": [1, 2]}, 2])
     equal(update(("PATCH", "edited", {"n": 5}), ("raise", "n", 1))[1]["n"], 6)
     equal(update(("PATCH", "edited", {"new": 5}), ("raise", "new", 1))[1]["new"], 6)
     equal(update(view, ("set", "new", None), times=99)[1]["new"], None)
     equal(update(("DELETE", "edited"), ("push", "log", 1))[:2], [None, None])
+
+
+@case(php=False)
+def an_update_reads_again_if_the_name_has_a_new_document(rig):
+    def replace():
+        rig.tokyo.write("DELETE", "reborn")
+        rig.tokyo.write("PUT", "reborn", {"who": "bob", "n": 1})
+
+    rig.tokyo.write("PUT", "reborn", {"who": "ann", "n": 1})
+    proxy = Proxy(rig.tokyo, PATCH=[before(replace)])
+    equal(rig.visitor(proxy).update("reborn", edit(("raise", "n", 1))), {"who": "bob", "n": 2})
+
+
+@case(php=False)
+def a_stream_outlasts_an_outage_that_is_longer_than_the_timeout(rig):
+    ends = []
+
+    def one_value(passage):
+        passage.reply(200, None, {"content-type": "text/event-stream"})
+        passage.wfile.write(b"event: value\ndata: 0\n\n")
+        ends.append(time.monotonic() + 4)
+
+    def outage(passage):
+        return lose_request(passage) if time.monotonic() < ends[0] else passage.relay()
+
+    rig.tokyo.write("PUT", "outlasted", 1)
+    db = rig.visitor(Proxy(rig.tokyo, GET=[one_value] + [outage] * 999), timeout=3)
+    values = db.follow("outlasted")
+    equal([db.next(values), db.next(values)], [0, 1])
 
 
 @case(php=False)

@@ -152,8 +152,9 @@ class Session:
             new, patch = edited(read.body, edit)
             if not patch and options.get("expires") is None:
                 return new
-            # A patch cannot test that a key is missing.
-            is_strict = attempt < STRICT_ATTEMPTS and any(op["op"] == "add" and op["path"][-2:] != "/-" for op in patch)
+            # A patch cannot test that a key is missing, nor that the name still has the same document.
+            adds_key = any(op["op"] == "add" and op["path"][-2:] != "/-" for op in patch)
+            is_strict = attempt < (STRICT_ATTEMPTS if adds_key else 1)
             condition = etag(read) if is_strict else "*"
             headers = {"content-type": "application/json-patch+json", "if-match": condition}
             request = write("PATCH", name, patch, headers, options)
@@ -232,15 +233,19 @@ class Session:
 
     def _follow(self, connect: Callable[[dict[str, str]], Answer]) -> Generator[Any, None, None]:
         last: dict[str, str] = {}
-        while stream := connect(present(**{"last-event-id": last.get("id")})).stream:
-            with stream:
-                for event in events(stream):
-                    if event.get("event") == "value":
-                        is_new, last = event["data"] != last.get("data"), event
-                        if is_new:
-                            yield json.loads(event["data"])
+        while True:
+            # After its first value, a stream outlasts each outage.
+            with contextlib.suppress(*([Unavailable] if last else [])):
+                stream = connect(present(**{"last-event-id": last.get("id")})).stream
+                if not stream:
+                    raise Refused("the answer is no event stream; check the URL", 200)
+                with stream:
+                    for event in events(stream):
+                        if event.get("event") == "value":
+                            is_new, last = event["data"] != last.get("data"), event
+                            if is_new:
+                                yield json.loads(event["data"])
             time.sleep(random.uniform(0.1, 0.5))
-        raise Refused("the answer is no event stream; check the URL", 200)
 
     def _query(self, prefix: str, query: dict[str, Any], streams: bool = False) -> Answer:
         end = self._end()

@@ -176,8 +176,9 @@ export class Session {
         throw new TypeError("the function of update must change its argument in place, and its result is not used");
       }
       if (patch.length === 0 && options.expires === undefined) return value as T;
-      // A patch cannot test that a key is missing.
-      const isStrict = attempt < STRICT_ATTEMPTS && patch.some(({ op, path }) => op === "add" && !path.endsWith("/-"));
+      // A patch cannot test that a key is missing, nor that the name still has the same document.
+      const addsKey = patch.some(({ op, path }) => op === "add" && !path.endsWith("/-"));
+      const isStrict = attempt < (addsKey ? STRICT_ATTEMPTS : 1);
       const headers = { "content-type": "application/json-patch+json", "if-match": isStrict ? etag(read) : "*" };
       const answer = await this.#send(
         { ...write("PATCH", name, patch, headers, options), end },
@@ -378,12 +379,12 @@ async function* follow(
 ): AsyncGenerator<Json, void> {
   let last = new Map<string, string>();
   while (!signal.aborted) {
+    // After its first value, a stream outlasts each outage.
     const answer = await connect(signal, last.get("id")).catch((error) =>
-      signal.aborted ? undefined : Promise.reject(error),
+      signal.aborted || (error instanceof Unavailable && last.size > 0) ? undefined : Promise.reject(error),
     );
-    if (!answer) return;
-    if (!answer.events) throw new Refused("the answer is no event stream; check the URL", answer.status);
-    for await (const event of answer.events) {
+    if (answer && !answer.events) throw new Refused("the answer is no event stream; check the URL", answer.status);
+    for await (const event of answer?.events ?? []) {
       if (event.get("event") !== "value") continue;
       const isNew = event.get("data") !== last.get("data");
       last = event;
