@@ -1,5 +1,7 @@
 //! Lists, the feed and event streams keep the session on another host.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
 use crate::events::follow;
@@ -35,6 +37,21 @@ fn a_list_and_the_feed_have_the_writes_of_all_hosts() {
             (status, found) = reader.ask_with(&line, ALL, "");
         }
         assert!(status == 200 && names_in(&found).contains(&&*name), "{route}: {status} {found}");
+    }
+}
+
+#[test]
+fn a_deletion_removes_a_document_that_is_on_its_way() {
+    let dir = Dir::new();
+    let [writer, deleter, _third] = cluster(&dir);
+    for round in 0..20 {
+        let path = format!("/documents/brief/{round}");
+        writer.change(&format!("PUT {path}?commit=gathered"), "1");
+        let begun = Instant::now();
+        deleter.change(&format!("DELETE {path}"), "");
+        // The host waits for at most a second.
+        let has_heard = begun.elapsed() < Duration::from_secs(1);
+        assert!(!has_heard || writer.ask_with(&format!("GET {path}"), ALL, "").0 != 200, "{round}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use axum::body::Bytes;
 use axum::extract::Request;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, Method, header};
 use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
@@ -11,6 +11,7 @@ use crate::http::message::conditions::Conditions;
 use crate::http::message::problem::Problem;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
+use crate::http::request::overview::hear_links;
 use crate::http::request::read;
 use crate::http::write::change::Head;
 
@@ -27,6 +28,12 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
     let most = call.app.limits.request_bytes;
     let share = call.app.memory.share(&call.caller.0.name);
+    let Call { app, caller, name, parameters, .. } = &call;
+    let is_deletion = request.method() == Method::DELETE && parameters.at.is_empty();
+    if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().contains(name) {
+        // A deletion removes only what this host has. The document can be on its way here.
+        hear_links(app, name).await;
+    }
     let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
     let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };
     let change = head.with_body(&body, &share).await?;
