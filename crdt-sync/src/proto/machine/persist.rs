@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
+use rand::Rng;
 
 use super::{Content, Machine};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
@@ -278,7 +279,9 @@ impl Machine {
         let is_done = gathers && self.disk.as_ref().is_some_and(|disk| disk.has_caught_up(self.state.held()));
         for peer in self.peers.values_mut() {
             if gathers && peer.is_patient_guest() && !peer.awaits_store {
-                peer.late_report.get_or_insert(now.mono.saturating_add(LATE_REPORT));
+                // All documents share a commit, and their reports must not leave at once.
+                let mut pause = || LATE_REPORT / 1024 * (512 + self.rng.next_u32() % 512);
+                peer.late_report.get_or_insert_with(|| now.mono.saturating_add(pause()));
                 continue;
             }
             peer.report_store();
@@ -298,7 +301,7 @@ impl Machine {
     }
 }
 
-/// The time after a commit at which a guest that only reads gets its report.
+/// The longest time after a commit at which a guest that only reads gets its report.
 const LATE_REPORT: Duration = Duration::from_secs(20);
 
 /// The largest number of runs in a request to store updates. The others are stored a moment later.
