@@ -30,7 +30,7 @@ pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Pro
     let share = call.app.memory.share(&call.caller.0.name);
     let Call { app, caller, name, parameters, .. } = &call;
     let is_deletion = request.method() == Method::DELETE && parameters.at.is_empty();
-    if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().contains(name) {
+    if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().is_listed(name) {
         // A deletion removes only what this host has. The document can be on its way here.
         hear_links(app, name).await;
     }
