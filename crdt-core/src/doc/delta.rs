@@ -98,7 +98,9 @@ impl<T: Crdt> Delta<T> {
     }
 
     /// Returns the dots of the live entries.
-    pub(crate) fn live(&self) -> CausalContext {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn live(&self) -> CausalContext {
         let mut live: CausalContext = self.first_dots().collect();
         for entry in self.entries.iter().filter(|(_, entry)| runs::span::<T>(entry) > 1) {
             live.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
@@ -144,6 +146,14 @@ impl<T: Crdt> Delta<T> {
         (self.entries, self.singles) = (entries.into(), OnceBox::new());
         self.dead.union_with(&other.dead);
         self.put_kept(kept);
+    }
+
+    /// Returns this delta as if it had never seen these dots.
+    #[doc(hidden)]
+    pub fn without(mut self, dots: &CausalContext) -> Self {
+        self.merge(Self::new(Few::default(), dots.clone()));
+        self.dead = self.dead.difference(dots);
+        self
     }
 
     fn size(&self) -> usize {

@@ -114,9 +114,26 @@ impl Ledger {
     /// If the user is at the quota, or the type of the document is no struct.
     pub fn seal<T: Wire>(
         &mut self,
-        (doc, host): (&Doc<T>, &mut Replica),
+        writing: (&Doc<T>, &mut Replica),
         change: Screened<T>,
         (user, digest): (&str, [u8; 32]),
+        limit: (u64, Duration),
+    ) -> Result<Delta<T>, Objection> {
+        let added = change.delta.live();
+        self.seal_group(writing, change, (user, &[(digest, added)]), limit)
+    }
+
+    /// Works like [`seal`](Ledger::seal) for the sum of one or more changes. Each has its hash, and the dots that it adds.
+    ///
+    /// A dot gets the hash of its own change, because another host can admit that change alone or in another group.
+    ///
+    /// # Errors
+    /// As [`seal`](Ledger::seal).
+    pub fn seal_group<T: Wire>(
+        &mut self,
+        (doc, host): (&Doc<T>, &mut Replica),
+        change: Screened<T>,
+        (user, changes): (&str, &[([u8; 32], CausalContext)]),
         (quota, now): (u64, Duration),
     ) -> Result<Delta<T>, Objection> {
         if change.guests.is_empty() {
@@ -126,15 +143,12 @@ impl Ledger {
         self.index(doc);
         let mut unused = Index::default();
         let index = self.index.as_deref_mut().unwrap_or(&mut unused);
-        let (live, mut size) = (delta.live(), bytes_of(&delta));
-        let receipts = guests.into_iter().map(|guest| {
-            let seqs = live.get(guest).cloned().unwrap_or_default();
-            let mut receipt = Receipt { guest, digest, cost: 0, user, seqs };
-            let id = if index.has(user, guest) { 0 } else { ID_COST };
-            receipt.cost = core::mem::take(&mut size) + id + receipt.bytes().len() as u64;
-            receipt
-        });
-        let receipts: Vec<_> = receipts.collect();
+        let new_ids = guests.iter().filter(|guest| !index.has(user, **guest)).count() as u64;
+        let mut size = bytes_of(&delta) + new_ids * ID_COST;
+        let mut receipts = receipts(user, &guests, changes, &delta.live());
+        for receipt in &mut receipts {
+            receipt.cost = core::mem::take(&mut size) + receipt.bytes().len() as u64;
+        }
         let cost = receipts.iter().map(|receipt| receipt.cost).sum();
         index.check_quota(doc, user, cost, (quota, now)).or_else(|objection| {
             let own = removed.entries.into_iter().filter(|(dot, _)| index.has(user, dot.replica));
@@ -199,6 +213,26 @@ impl Ledger {
         }
         Delta::new(Vec::new(), dead)
     }
+}
+
+/// Returns a receipt for the live dots of each change, and at least one for each guest. They have no cost yet.
+fn receipts<'a>(
+    user: &'a str,
+    guests: &[ReplicaId],
+    changes: &[([u8; 32], CausalContext)],
+    live: &CausalContext,
+) -> Vec<Receipt<'a>> {
+    let mut all = Vec::new();
+    for (digest, added) in changes {
+        for (guest, seqs) in added.intersection(live).iter() {
+            all.push(Receipt { guest, digest: *digest, cost: 0, user, seqs: seqs.clone() });
+        }
+    }
+    let digest = changes.first().map_or([0; 32], |(digest, _)| *digest);
+    for guest in guests.iter().filter(|guest| live.get(**guest).is_none()) {
+        all.push(Receipt { guest: *guest, digest, cost: 0, user, seqs: Intervals::default() });
+    }
+    all
 }
 
 impl Index {

@@ -12,6 +12,31 @@ use sha2::{Digest, Sha256};
 /// The largest number of changes on a link that may wait for their verdicts.
 pub const MAX_UNANSWERED: usize = 256;
 
+/// The room that is left in a group of changes.
+///
+/// A decoder may copy more for each byte of a small change than of a large one. So a group has a limit of weight too: it takes
+/// 16,384 tiny changes, 1 MiB of small ones, or 16 large ones.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct GroupRoom {
+    bytes: u64,
+    weight: usize,
+}
+
+impl GroupRoom {
+    pub(super) fn new(bytes: u64) -> Self {
+        Self { bytes, weight: 1 << 20 }
+    }
+
+    /// Takes the room for a change. Returns whether it fits.
+    pub fn take(&mut self, change: &[u8]) -> bool {
+        let weight = self.weight.checked_sub(change.len().clamp(64, 64 << 10));
+        let Some(left) = self.bytes.checked_sub(change.len() as u64).zip(weight) else { return false };
+        (self.bytes, self.weight) = left;
+        true
+    }
+}
+
 /// The secret behind the replica id of a guest. Who has it can write under that id. Hosts neither store nor forward it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct GuestKey(pub [u8; 32]);
@@ -37,7 +62,7 @@ pub(super) fn sha256(parts: &[&[u8]]) -> [u8; 32] {
     parts.iter().fold(Sha256::new(), Digest::chain_update).finalize().into()
 }
 
-/// A message of a host to a checked guest. Each change gets one of the four verdicts, in the order of the link.
+/// A message of a host to a checked guest. Each change or group of changes gets one of the four verdicts, in the order of the link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answer {
@@ -121,7 +146,8 @@ impl<T: Wire> Checks<T> {
         self
     }
 
-    /// Sets the rule of the application. It gets each change and the document before it.
+    /// Sets the rule of the application. It gets each change and the document before it. Changes that a guest offers
+    /// together count as one, so the rule does not see a value that comes and goes among them.
     ///
     /// It runs on one host, under the lock of the document. So it must be quick, and need not be deterministic. After
     /// [`Objection::Later`], further changes of the link wait too, unless they only remove, or replace a waiting entry.

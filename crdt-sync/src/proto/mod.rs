@@ -111,7 +111,7 @@ mod wire;
 
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use backoff::Backoff;
-pub use checked::{Answer, Checks, GuestKey, MAX_UNANSWERED};
+pub use checked::{Answer, Checks, GroupRoom, GuestKey, MAX_UNANSWERED};
 #[cfg(feature = "quic")]
 pub(crate) use config::check;
 pub use config::{Config, StoreFormat};

@@ -1,5 +1,6 @@
 //! The changes of checked guests in the document of a host.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crdt_core::clock::{CausalContext, Stamp};
@@ -10,14 +11,14 @@ use crdt_core::{Delta, Objection, Replica, ReplicaId};
 use super::Typed;
 use crate::proto::checked::{GuestKey, Rule, Terms, sha256};
 
-/// The largest number of keys in a change. Only a page that wrote before its host checked it has more than one.
+/// The largest number of keys in an offer. A page has one for each visit with an edit.
 const MAX_KEYS: usize = 1024;
 
-/// One change of a guest, with its circumstances.
+/// One change of a guest, or a group of them, with its circumstances.
 pub(crate) struct Offer<'a> {
     pub(in crate::proto) user: &'a str,
     pub(in crate::proto) keys: &'a [GuestKey],
-    pub(in crate::proto) delta: &'a [u8],
+    pub(in crate::proto) deltas: &'a [&'a [u8]],
     pub(in crate::proto) terms: &'a Terms,
     pub(in crate::proto) limits: &'a Limits,
     /// The highest stamp that the clock allows.
@@ -27,6 +28,43 @@ pub(crate) struct Offer<'a> {
     pub(in crate::proto) is_partial: bool,
     /// The reason why a change with entries has to wait.
     pub(in crate::proto) held_back: Option<&'a str>,
+}
+
+/// The hash of each change of an offer, and the dots that it adds.
+type Sources = Vec<([u8; 32], CausalContext)>;
+
+impl Offer<'_> {
+    pub(in crate::proto) fn bytes(&self) -> usize {
+        self.deltas.iter().map(|delta| delta.len()).sum()
+    }
+
+    /// Returns the sum of the changes. They share the limits of one update.
+    fn sum<T: Wire>(&self) -> Result<(Delta<T>, Sources), Objection> {
+        let total = self.bytes().max(1) as u128;
+        let mut sums = VecDeque::new();
+        let mut sources = Sources::new();
+        let mut all = CausalContext::default();
+        for bytes in self.deltas {
+            let share = |limit: usize| (limit as u128 * bytes.len() as u128 / total) as usize;
+            let (max_bytes, max_entries) = (share(self.limits.max_bytes), share(self.limits.max_entries));
+            let change = Delta::<T>::decode(bytes, &Limits { max_bytes, max_entries, ..*self.limits })
+                .map_err(|error| format!("the change cannot be read: {error}"))?;
+            let added = change.live();
+            if !added.intersection(&all).is_empty() {
+                return Err("two changes of a group add the same dot".into());
+            }
+            all.union_with(&added);
+            sources.push((sha256(&[bytes]), added));
+            sums.push_back(change);
+        }
+        // Merging in pairs takes n log n steps for any order of the dots.
+        loop {
+            let mut sum = sums.pop_front().unwrap_or_default();
+            let Some(next) = sums.pop_front() else { return Ok((sum, sources)) };
+            sum.merge(next);
+            sums.push_back(sum);
+        }
+    }
 }
 
 /// The reason why nothing of a change was staged.
@@ -71,15 +109,18 @@ impl<T: Wire> GuestChanges for Typed<T> {
         if keys.len() > MAX_KEYS {
             return Err(Objection::from(format!("a change may have {MAX_KEYS} keys")).into());
         }
-        let change = Delta::<T>::decode(offer.delta, offer.limits);
-        let change =
-            change.map_err(|error| Objection::from(format!("the change cannot be read: {error}")))?;
+        let (change, mut sources) = offer.sum::<T>()?;
         let mut own: Vec<ReplicaId> = keys.iter().map(GuestKey::id).collect();
         own.sort_unstable();
         self.ledger.check_owner(&self.doc, user, &own)?;
         // The id of initial content is a hash of that content, so it needs no key.
-        let initial = own.is_empty().then(|| change.as_initial()).flatten();
-        own.extend(initial.as_ref().map(|(id, _)| *id));
+        if own.is_empty()
+            && let [(digest, _)] = &mut sources[..]
+            && let Some((id, bytes)) = change.as_initial()
+        {
+            own.push(id);
+            *digest = sha256(&[&bytes]);
+        }
         let change = self.doc.screen(change, &own, offer.latest, read)?;
         if offer.is_partial && change.has_moot() {
             return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
@@ -96,9 +137,8 @@ impl<T: Wire> GuestChanges for Typed<T> {
             rule(&change.offered(), &self.doc)
                 .map_err(|objection| Rejection { objection, is_of_rule: true })?;
         }
-        let digest = sha256(&[initial.as_ref().map_or(offer.delta, |(_, bytes)| bytes)]);
         self.staged =
-            self.ledger.seal((&self.doc, host), change, (user, digest), (terms.quota, offer.now))?;
+            self.ledger.seal_group((&self.doc, host), change, (user, &sources), (terms.quota, offer.now))?;
         Ok(is_whole)
     }
 

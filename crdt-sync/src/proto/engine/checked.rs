@@ -1,9 +1,10 @@
 //! Checked guests, on both sides of their link.
 
+use crdt_core::clock::CausalContext;
 use crdt_core::codec::{DecodeError, Wire};
 
 use super::Engine;
-use crate::proto::checked::{Answer, Checks, GuestKey};
+use crate::proto::checked::{Answer, Checks, GroupRoom, GuestKey};
 use crate::proto::error::UpdateError;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -97,7 +98,35 @@ impl<T: Wire> Engine<T> {
     /// [`MAX_UNANSWERED`](crate::proto::MAX_UNANSWERED) changes may wait for their verdicts.
     #[doc(hidden)]
     pub fn offer_change(&mut self, peer: PeerId, keys: &[GuestKey], change: &[u8]) {
-        self.machine.any_mut().offer_change(peer, keys, change);
+        self.offer_group(peer, keys, &[change]);
+    }
+
+    /// Sends changes for one verdict on their sum. Several must fit into the [room](Self::group_room) of a group.
+    #[doc(hidden)]
+    pub fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], changes: &[&[u8]]) {
+        self.machine.any_mut().offer_group(peer, keys, changes);
+    }
+
+    /// Returns the room of one group, or `None` if the host accepts only single changes.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
+        self.machine.any().group_room(peer)
+    }
+
+    /// Fills a new engine with the updates and the document of another one, except for some dots.
+    ///
+    /// It keeps I14 only after it has [fetched](Self::fetch_state) the state of a host with all these updates. Until then,
+    /// neither store it nor link it to a node that takes its data.
+    #[doc(hidden)]
+    pub fn copy_without(&mut self, other: &Self, dots: &CausalContext, now: Now) {
+        self.machine.copy_without(&other.machine, dots, now);
+    }
+
+    /// Asks for a state transfer, even if the version vectors are equal.
+    #[doc(hidden)]
+    pub fn fetch_state(&mut self, peer: PeerId, now: Now) {
+        self.machine.any_mut().fetch_state(peer, now);
     }
 
     /// Returns the next answer of the host.

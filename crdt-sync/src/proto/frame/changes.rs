@@ -1,6 +1,7 @@
 //! The frames *changes* and *answers* on the link of a checked guest. Each has one or more items, to the end of the frame.
 //!
-//! A change: the number of keys, the keys (32 bytes each), the length and the bytes of the delta.
+//! A change: the number of keys, the keys (32 bytes each), the length and the bytes of the delta. A group of changes has an empty
+//! delta, then the number of its deltas, and each with its length.
 //!
 //! An answer begins with its kind:
 //!
@@ -14,27 +15,44 @@
 //! | 5 | agreed | number of changes, whether the guest has lost updates |
 
 use super::{Kind, start};
-use crate::proto::checked::{Answer, GuestKey};
+use crate::proto::checked::{Answer, GroupRoom, GuestKey};
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer};
 
 /// The largest reason in bytes.
 const MAX_REASON: usize = 1000;
 
-/// Adds a change to a frame, which is empty at first.
-pub(in crate::proto) fn put_change(frame: &mut Vec<u8>, keys: &[GuestKey], delta: &[u8]) {
+/// Adds a change or a group to a frame, which is empty at first.
+pub(in crate::proto) fn put_offer(frame: &mut Vec<u8>, keys: &[GuestKey], deltas: &[&[u8]]) {
     let mut to = if frame.is_empty() { start(Kind::Changes) } else { Writer::from(std::mem::take(frame)) };
     to.count(keys.len());
     keys.iter().for_each(|key| to.raw(&key.0));
-    to.bytes(delta);
+    if !matches!(deltas, [delta] if !delta.is_empty()) {
+        to.bytes(&[]);
+        to.count(deltas.len());
+    }
+    deltas.iter().for_each(|delta| to.bytes(delta));
     *frame = to.finish();
 }
 
-pub(in crate::proto) fn read_change<'a>(
+pub(in crate::proto) fn read_offer<'a>(
     from: &mut Reader<'a>,
-) -> Result<(Vec<GuestKey>, &'a [u8]), FrameError> {
+) -> Result<(Vec<GuestKey>, Vec<&'a [u8]>), FrameError> {
     let keys = (0..from.number()?).map(|_| from.array().map(GuestKey)).collect::<Result<_, _>>()?;
-    Ok((keys, from.bytes()?))
+    let single = from.bytes()?;
+    if !single.is_empty() {
+        return Ok((keys, vec![single]));
+    }
+    let mut room = GroupRoom::new(u64::MAX);
+    let mut deltas = Vec::new();
+    for _ in 0..from.number()? {
+        let delta = from.bytes()?;
+        if !room.take(delta) {
+            return Err(FrameError::Value);
+        }
+        deltas.push(delta);
+    }
+    Ok((keys, deltas))
 }
 
 /// Returns `None` if there is no answer.

@@ -24,6 +24,7 @@
 //! - 65536: is a guest that can send the frame *changes*, and accepts *answers*
 //! - 131072: accepts the frame *changes* from the receiver
 //! - 262144: started from an empty or copied store, and may still lack data
+//! - 524288: accepts groups of changes from the receiver
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -67,6 +68,8 @@ pub(crate) const OFFERS_CHANGES: u64 = 65536;
 pub(crate) const CHECKS_CHANGES: u64 = 131_072;
 /// The node may have lost data.
 pub(crate) const IS_UNSURE: u64 = 262_144;
+/// The receiver of the hello may offer several changes for one verdict.
+pub(crate) const CHECKS_GROUPS: u64 = 524_288;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_TREES: u64 = 32768;
@@ -88,6 +91,7 @@ const KNOWN: u64 = MOVES_RIGHTS
     | OFFERS_CHANGES
     | CHECKS_CHANGES
     | IS_UNSURE
+    | CHECKS_GROUPS
     | TAKES_TREES
     | TYPE_HASH;
 

@@ -87,7 +87,7 @@ impl Machine {
     ) -> Result<bool, PeerError> {
         let before = self.counters.applied;
         while !from.is_empty() {
-            let (keys, delta) = changes::read_change(&mut from)?;
+            let (keys, deltas) = changes::read_offer(&mut from)?;
             let link = self.peers.get(&id).and_then(|peer| peer.checked.as_ref());
             let link = link.ok_or(PeerError::Unexpected { frame: Kind::Changes.name() })?;
             // Two answers can be about no change.
@@ -95,14 +95,20 @@ impl Machine {
                 let (found, allowed) = (MAX_UNANSWERED as u64 + 1, MAX_UNANSWERED as u64);
                 return Err(PeerError::LimitExceeded { limit: "changes without a verdict", found, allowed });
             }
-            let admitted = self.admit(id, &keys, delta, now);
-            self.give_verdict(id, admitted, now);
+            let admitted = self.admit(id, &keys, &deltas, now);
+            self.give_verdict(id, admitted, deltas.len() == 1, now);
         }
         Ok(self.counters.applied > before)
     }
 
     /// Returns whether the document has all of the change now.
-    fn admit(&mut self, id: PeerId, keys: &[GuestKey], delta: &[u8], now: Now) -> Result<bool, Rejection> {
+    fn admit(
+        &mut self,
+        id: PeerId,
+        keys: &[GuestKey],
+        deltas: &[&[u8]],
+        now: Now,
+    ) -> Result<bool, Rejection> {
         let later = |reason: &str| Rejection::from(Objection::Later(reason.to_owned()));
         if self.guests.is_unsure {
             return Err(later(NOT_SURE));
@@ -118,7 +124,7 @@ impl Machine {
         let offer = Offer {
             user,
             keys,
-            delta,
+            deltas,
             terms: &link.terms,
             limits: &self.config.update_limits(),
             latest: Stamp::from_millis(now.wall_ms.saturating_add(drift)),
@@ -131,7 +137,7 @@ impl Machine {
             return Err(later("the server has rejected too many large removals of yours"));
         }
         let staged = doc.stage_offer(&offer, host, &mut read);
-        if staged.is_err() && read > delta.len() {
+        if staged.is_err() && read > offer.bytes() {
             waste.retain(|_, bucket| !bucket.debt(now.mono).is_zero());
             let cost = WASTE_EACH.saturating_mul(u32::try_from(read).unwrap_or(u32::MAX));
             waste.entry(user.clone()).or_default().charge(cost, now.mono);
@@ -146,22 +152,23 @@ impl Machine {
         Ok(is_whole)
     }
 
-    fn give_verdict(&mut self, id: PeerId, admitted: Result<bool, Rejection>, now: Now) {
+    /// A guest divides a group that is not taken. So only the verdict of a single change counts, or holds others back.
+    fn give_verdict(&mut self, id: PeerId, admitted: Result<bool, Rejection>, is_single: bool, now: Now) {
         let end = self.state.log().end();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(link) = &mut peer.checked else { return };
         let answer = match admitted {
             Ok(is_whole) => (if is_whole { Answer::Taken } else { Answer::Part }, end),
             Err(Rejection { objection: Objection::Later(reason), is_of_rule }) => {
-                self.counters.changes_put_off += 1;
+                self.counters.changes_put_off += u64::from(is_single);
                 let reason = changes::shortened(&reason);
-                if is_of_rule {
+                if is_of_rule && is_single {
                     link.held_back = Some((now.mono + HOLD_BACK, reason.clone()));
                 }
                 (Answer::Later(reason), 0)
             }
             Err(Rejection { objection, .. }) => {
-                self.counters.changes_refused += 1;
+                self.counters.changes_refused += u64::from(is_single);
                 (Answer::Refused(changes::shortened(&objection.to_string())), 0)
             }
         };

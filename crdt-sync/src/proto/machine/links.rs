@@ -8,8 +8,8 @@ use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::Frame;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED, LIMITS_EACH_LINK,
-    OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED,
+    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -111,6 +111,7 @@ impl Machine {
         peer.greeted = true;
         peer.takes_updates = hello.features & READ_ONLY == 0;
         peer.checks_changes = hello.features & CHECKS_CHANGES != 0 && self.offering.is_some();
+        peer.checks_groups = hello.features & CHECKS_GROUPS != 0;
         peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
         peer.is_unsure = hello.features & IS_UNSURE != 0;
         peer.partial = hello.partial;

@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 
-use crdt_core::codec::{DecodeError, Limits};
+use crdt_core::clock::CausalContext;
+use crdt_core::codec::{DecodeError, Limits, Wire};
 use rand::Rng;
 
 use super::Machine;
-use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED};
+use crate::proto::checked::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
+use crate::proto::document::Typed;
 use crate::proto::error::{PeerError, UpdateError};
 use crate::proto::frame::{Kind, changes};
 use crate::proto::peer_id::PeerId;
@@ -24,6 +26,16 @@ pub(super) struct Offering {
     /// Whether the document has changes that the host may lack. Equal vectors then say nothing about the states.
     pub(super) is_ahead: bool,
     answers: VecDeque<Answer>,
+}
+
+impl<T: Wire> Machine<Typed<T>> {
+    pub(crate) fn copy_without(&mut self, other: &Self, dots: &CausalContext, now: Now) {
+        self.state.doc_mut().stage_news(other.doc().to_delta().without(dots));
+        let this = self.any_mut();
+        this.state.observe(now, &this.config);
+        this.state.merge_part();
+        this.state.claim(other.any().state.applied());
+    }
 }
 
 impl Machine {
@@ -71,9 +83,21 @@ impl Machine {
         self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.checks_changes)
     }
 
-    pub(crate) fn offer_change(&mut self, peer: PeerId, keys: &[GuestKey], change: &[u8]) {
+    pub(crate) fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
+        let peer = self.peers.get(&peer).filter(|peer| peer.checks_groups)?;
+        Some(GroupRoom::new(peer.accepts.update_bytes))
+    }
+
+    pub(crate) fn fetch_state(&mut self, peer: PeerId, now: Now) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.transfers.diverged = true;
+        }
+        self.seek_transfer(now);
+    }
+
+    pub(crate) fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], deltas: &[&[u8]]) {
         if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.checks_changes) {
-            changes::put_change(&mut peer.waiting.changes, keys, change);
+            changes::put_offer(&mut peer.waiting.changes, keys, deltas);
         }
     }
 

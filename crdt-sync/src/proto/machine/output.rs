@@ -11,8 +11,9 @@ use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, Digest, Frame, Hello, IS_UNSURE, LIMITS_EACH_LINK, OFFERS_CHANGES,
-    READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group, is_told_by_short, tree_features,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_UNSURE, LIMITS_EACH_LINK,
+    OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group, is_told_by_short,
+    tree_features,
 };
 use crate::proto::log::Update;
 use crate::proto::peer::{Next, Peer, Phase, Role};
@@ -93,7 +94,7 @@ impl Machine {
         peer.told = if follows { CausalContext::default() } else { updates.clone() };
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
-        let checks = if peer.checked.is_some() { CHECKS_CHANGES } else { 0 };
+        let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
         let doc = self.state.doc();
         let hello = Hello {
             features: self.features()

@@ -36,6 +36,8 @@ pub(super) struct Peer {
     pub(super) takes_updates: bool,
     /// Whether it is a host that accepts changes from this guest.
     pub(super) checks_changes: bool,
+    /// Whether it also accepts groups of changes. A host of 0.1.2 does not.
+    pub(super) checks_groups: bool,
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
     /// Whether its hello said that it may have lost data.
@@ -250,6 +252,7 @@ impl Peer {
             role,
             takes_updates: true,
             checks_changes: false,
+            checks_groups: false,
             checked: None,
             is_unsure: false,
             phase: Phase::Greeting { deadline },
