@@ -1,9 +1,12 @@
 //! One document in a browser: its engine, its link to a node, and its store.
 
+mod chain;
 mod checked;
+mod clock;
 mod copies;
 mod offers;
 mod outbox;
+mod rebuild;
 
 use std::fmt;
 use std::time::Duration;
@@ -15,10 +18,12 @@ use crdt_sync::proto::{
     UpdateError,
 };
 
-pub use self::checked::{Rebuild, Refused};
-use self::checked::{Rebuilding, merge_item};
+use self::checked::merge_item;
+use self::clock::Clock;
 use self::offers::Offers;
 use self::outbox::{Name, Outbox};
+use self::rebuild::Rebuilding;
+pub use self::rebuild::{Rebuild, Refused};
 use crate::key_value::{Change, DamagedStore, Entry, Layout};
 
 /// The size of a message if the engine can choose it.
@@ -41,6 +46,7 @@ pub struct Client<T: Wire> {
     /// The time by which the clock of the engine is ahead, because [`merge`](Client::merge) let time pass.
     ahead: Duration,
     now: Duration,
+    clock: Clock,
     /// Covers all changes of this page.
     written: Token,
     /// The value of `written` at the last [`checkpoint`](Client::checkpoint).
@@ -60,6 +66,8 @@ pub struct Client<T: Wire> {
     is_spoiled: bool,
     rebuilding: Option<Box<Rebuilding<T>>>,
     rebuilt: Option<Vec<Refused>>,
+    /// The number of rebuilds in a row that have kept refused changes for another verdict.
+    reprieves: u32,
     /// The changes that replace the stored document after a rebuild, until the store has them.
     replacement: Vec<Change>,
     /// The content of the running transaction: a batch of the engine, and this many changes of the replacement.
@@ -99,8 +107,9 @@ impl<T: Wire> Client<T> {
     /// If the store is damaged, or has a document of another type or cluster. Nothing was changed.
     pub fn open(cluster: &str, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<Self, OpenError> {
         let tag = GuestKey(seed).id().as_u128() as u64;
-        let outbox = Outbox::load(&mut store, tag)?;
-        let now = Now { wall_ms: now.wall_ms.saturating_add_signed(outbox.terms().clock_lead_ms), ..now };
+        let outbox = Outbox::load::<T>(&mut store, tag)?;
+        let mut clock = Clock::new(outbox.terms().clock_lead_ms, now);
+        let now = Now { wall_ms: clock.read(now), ..now };
         let (layout, stored) = Layout::load(store)?;
         let mut engine = Engine::recover(config(cluster), seed, now, &stored)?;
         engine.use_keys(outbox.terms().is_checked);
@@ -118,6 +127,7 @@ impl<T: Wire> Client<T> {
             links: 0,
             ahead: Duration::ZERO,
             now: now.mono,
+            clock,
             outbox,
             offers,
             marker: None,
@@ -126,6 +136,7 @@ impl<T: Wire> Client<T> {
             is_spoiled: false,
             rebuilding: None,
             rebuilt: None,
+            reprieves: 0,
             replacement: Vec::new(),
             saving: None,
         })
@@ -138,10 +149,11 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// As [`open`](Client::open). The document may then have a part of the other store, which must stay.
     pub fn merge(&mut self, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<(), OpenError> {
-        let outbox = Outbox::load(&mut store, 0)?;
+        let outbox = Outbox::load::<T>(&mut store, 0)?;
         if self.outbox.terms().user.is_empty() && self.doc().is_new() {
             self.outbox.set_terms(outbox.terms().clone());
             self.engine.use_keys(outbox.terms().is_checked);
+            self.clock = Clock::new(outbox.terms().clock_lead_ms, now);
         }
         let mut now = self.time(now);
         let (_, stored) = Layout::load(store)?;
@@ -225,6 +237,7 @@ impl<T: Wire> Client<T> {
         if let Some(link) = self.link.take() {
             self.linked_mut().disconnected(link, now);
             (self.rebuilding, self.is_welcome) = (None, false);
+            self.clock.unlink();
             self.offers.restart(&self.outbox);
         }
     }
@@ -384,7 +397,7 @@ impl<T: Wire> Client<T> {
     /// Returns the time for the engine. It never goes back, even if the clock of the browser does.
     fn time(&mut self, now: Now) -> Now {
         self.now = self.now.max(now.mono + self.ahead);
-        Now { mono: self.now, wall_ms: now.wall_ms.saturating_add_signed(self.outbox.terms().clock_lead_ms) }
+        Now { mono: self.now, wall_ms: self.clock.read(now) }
     }
 
     /// Drops the events. Returns whether one of them reported a change of the document.

@@ -10,7 +10,7 @@ use core::{fmt, mem};
 pub(crate) use stack::Stack;
 pub use step::UndoStep;
 
-use crate::clock::Clock;
+use crate::clock::{CausalContext, Clock};
 use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
 use crate::replica::Replica;
@@ -80,6 +80,7 @@ pub struct UndoLog<T: Crdt> {
     pub(crate) steps: usize,
     /// Whether the next change belongs to the last step.
     joins: bool,
+    restored: CausalContext,
 }
 
 impl<T: Crdt> UndoLog<T> {
@@ -98,6 +99,7 @@ impl<T: Crdt> UndoLog<T> {
             lineage: Lineage::default(),
             steps,
             joins: false,
+            restored: CausalContext::default(),
         }
     }
 
@@ -189,6 +191,13 @@ impl<T: Crdt> UndoLog<T> {
     #[must_use]
     pub fn undoes_all(&self) -> bool {
         self.past.steps.back().is_none_or(UndoStep::is_readable)
+    }
+
+    /// Returns the old dots of the entries that the last undo or redo may have written again.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn restored(&self) -> &CausalContext {
+        &self.restored
     }
 
     fn would_write(&self, stack: &Stack<T>, doc: &Doc<T>, me: ReplicaId) -> bool {
@@ -295,7 +304,7 @@ impl<T: Crdt> UndoLog<T> {
             let views = step.views(doc.map(|doc| doc(engine)), &self.lineage);
             let (made, renewed) = views.take_back(waiting, |edit| write(engine, edit));
             let mut made = made.inspect_err(|_| from.drop_index())?;
-            from.steps.pop_back();
+            self.restored = from.steps.pop_back().map(|step| step.removed.live()).unwrap_or_default();
             if !made.is_empty() {
                 made.spared.union_with(&renewed.spared);
                 self.note_writer(&made);

@@ -1,16 +1,8 @@
 //! A client whose host checks each change.
-//!
-//! A page cannot take a change out of its document, because the merge never forgets a dot. After a refusal it *rebuilds*: a
-//! second engine fetches the state of the host, merges the outbox, and replaces the first one.
-//!
-//! Until a page has met such a host, its writes are updates, and the outbox has only their keys. If the host lacks some of
-//! them, a rebuild *converts* their net effect into one change.
 
-use std::time::Duration;
-
-use crdt_core::Delta;
-use crdt_core::codec::{Limits, Wire};
-use crdt_sync::proto::{Answer, Engine, Now, PeerError, PeerId, PeerStatus, Stored};
+use crdt_core::UndoLog;
+use crdt_core::codec::Wire;
+use crdt_sync::proto::{Answer, Engine, Now, PeerError, PeerId};
 
 use super::outbox::{Item, Name, Outbox, Terms};
 use super::{Client, OpenError};
@@ -18,40 +10,6 @@ use crate::key_value::DamagedStore;
 
 /// The bytes of changes in one message, if they are small.
 const MESSAGE: usize = 64 << 10;
-/// A rebuild needs its link within this time. A later link must first show that the document still exists.
-const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
-/// A smaller difference between the clocks may be the delay of the network.
-const CLOCK_TOLERANCE_MS: u64 = 5_000;
-
-const LOST: &str = "the servers have lost data that this page had, for example by a restore";
-
-/// The reason why a client needs a new link: see [`Client::wants_rebuild`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Rebuild {
-    /// The document has changes that the host has refused, or data that the cluster has lost.
-    Repair,
-    /// The document has edits from before the host checked them. Two tabs can have the same ones. They should not convert
-    /// them within seconds of each other, because two hosts could take that for a fork.
-    Conversion,
-}
-
-/// A change that the host has refused, or data that the cluster has lost. The document no longer has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Refused {
-    /// The text for the user.
-    pub reason: String,
-    /// The text of [`Client::annotate`], or nothing.
-    pub note: String,
-}
-
-/// A rebuild that has begun.
-pub(super) struct Rebuilding<T: Wire> {
-    pub(super) engine: Engine<T>,
-    dropped: Vec<(Name, Option<String>)>,
-    until: Duration,
-}
 
 /// A host that checks changes.
 impl<T: Wire> Client<T> {
@@ -60,6 +18,22 @@ impl<T: Wire> Client<T> {
         if let Some(name) = self.last_change.take() {
             self.outbox.change(name, &mut |item| item.note = note());
         }
+    }
+
+    /// Reports that the last write was an undo or a redo of this log. If the host refuses a removal, it then gets no second
+    /// copy of the removed data. Call it before [`annotate`](Client::annotate).
+    pub fn note_undo(&mut self, log: &UndoLog<T>) {
+        let Some(undo) = self.last_change else { return };
+        let is_undone = |item| !self.outbox.dots(item).removed.intersection(log.restored()).is_empty();
+        let undone = self.outbox.items().range(..undo).filter(|(_, item)| is_undone(item));
+        let bases: Vec<Name> = undone.map(|(name, _)| *name).collect();
+        self.outbox.change(undo, &mut |item| item.bases.clone_from(&bases));
+    }
+
+    /// Returns whether the host of the present link checks changes.
+    #[must_use]
+    pub fn is_checked(&self) -> bool {
+        self.link.is_some_and(|link| self.linked().is_checked_at(link))
     }
 
     /// Returns the reason why a change waits. The client offers it again by itself.
@@ -73,46 +47,16 @@ impl<T: Wire> Client<T> {
         self.link.is_some() && self.offers.drop_waiting()
     }
 
-    /// Returns whether the document must be fetched again. Then call [`begin_rebuild`](Client::begin_rebuild).
+    /// Returns whether another client has the keys for all of its entries that this one lacks. A loaded copy has none.
     #[must_use]
-    pub fn wants_rebuild(&self) -> Option<Rebuild> {
-        let link = self.link.filter(|link| self.rebuilding.is_none() && self.engine.is_checked_at(*link))?;
-        if !self.outbox.terms().is_checked {
-            return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
-        }
-        // A change that builds on lost data gets its report from the same rebuild.
-        (self.is_spoiled && !self.offers.has_parts()
-            || self.offers.wants_rebuild()
-            || self.has_stray_parts(link))
-        .then_some(Rebuild::Repair)
-    }
-
-    /// Returns whether an unfinished state transfer has left data that this host cannot complete.
-    fn has_stray_parts(&self, link: PeerId) -> bool {
-        let has_sent_all =
-            |host: &PeerStatus| host.peer == link && !host.partial && host.missing_updates == Some(0);
-        self.engine.is_partial() && self.engine.status().peers.iter().any(has_sent_all)
-    }
-
-    /// Ends the link. Open a new one at once. The client shows the old document and accepts edits until it has the new one.
-    pub fn begin_rebuild(&mut self, now: Now) {
-        let dropped = self.offers.dropped();
-        self.disconnected(now);
-        let (now, seed) = (self.time(now), self.engine.draw_seed());
-        // The same settings have made the present engine.
-        let Ok(mut engine) = Engine::recover(self.engine.config().clone(), seed, now, &Stored::default())
-        else {
-            return;
+    pub fn can_adopt(&self, other: &Self) -> bool {
+        let items = || other.outbox.items().values();
+        let has_key = |id| {
+            items().any(|item| {
+                item.keys.iter().any(|key| key.id() == id) || other.outbox.dots(item).added.get(id).is_some()
+            })
         };
-        engine.use_keys(true);
-        engine.set_ahead(true);
-        self.rebuilding = Some(Box::new(Rebuilding { engine, dropped, until: now.mono + REBUILD_PATIENCE }));
-    }
-
-    /// Returns the refused changes if a rebuild has ended since the last call. Any part of the document may have changed, and
-    /// earlier steps for an undo are invalid.
-    pub fn take_rebuilt(&mut self) -> Option<Vec<Refused>> {
-        self.rebuilt.take()
+        other.doc().difference(self.doc()).live().iter().all(|(id, _)| has_key(id))
     }
 
     /// Takes the keys of a client whose document this one has [imported](Client::import).
@@ -177,11 +121,9 @@ impl<T: Wire> Client<T> {
         while let Some(answer) = self.linked_mut().poll_answer() {
             self.handle_answer(answer, now)?;
         }
+        self.continue_rebuild(link, now);
         if self.rebuilding.is_some() {
-            if !self.is_current() {
-                return Ok(());
-            }
-            self.finish_rebuild(now);
+            return Ok(());
         }
         if !self.engine.is_checked_at(link) {
             self.follow_open_host(link, now);
@@ -189,6 +131,8 @@ impl<T: Wire> Client<T> {
             self.forget_updates(None);
             self.set_checked(true);
         }
+        // The last verdict of a pass can call for a rebuild.
+        self.offer(link, now);
         self.engine.set_ahead(self.offers.len() > 0);
         Ok(())
     }
@@ -200,9 +144,7 @@ impl<T: Wire> Client<T> {
                 if !terms.user.is_empty() && terms.user != user {
                     self.engine.renew_key();
                 }
-                let error = wall_ms.wrapping_sub(now.wall_ms).cast_signed();
-                let error = if error.unsigned_abs() < CLOCK_TOLERANCE_MS { 0 } else { error };
-                let clock_lead_ms = terms.clock_lead_ms.saturating_add(error);
+                let clock_lead_ms = self.clock.link(wall_ms.wrapping_sub(now.wall_ms).cast_signed());
                 self.outbox.set_terms(Terms { user, clock_lead_ms, is_checked: terms.is_checked });
                 if !std::mem::replace(&mut self.is_welcome, true) {
                     self.outbox.forget_taken_of_others();
@@ -245,7 +187,7 @@ impl<T: Wire> Client<T> {
     }
 
     /// Forgets the items that stand for updates, except one.
-    fn forget_updates(&mut self, kept: Option<Name>) {
+    pub(super) fn forget_updates(&mut self, kept: Option<Name>) {
         let items = self.outbox.items().iter().filter(|(name, item)| item.is_update && Some(**name) != kept);
         for name in items.map(|(name, _)| *name).collect::<Vec<_>>() {
             self.outbox.remove(name);
@@ -256,76 +198,24 @@ impl<T: Wire> Client<T> {
     /// Gives the engine the changes for its next message.
     pub(super) fn offer(&mut self, link: PeerId, now: Now) {
         let is_ready = self.is_welcome && self.rebuilding.is_none() && self.outbox.terms().is_checked;
-        let only_removes = |item: &Item| {
-            Delta::<T>::decode(&item.delta, &Limits::TRUSTED).is_ok_and(|delta| delta.first_dots().len() == 0)
-        };
+        let group = self.engine.group_room(link);
         let mut room = if is_ready { MESSAGE } else { 0 };
         while room > 0
-            && let Some(item) = self.offers.next(&self.outbox, &only_removes, now.mono)
+            && let Some(names) = self.offers.next(&self.outbox, group, now.mono)
         {
-            self.engine.offer_change(link, &item.keys, &item.delta);
-            room = room.saturating_sub(item.delta.len());
-        }
-    }
-
-    /// Ends a rebuild whose link comes too late.
-    pub(super) fn check_rebuild(&mut self, now: Now) {
-        self.rebuilding.take_if(|rebuilding| rebuilding.until < now.mono);
-    }
-
-    fn finish_rebuild(&mut self, now: Now) {
-        let Some(rebuilding) = self.rebuilding.take() else { return };
-        let Rebuilding { mut engine, dropped, .. } = *rebuilding;
-        let (refused, has_dropped) = (self.rebuilt.get_or_insert_default(), !dropped.is_empty());
-        for (name, reason) in dropped {
-            let item = self.outbox.remove(name);
-            refused.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
-        }
-        for (name, item) in self.outbox.items() {
-            // The present engine has decoded the same bytes.
-            let _ = merge_item(&mut engine, (*name, item), now);
-        }
-        let old = std::mem::replace(&mut self.engine, engine);
-        let gone = old.doc().difference(self.engine.doc());
-        if !self.outbox.terms().is_checked {
-            self.convert(gone, now);
-        } else if !has_dropped
-            && self.engine.doc().offered(&gone).entries().any(|entry| T::opaque(entry).is_none())
-        {
-            self.rebuilt
-                .get_or_insert_default()
-                .push(Refused { reason: LOST.to_owned(), note: String::new() });
-        }
-        self.set_checked(true);
-        self.offers.restart(&self.outbox);
-        (self.written, self.is_spoiled) = (self.engine.token(), false);
-        self.checkpoint = self.written.clone();
-        self.replace_store(now);
-    }
-
-    /// Makes one change of the updates that the host lacks.
-    fn convert(&mut self, unsent: Delta<T>, now: Now) {
-        let (dots, mut change) = (unsent.context(), Item::default());
-        for (name, item) in self.outbox.items().clone().into_iter().filter(|(_, item)| item.is_update) {
-            for key in item.keys.iter().filter(|key| dots.get(key.id()).is_some()) {
-                if !change.keys.contains(key) {
-                    change.keys.push(*key);
-                    change.user.clone_from(&item.user);
+            let mut keys = Vec::new();
+            let mut deltas = Vec::new();
+            for item in names.iter().filter_map(|name| self.outbox.items().get(name)) {
+                for key in &item.keys {
+                    if !keys.contains(key) {
+                        keys.push(*key);
+                    }
                 }
+                deltas.push(&item.delta[..]);
+                room = room.saturating_sub(item.delta.len());
             }
-            if !item.delta.is_empty() {
-                self.outbox.change(name, &mut |item| item.is_update = false);
-            }
+            self.engine.offer_group(link, &keys, &deltas);
         }
-        self.forget_updates(None);
-        if let Some(delta) = unsent
-            .encode()
-            .ok()
-            .filter(|delta| !unsent.is_empty() && self.engine.merge_change(delta, now).is_ok())
-        {
-            self.outbox.push(Item { delta, ..change });
-        }
-        self.checkpoint_name = self.outbox.end();
     }
 }
 

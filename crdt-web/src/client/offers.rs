@@ -1,14 +1,19 @@
 //! Decides which changes a page offers on its link, and keeps track of their verdicts.
 //!
-//! A *pass* offers the open changes in their order. If one has to wait, newer ones wait for the next pass. Otherwise an edit
-//! could arrive before the value that it edits.
+//! A *pass* offers the open changes in their order, as one group if they fit. So the host first judges the value that the user
+//! last saw. If it does not take a group, the page halves it until it has found the change that fails. That change begins a
+//! [chain](super::chain), and independent changes go on.
+//!
+//! At the end, a chain gets one more verdict if it has grown or the document has changed. Then the refused chains are dropped.
+//! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it edits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
-use crdt_sync::proto::{Answer, MAX_UNANSWERED};
+use crdt_sync::proto::{Answer, GroupRoom, MAX_UNANSWERED};
 
+use super::chain::{Chain, Chains};
 use super::outbox::{Item, Name, Outbox};
 
 /// The pause between two passes. It doubles while nothing is taken.
@@ -16,6 +21,10 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// A page keeps this many bytes of taken changes while a member is away. Each counts with 256 more.
 const MAX_TAKEN_BYTES: usize = 8 << 20;
+/// This many independent changes may wait for their verdicts, and one more for each failure in a row. Further ones form a group.
+const WINDOW: usize = 4;
+/// A chain gets a verdict at each length up to this one, and then each time that it has doubled.
+const SHORT_CHAIN: usize = 8;
 
 const LACKS_DATA: &str = "the server still lacks data on which a change builds";
 const LOST_DATA: &str = "a part of the change builds on data that the servers have lost or refused";
@@ -32,14 +41,31 @@ enum Open {
     Dropped(Option<String>),
 }
 
+#[derive(Debug)]
+enum Offer {
+    /// Several consecutive changes. No offer follows them before their verdict.
+    Run(Vec<Name>),
+    /// One change or chain, and whether the host had everything before it.
+    Chain(Chain, bool),
+}
+
+impl Offer {
+    fn names(&self) -> &[Name] {
+        match self {
+            Self::Run(names) | Self::Chain(Chain { names, .. }, _) => names,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     open: BTreeMap<Name, Open>,
     /// The taken changes that not all members have, each with the number of its offer and its cost.
     taken: VecDeque<(Name, u64, usize)>,
     taken_bytes: usize,
-    /// The offers without a verdict, and whether the host had everything before each.
-    unanswered: VecDeque<(Name, bool)>,
+    unanswered: VecDeque<Offer>,
+    /// The room of a group at this host.
+    room: Option<GroupRoom>,
     /// The number of verdicts on this link, and of the offers that an agreement covers.
     answered: u64,
     agreed: u64,
@@ -54,10 +80,18 @@ pub(super) struct Offers {
 struct Pass {
     /// The last change so far.
     at: Name,
-    /// The last change of this pass, once one has to wait.
+    /// The last change of this pass, once one has failed.
     end: Option<Name>,
     waiting: usize,
     must_repeat: bool,
+    /// The most changes in a run, once one has failed.
+    stride: Option<usize>,
+    /// The number of failures in a row, and of the last offer that was taken.
+    failures: usize,
+    last_taken: u64,
+    chains: Chains,
+    /// The chains that still get their last verdict, once the pass has reached its end.
+    retries: Option<std::vec::IntoIter<Chain>>,
 }
 
 impl Offers {
@@ -72,12 +106,18 @@ impl Offers {
     /// Adds a change. One from another tab can stand before offered ones.
     pub(super) fn add(&mut self, name: Name, now: Duration) {
         self.open.insert(name, Open::New);
-        self.pass.must_repeat |= name < self.pass.at;
+        if name < self.pass.at {
+            (self.pass.must_repeat, self.pass.end) = (true, Some(self.pass.at));
+        }
         self.next_pass = self.next_pass.map(|at| at.min(now + FIRST_PAUSE));
     }
 
     pub(super) fn len(&self) -> usize {
         self.open.len()
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = Name> + '_ {
+        self.open.keys().copied()
     }
 
     pub(super) fn has_open_before(&self, end: Name) -> bool {
@@ -96,85 +136,197 @@ impl Offers {
         self.next_pass
     }
 
-    /// Returns the next change to offer. `only_removes` is asked after many changes had to wait: a removal may make room.
-    pub(super) fn next<'a>(
+    /// Returns the changes for the next verdict.
+    pub(super) fn next(
         &mut self,
-        outbox: &'a Outbox,
-        only_removes: &dyn Fn(&Item) -> bool,
+        outbox: &Outbox,
+        room: Option<GroupRoom>,
         now: Duration,
-    ) -> Option<&'a Item> {
+    ) -> Option<&[Name]> {
+        self.room = room;
         if self.unanswered.is_empty() && self.next_pass.take_if(|at| *at <= now).is_some() {
             self.pass = Pass::default();
         }
-        while self.unanswered.len() < MAX_UNANSWERED {
-            let next = self.open.range_mut((Bound::Excluded(self.pass.at), Bound::Unbounded)).next();
-            let Some((name, open)) = next.filter(|(name, _)| self.pass.end.is_none_or(|end| **name <= end))
-            else {
-                self.end_pass(now);
-                break;
-            };
-            self.pass.at = *name;
-            let item = outbox.items().get(name)?;
-            if matches!(open, Open::Dropped(_)) {
-                continue;
-            } else if !item.user.is_empty() && item.user != outbox.terms().user {
-                *open = Open::Waiting;
+        let window = if room.is_some() { WINDOW + self.pass.failures } else { MAX_UNANSWERED };
+        let is_full = self.unanswered.len() >= window.min(MAX_UNANSWERED);
+        if is_full || self.has_dropped || matches!(self.unanswered.back(), Some(Offer::Run(_))) {
+            return None;
+        }
+        let offer = self.advance(outbox).or_else(|| self.finish(outbox, now))?;
+        self.unanswered.push_back(offer);
+        self.unanswered.back().map(Offer::names)
+    }
+
+    /// Returns the changes that this pass has not reached.
+    fn ahead<'a>(&self, outbox: &'a Outbox) -> impl Iterator<Item = (Name, &'a Item)> {
+        let open = self.open.range((Bound::Excluded(self.pass.at), Bound::Unbounded));
+        open.take_while(|(name, _)| self.pass.end.is_none_or(|end| **name <= end))
+            .filter(|(_, open)| !matches!(open, Open::Dropped(_)))
+            .filter_map(|(name, _)| Some((*name, outbox.items().get(name)?)))
+    }
+
+    /// Returns `None` at the end of the pass, or if the next change needs an earlier verdict.
+    fn advance(&mut self, outbox: &Outbox) -> Option<Offer> {
+        loop {
+            let (name, item) = self.ahead(outbox).next()?;
+            let is_base =
+                |offer: &Offer| matches!(offer, Offer::Chain(chain, _) if chain.is_base_of(item, outbox));
+            let run = self.run(outbox);
+            if !self.unanswered.is_empty() && (run.len() > 1 || self.unanswered.iter().any(is_base)) {
+                return None;
+            }
+            if let [_, .., last] = run[..] {
+                self.pass.at = last;
+                return Some(Offer::Run(run));
+            }
+            self.pass.at = name;
+            if is_of_other_user(item, outbox) {
+                self.open.insert(name, Open::Waiting);
                 self.waiting = Some(format!("a change waits for the user {:?}, who has made it", item.user));
                 self.pass.must_repeat = true;
-            } else if self.pass.waiting >= MAX_UNANSWERED && !only_removes(item) {
-                *open = Open::Waiting;
-            } else {
-                self.unanswered
-                    .push_back((*name, matches!(open, Open::Part(number) if *number < self.agreed)));
-                return Some(item);
+                continue;
             }
+            let mut chain = self.pass.chains.take_with(name, outbox);
+            let len = chain.names.len();
+            // After many changes had to wait, only a removal is worth an offer: it may make room.
+            if self.pass.waiting >= MAX_UNANSWERED && !outbox.dots(item).added.is_empty() {
+                (chain.waits, chain.judged_at) = (true, (len == 1).then_some(self.answered));
+            } else if (len <= SHORT_CHAIN || len.is_power_of_two()) && self.fits(&chain, outbox) {
+                let is_final =
+                    matches!(self.open.get(&name), Some(Open::Part(number)) if *number < self.agreed);
+                return Some(Offer::Chain(chain, is_final));
+            }
+            self.hold(chain, len - 1);
+        }
+    }
+
+    /// Returns the next changes that can form a group.
+    fn run(&self, outbox: &Outbox) -> Vec<Name> {
+        let mut room = self.room;
+        // While verdicts are missing, it only matters whether there are several.
+        let most = if self.unanswered.is_empty() { usize::MAX } else { 2 };
+        let joins = |(_, item): &(Name, &Item)| {
+            !is_of_other_user(item, outbox)
+                && !self.pass.chains.has_base_of(item, outbox)
+                && joins(item, &mut room)
+        };
+        self.ahead(outbox)
+            .take(self.pass.stride.unwrap_or(most).min(most))
+            .take_while(joins)
+            .map(|it| it.0)
+            .collect()
+    }
+
+    fn fits(&self, chain: &Chain, outbox: &Outbox) -> bool {
+        let mut room = self.room;
+        let mut items = chain.names.iter().filter_map(|name| outbox.items().get(name));
+        chain.names.len() == 1 || items.all(|item| joins(item, &mut room))
+    }
+
+    /// Keeps a chain for the end of the pass. Its first `marked` changes have their state already.
+    fn hold(&mut self, chain: Chain, marked: usize) {
+        if chain.waits {
+            self.mark(&chain.names[marked..], &Open::Waiting);
+        }
+        // At a host of 0.1.2, the remedy for a waiting change can only go alone.
+        if !chain.waits || self.room.is_some() || chain.refusal.is_some() {
+            self.pass.chains.push(chain);
+        }
+    }
+
+    fn mark(&mut self, names: &[Name], state: &Open) {
+        for name in names {
+            match (self.open.get_mut(name), state) {
+                (None | Some(Open::Dropped(_)), _) | (Some(Open::Part(_)), Open::Part(_)) => {}
+                (Some(open), _) => open.clone_from(state),
+            }
+        }
+    }
+
+    /// Gives the chains their last verdicts, and then ends the pass.
+    fn finish(&mut self, outbox: &Outbox, now: Duration) -> Option<Offer> {
+        if let Some(end) = self.pass.end
+            && self.pass.retries.is_none()
+            && self.unanswered.is_empty()
+        {
+            let last_taken = self.pass.last_taken;
+            let is_outdated =
+                |chain: &Chain| chain.judged_at.is_none_or(|at| !chain.waits && at < last_taken);
+            (self.pass.at, self.pass.retries) =
+                (end, Some(self.pass.chains.take_if(&is_outdated).into_iter()));
+        }
+        while let Some(chain) = self.pass.retries.as_mut().and_then(Iterator::next) {
+            if self.fits(&chain, outbox) {
+                return Some(Offer::Chain(chain, false));
+            }
+            self.pass.chains.push(chain);
+        }
+        if !self.unanswered.is_empty() {
+            return None;
+        }
+        for chain in self.pass.chains.take_if(&|_| true).into_iter().filter(|chain| !chain.waits) {
+            self.mark(&chain.names, &Open::Dropped(chain.refusal));
+        }
+        self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
+        if !self.has_dropped && (!self.pass.must_repeat || self.open.is_empty()) {
+            (self.pass, self.next_pass, self.waiting) = (Pass::default(), None, None);
+            return self.advance(outbox);
+        }
+        if self.next_pass.is_none() {
+            self.pause = (2 * self.pause).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+            self.next_pass = Some(now + self.pause);
         }
         None
     }
 
-    fn end_pass(&mut self, now: Duration) {
-        if !self.unanswered.is_empty() || self.next_pass.is_some() {
-            return;
-        }
-        if self.pass.must_repeat {
-            self.pause = (2 * self.pause).clamp(FIRST_PAUSE, LONGEST_PAUSE);
-            self.next_pass = Some(now + self.pause);
-        } else {
-            self.waiting = None;
-        }
-    }
-
     /// Handles a verdict. Returns false if no offer waits for one.
     pub(super) fn answer(&mut self, verdict: Answer, outbox: &mut Outbox) -> bool {
-        let Some((name, is_final)) = self.unanswered.pop_front() else { return false };
+        let Some(offer) = self.unanswered.pop_front() else { return false };
         let number = self.answered;
         self.answered += 1;
-        let is_dropped = |open: &Open| matches!(open, Open::Dropped(_));
-        let is_final = is_final && self.open.range(..name).all(|(_, open)| is_dropped(open));
-        let Some(open) = self.open.get_mut(&name).filter(|open| !is_dropped(open)) else { return true };
-        match verdict {
-            Answer::Taken => self.take(name, number, outbox),
-            Answer::Refused(reason) => (*open, self.has_dropped) = (Open::Dropped(Some(reason)), true),
-            Answer::Part if is_final => {
-                (*open, self.has_dropped) = (Open::Dropped(Some(LOST_DATA.to_owned())), true)
+        match offer {
+            _ if verdict == Answer::Taken => {
+                offer.names().iter().for_each(|name| self.take(*name, number, outbox));
+                self.pass.stride = self.pass.stride.map(|stride| stride.saturating_mul(2));
+                (self.pass.failures, self.pass.last_taken) = (0, number);
             }
-            Answer::Later(reason) => {
-                *open = Open::Waiting;
-                if self.pass.waiting == 0 {
-                    (self.waiting, self.pass.end) = (Some(reason), Some(outbox.end()));
-                }
-                (self.pass.waiting, self.pass.must_repeat) = (self.pass.waiting + 1, true);
-            }
-            _ => {
-                if !matches!(open, Open::Part(_)) {
-                    *open = Open::Part(number);
-                }
-                if !std::mem::replace(&mut self.pass.must_repeat, true) {
-                    self.waiting = Some(LACKS_DATA.to_owned());
-                }
+            Offer::Run(names) => (self.pass.at, self.pass.stride) = (names[0] - 1, Some(names.len() / 2)),
+            Offer::Chain(mut chain, is_final) => {
+                (self.pass.stride, self.pass.failures) = (Some(1), self.pass.failures + 1);
+                chain.judged_at = Some(number);
+                self.fail(chain, verdict, is_final, outbox.end());
             }
         }
         true
+    }
+
+    /// Handles the verdict of a chain that the host has not taken.
+    fn fail(&mut self, mut chain: Chain, verdict: Answer, is_final: bool, end: Name) {
+        let mut earlier = self.open.range(..chain.names[0]);
+        match verdict {
+            Answer::Refused(reason) => {
+                chain.refusal = Some(reason);
+                self.hold(chain, 0);
+            }
+            Answer::Later(reason) => {
+                if self.pass.waiting == 0 {
+                    self.waiting = Some(reason);
+                }
+                (self.pass.waiting, self.pass.must_repeat, chain.waits) = (self.pass.waiting + 1, true, true);
+                self.hold(chain, 0);
+            }
+            _ if is_final && earlier.all(|(_, open)| matches!(open, Open::Dropped(_))) => {
+                self.mark(&chain.names, &Open::Dropped(Some(LOST_DATA.to_owned())));
+            }
+            _ => {
+                self.mark(&chain.names, &Open::Part(self.answered - 1));
+                if !std::mem::replace(&mut self.pass.must_repeat, true) {
+                    self.waiting = Some(LACKS_DATA.to_owned());
+                }
+                return;
+            }
+        }
+        self.pass.end.get_or_insert(end);
     }
 
     fn take(&mut self, name: Name, number: u64, outbox: &mut Outbox) {
@@ -227,4 +379,13 @@ impl Offers {
         };
         self.open.iter().filter_map(dropped).collect()
     }
+}
+
+fn is_of_other_user(item: &Item, outbox: &Outbox) -> bool {
+    !item.user.is_empty() && item.user != outbox.terms().user
+}
+
+/// Takes the room for a change in a group. Initial content has no key, and goes alone.
+fn joins(item: &Item, room: &mut Option<GroupRoom>) -> bool {
+    !item.keys.is_empty() && room.as_mut().is_some_and(|room| room.take(&item.delta))
 }

@@ -3,12 +3,16 @@
 //! | key | value |
 //! |---|---|
 //! | `outbox/terms` | 1 if the last host checked changes, the lead of its clock in milliseconds (8 bytes), the user |
-//! | `outbox/NAME` | flags (1 in an update too, 2 taken), then each with its length (4 bytes): keys, user, note, delta |
+//! | `outbox/NAME` | flags (1 in an update too, 2 taken), then each with its length (4 bytes): keys, user, note, delta; to the end, names of bases (16 bytes each) |
 //!
 //! A name has 32 hexadecimal digits. Numbers in values are little-endian.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
+use crdt_core::Delta;
+use crdt_core::clock::CausalContext;
+use crdt_core::codec::{Limits, Wire};
 use crdt_sync::proto::GuestKey;
 
 use crate::key_value::{Change, DamagedStore, Entry};
@@ -43,10 +47,22 @@ pub(super) struct Item {
     pub(super) is_update: bool,
     /// Whether a host has stored it.
     pub(super) is_taken: bool,
+    /// Changes that it builds on, although it removes none of their dots. For example, it undoes their removals.
+    pub(super) bases: Vec<Name>,
+    /// See [`Outbox::dots`].
+    pub(super) dots: OnceLock<Dots>,
 }
 
-#[derive(Debug, Default)]
+/// The dots that a change adds and removes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Dots {
+    pub(super) added: CausalContext,
+    pub(super) removed: CausalContext,
+}
+
+#[derive(Debug)]
 pub(super) struct Outbox {
+    read_dots: fn(&[u8]) -> Dots,
     terms: Terms,
     items: BTreeMap<Name, Item>,
     /// The highest count so far, and the random half of new names.
@@ -59,8 +75,13 @@ pub(super) struct Outbox {
 
 impl Outbox {
     /// Takes its entries out of a store.
-    pub(super) fn load(store: &mut Vec<Entry>, tag: u64) -> Result<Self, DamagedStore> {
-        let mut outbox = Self { tag, ..Self::default() };
+    pub(super) fn load<T: Wire>(store: &mut Vec<Entry>, tag: u64) -> Result<Self, DamagedStore> {
+        let read_dots = |bytes: &[u8]| {
+            let delta = Delta::<T>::decode(bytes, &Limits::TRUSTED).unwrap_or_default();
+            Dots { added: delta.live(), removed: delta.dead().clone() }
+        };
+        let (terms, items, unsaved, saving) = Default::default();
+        let mut outbox = Self { read_dots, terms, items, count: 0, tag, unsaved, saving };
         for (key, value) in store.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
             outbox.read(&key[PREFIX.len()..], value).ok_or_else(|| DamagedStore { key: key.clone() })?;
         }
@@ -86,7 +107,9 @@ impl Outbox {
         let keys = field()?.as_chunks().0.iter().copied().map(GuestKey).collect();
         let (user, note, delta) = (text(field()?)?, text(field()?)?, field()?.to_vec());
         let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
-        self.keep(name, Item { keys, delta, user, note, is_update: flag & 1 != 0, is_taken: flag & 2 != 0 });
+        let bases = rest.as_chunks().0.iter().copied().map(Name::from_le_bytes).collect();
+        let (is_update, is_taken) = (flag & 1 != 0, flag & 2 != 0);
+        self.keep(name, Item { keys, delta, user, note, is_update, is_taken, bases, dots: OnceLock::new() });
         Some(())
     }
 
@@ -108,6 +131,11 @@ impl Outbox {
 
     pub(super) fn items(&self) -> &BTreeMap<Name, Item> {
         &self.items
+    }
+
+    /// Returns the dots of a change. Only the first call decodes it.
+    pub(super) fn dots<'a>(&self, item: &'a Item) -> &'a Dots {
+        item.dots.get_or_init(|| (self.read_dots)(&item.delta))
     }
 
     /// Returns a name behind those of all items so far.
@@ -189,6 +217,7 @@ impl Item {
             bytes.extend_from_slice(&(field.len() as u32).to_le_bytes());
             bytes.extend_from_slice(field);
         }
+        bytes.extend(self.bases.iter().flat_map(|name| name.to_le_bytes()));
         bytes
     }
 }

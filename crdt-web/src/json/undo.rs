@@ -83,6 +83,9 @@ impl JsonReplica {
         } else {
             log.redo_in(client, Client::doc, write)
         }?;
+        if is_done {
+            client.note_undo(log);
+        }
         Ok(made.filter(|_| is_done).map(Step))
     }
 }

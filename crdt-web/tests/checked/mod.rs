@@ -5,4 +5,5 @@ mod forged;
 mod histories;
 mod pages;
 mod random;
+mod refusals;
 mod world;

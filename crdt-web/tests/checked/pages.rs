@@ -128,6 +128,42 @@ fn a_wrong_clock_delays_only_the_changes_before_the_next_link() {
 }
 
 #[test]
+fn a_clock_that_is_put_right_delays_nothing() {
+    for (error, moment) in [-3_600_000, 3_600_000]
+        .into_iter()
+        .flat_map(|error| ["online", "offline", "closed"].map(|it| (error, it)))
+    {
+        let mut world = World::new();
+        let mut page = world.open("ann", BTreeMap::new());
+        world.pages[page].clock_lead_ms = error;
+        world.connect(page, A);
+        world.run(1);
+        world.edit(page, &|doc| doc.set_at("/a", 1));
+        if moment != "online" {
+            world.disconnect(page);
+        }
+        if moment == "closed" {
+            page = world.open("ann", world.pages[page].store.clone());
+        }
+        world.pages[page].clock_lead_ms = 0;
+        world.edit(page, &|doc| doc.set_at("/a", 2));
+        world.connect(page, A);
+        world.run(1);
+        world.assert_all(r#"{"a": 2}"#);
+    }
+}
+
+#[test]
+fn a_clock_that_goes_wrong_during_a_link_delays_nothing() {
+    let mut world = World::new();
+    let page = world.visit("ann", A);
+    world.pages[page].clock_lead_ms = 3_600_000;
+    world.edit(page, &|doc| doc.set_at("/a", 1));
+    world.run(1);
+    world.assert_all(r#"{"a": 1}"#);
+}
+
+#[test]
 fn of_three_offline_changes_only_the_bad_one_is_dropped() {
     let mut world = World::new();
     world.write(A, &|doc| doc.set_at("/second", "good"));
@@ -215,11 +251,10 @@ fn a_user_at_the_quota_loses_nothing_and_can_make_room() {
 fn changes_keep_their_order_behind_one_that_a_rule_puts_off() {
     let mut world = World::new();
     let calls = Arc::new(AtomicUsize::new(0));
-    world.hosts[A].checks =
-        Some(Checks::new().rule(move |_, _| match calls.fetch_add(1, Ordering::Relaxed) % 3 {
-            2 => Err(Objection::Later("too fast".to_owned())),
-            _ => Ok(()),
-        }));
+    world.hosts[A].checks = Some(Checks::new().rule(move |change, _| {
+        let is_slow = change.added().len() <= 4 && calls.fetch_add(1, Ordering::Relaxed) % 3 < 2;
+        if is_slow { Ok(()) } else { Err(Objection::Later("too fast".to_owned())) }
+    }));
     let page = world.visit("ann", A);
     for digit in 0..10 {
         world.edit(page, &|doc| doc.at("/text")?.text().map(|text| text.push_str(&digit.to_string())));

@@ -1,4 +1,4 @@
-//! The histories of the fuzz target `guests`, from fixed seeds.
+//! The histories of the fuzz target `guests`, from fixed seeds. `GUEST_SEEDS` raises their number.
 
 use super::histories;
 
@@ -17,7 +17,8 @@ fn input(seed: u64) -> Vec<u8> {
 #[test]
 fn random_histories_keep_the_promises() {
     let (mut admitted, mut voids) = (0, 0);
-    for seed in 1..=30 {
+    let seeds = std::env::var("GUEST_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
+    for seed in 1..=seeds {
         eprintln!("seed {seed}");
         let counts = histories::run(&input(seed));
         (admitted, voids) = (admitted + counts.0, voids + counts.1);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crdt_core::json::{Content, Error, Value};
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica};
+use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, UndoLog};
 use crdt_sync::proto::{Answer, Checks, Config, Engine, Event, GuestKey, Now, PeerId, Stored};
 use crdt_web::{Change, Client, Refused};
 
@@ -35,9 +35,14 @@ pub(super) struct Page {
     pub(super) link: Option<(usize, PeerId)>,
     /// Whether the messages of the host get lost.
     pub(super) is_deaf: bool,
-    pub(super) clock_lead_ms: u64,
+    pub(super) clock_lead_ms: i64,
     pub(super) refused: Vec<Refused>,
     pub(super) rebuilds: usize,
+    /// The bytes to and from its hosts, and the number of round trips.
+    pub(super) sent: usize,
+    pub(super) received: usize,
+    pub(super) rounds: usize,
+    undo: UndoLog<Json>,
 }
 
 pub(super) struct World {
@@ -46,6 +51,8 @@ pub(super) struct World {
     pub(super) now: Now,
     /// The limit of hosts that start later.
     pub(super) max_update_bytes: usize,
+    /// The host for the links of rebuilds, if it is another one.
+    pub(super) detour: Option<usize>,
     is_linked: bool,
     count: u64,
 }
@@ -64,8 +71,15 @@ impl World {
     pub(super) fn new() -> Self {
         let now = Now { mono: Duration::ZERO, wall_ms: 1_800_000_000_000 };
         let max_update_bytes = Config::new("shop").max_update_bytes;
-        let mut world =
-            Self { hosts: Vec::new(), pages: Vec::new(), now, max_update_bytes, is_linked: false, count: 0 };
+        let mut world = Self {
+            hosts: Vec::new(),
+            pages: Vec::new(),
+            now,
+            max_update_bytes,
+            detour: None,
+            is_linked: false,
+            count: 0,
+        };
         for host in [A, B] {
             let engine = world.engine(host, &Disk::default());
             let (disk, checks) = (Disk::default(), Some(checks()));
@@ -138,6 +152,10 @@ impl World {
             clock_lead_ms: 0,
             refused,
             rebuilds: 0,
+            sent: 0,
+            received: 0,
+            rounds: 0,
+            undo: UndoLog::new(),
         });
         self.pages.len() - 1
     }
@@ -187,6 +205,24 @@ impl World {
         page.save(self.now);
     }
 
+    pub(super) fn edit_undoably(&mut self, page: usize, edit: Edit<'_>) {
+        let page = &mut self.pages[page];
+        page.undo.record(page.client.update_as_step(self.now, false, &mut |doc| edit(doc).is_ok()).unwrap());
+    }
+
+    pub(super) fn undo(&mut self, page: usize) {
+        let page = &mut self.pages[page];
+        let is_done = page.undo.undo_in(&mut page.client, Client::doc, |client, undo| {
+            client.update_as_step(self.now, true, &mut |doc| {
+                undo(doc);
+                true
+            })
+        });
+        assert!(is_done.unwrap());
+        page.client.note_undo(&page.undo);
+        page.save(self.now);
+    }
+
     pub(super) fn write(&mut self, host: usize, edit: Edit<'_>) {
         self.hosts[host].engine.try_update(self.now, edit).unwrap();
     }
@@ -209,7 +245,7 @@ impl World {
     }
 
     /// Moves all messages once. Returns whether there were any.
-    fn step(&mut self) -> bool {
+    pub(super) fn step(&mut self) -> bool {
         let (mut is_busy, now) = (false, self.now);
         for from in [A, B] {
             self.hosts[from].save(now);
@@ -226,7 +262,7 @@ impl World {
             is_busy |= page.exchange(&mut self.hosts[host].engine, link, now);
             if page.client.wants_rebuild().is_some() {
                 page.client.begin_rebuild(page.clock(now));
-                self.connect(index, host);
+                self.connect(index, self.detour.unwrap_or(host));
                 is_busy = true;
             }
         }
@@ -239,6 +275,16 @@ impl World {
     }
 
     pub(super) fn offer_as(&mut self, user: &str, host: usize, keys: &[GuestKey], change: &[u8]) -> Answer {
+        self.offer_group(user, host, keys, &[change])
+    }
+
+    pub(super) fn offer_group(
+        &mut self,
+        user: &str,
+        host: usize,
+        keys: &[GuestKey],
+        changes: &[&[u8]],
+    ) -> Answer {
         let (link, now) = (self.attach(host, user), self.now);
         let mut config = Config::new("shop");
         config.move_rights = false;
@@ -255,7 +301,7 @@ impl World {
                 guest.handle_message(link, &message, now).unwrap();
             }
             match guest.poll_answer() {
-                Some(Answer::Welcome { .. }) => guest.offer_change(link, keys, change),
+                Some(Answer::Welcome { .. }) => guest.offer_group(link, keys, changes),
                 Some(verdict) => {
                     host.engine.disconnected(link, now);
                     return verdict;
@@ -309,19 +355,22 @@ impl Host {
 
 impl Page {
     fn clock(&self, now: Now) -> Now {
-        Now { wall_ms: now.wall_ms + self.clock_lead_ms, ..now }
+        Now { wall_ms: now.wall_ms.saturating_add_signed(self.clock_lead_ms), ..now }
     }
 
     fn exchange(&mut self, host: &mut Engine<Json>, link: PeerId, now: Now) -> bool {
         let mut is_busy = false;
         while let Some(message) = self.client.next_message(self.clock(now)) {
             host.handle_message(link, &message, now).unwrap();
+            self.sent += message.len();
+            self.rounds += usize::from(!is_busy);
             is_busy = true;
         }
         while !self.is_deaf
             && let Some(message) = host.poll_message(link, 16 << 10, now)
         {
             self.client.receive(&message, self.clock(now)).unwrap();
+            self.received += message.len();
             is_busy = true;
         }
         if let Some(refused) = self.client.take_rebuilt() {

@@ -49,7 +49,11 @@ impl History {
             keys = KEYS[input.below(4)..].to_vec();
         }
         let user = if keys == KEYS[2..] { input.pick(&FAULTY_USERS) } else { FAULTY_USERS[0] };
-        self.offer(host, user, &keys, &bytes);
+        if bytes.len() % 4 == 0 {
+            let (more_keys, last) = std::mem::take(&mut self.memory.last);
+            self.offer(host, FAULTY_USERS[0], &[more_keys, keys.clone()].concat(), &[&last, &bytes]);
+        }
+        self.offer(host, user, &keys, &[&bytes]);
         self.memory.last = (keys, bytes);
     }
 
@@ -58,7 +62,7 @@ impl History {
         let (key, doc) = (input.pick(&KEYS), self.cluster.hosts[host].engine.doc().clone());
         for host in [host, (host + 1) % self.cluster.hosts.len()] {
             let change = edited(&mut doc.clone(), &mut self.writer(key.id(), 0), &Edit::read(input));
-            self.offer(host, FAULTY_USERS[0], &[key], &change.encode().unwrap());
+            self.offer(host, FAULTY_USERS[0], &[key], &[&change.encode().unwrap()]);
         }
     }
 
@@ -68,7 +72,7 @@ impl History {
             let (key, mut doc) = (input.pick(&KEYS[..2]), self.cluster.hosts[host].engine.doc().clone());
             let edit = Edit::Set(at, long_string(input.byte()).into());
             let change = edited(&mut doc, &mut self.writer(key.id(), 0), &edit);
-            self.offer(host, FAULTY_USERS[0], &[key], &change.encode().unwrap());
+            self.offer(host, FAULTY_USERS[0], &[key], &[&change.encode().unwrap()]);
         }
     }
 
@@ -123,14 +127,13 @@ impl History {
         writer
     }
 
-    fn offer(&mut self, host: usize, user: &str, keys: &[GuestKey], change: &[u8]) {
-        self.story.push(format!(
-            "  {user} offers to {host}: {:?}",
-            Delta::<Json>::decode(change, &Default::default())
-        ));
+    fn offer(&mut self, host: usize, user: &str, keys: &[GuestKey], changes: &[&[u8]]) {
+        let deltas: Vec<_> =
+            changes.iter().map(|change| Delta::<Json>::decode(change, &Default::default())).collect();
+        self.story.push(format!("  {user} offers to {host}: {deltas:?}"));
         let now = self.cluster.now;
         self.visit(host, user, &mut |guest, link| {
-            guest.offer_change(link, keys, change);
+            guest.offer_group(link, keys, changes);
             std::iter::from_fn(|| guest.poll_message(link, MESSAGE, now)).collect()
         });
     }

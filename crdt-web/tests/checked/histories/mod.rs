@@ -12,13 +12,13 @@ mod pages;
 use std::time::Duration;
 
 use crdt_core::json::{Kind, Value};
-use crdt_core::{Doc, Json};
+use crdt_core::{Doc, Json, Replica, ReplicaId};
 
 use self::cluster::{Cluster, Disk};
-use self::edits::Edit;
+use self::edits::{BAD, Edit};
 use self::faulty::Memory;
 use self::input::Input;
-use self::oracle::{Oracle, entries};
+use self::oracle::{Oracle, entries, is_forbidden};
 use self::pages::{Page, USERS};
 
 const MAX_STEPS: usize = 200;
@@ -85,6 +85,7 @@ pub(crate) fn run(bytes: &[u8]) -> (usize, usize) {
     }
     history.settle();
     history.check();
+    history.check_backlog(&mut Input(bytes));
     (history.oracle.admitted, history.cluster.voided.len())
 }
 
@@ -279,6 +280,41 @@ impl History {
             "a new member has other entries"
         );
         self.check_later_writes();
+    }
+
+    /// Checks that offline edits end with the value that the user last saw, if that value breaks no rule. A bad change to
+    /// another key must not affect them.
+    fn check_backlog(&mut self, input: &mut Input<'_>) {
+        self.settle();
+        self.pages[0].clock_lead_ms = 0;
+        self.disconnect(0);
+        let before = self.pages[0].client.doc().clone();
+        let spoiler = input.below(24);
+        for round in 0..12 {
+            let edit = Edit::read(input);
+            if round == spoiler {
+                self.edit_page(0, Some(&Edit::Set("/spoiler", BAD.into())));
+            }
+            let Edit::Set(at, _) = edit else {
+                self.edit_page(0, Some(&edit));
+                continue;
+            };
+            let writes = self.oracle.next_write();
+            self.edit_page(0, Some(&Edit::Set(at, BAD.into())));
+            let is_undone = input.one_in(2) && self.oracle.next_write() > writes;
+            self.edit_page(0, if is_undone { None } else { Some(&edit) });
+        }
+        let mut seen = self.pages[0].client.doc().clone();
+        let _ = seen.update(&mut Replica::new(ReplicaId::from_u128(1)), |doc| doc.remove("spoiler"));
+        let is_valid = !before.offered(&seen.difference(&before)).writes().any(|write| is_forbidden(&write));
+        self.settle();
+        if is_valid {
+            assert_eq!(
+                self.cluster.hosts[0].engine.doc().value(),
+                seen.value(),
+                "the user saw another value"
+            );
+        }
     }
 
     /// Checks that no entry of a guest hides a write that has seen it.

@@ -25,6 +25,8 @@ struct Written {
     /// For a page: its user, and whether the edit is a change of its own. Otherwise it waits for a conversion.
     page: Option<(&'static str, bool)>,
     delta: Delta<Json>,
+    /// The dots whose removal it undoes.
+    restored: CausalContext,
     breaks_rule: bool,
     /// Whether a crash or a closed tab came before a store had it, or the page has reported its refusal.
     may_be_lost: bool,
@@ -52,7 +54,7 @@ pub(super) fn checks(quota: u64) -> Checks<Json> {
     Checks::new().quota(quota).rule(rule)
 }
 
-fn is_forbidden(write: &Write<'_>) -> bool {
+pub(super) fn is_forbidden(write: &Write<'_>) -> bool {
     write.path.steps().first() == Some(&Step::Key(ADMIN))
         || !write.is_removal && write.content == Content::Value(BAD.into())
 }
@@ -86,7 +88,27 @@ impl Oracle {
         self.owners.extend(delta.entries().iter().map(|(dot, _)| (dot.replica, page.map(|(user, _)| user))));
         self.removed.union_with(delta.dead());
         let breaks_rule = page.is_some() && before.offered(&delta).writes().any(|write| is_forbidden(&write));
-        self.writes.push(Written { page, delta, breaks_rule, may_be_lost: false });
+        self.writes.push(Written {
+            page,
+            delta,
+            restored: CausalContext::default(),
+            breaks_rule,
+            may_be_lost: false,
+        });
+    }
+
+    /// Notes that the last write was an undo.
+    pub(super) fn restored(&mut self, dots: CausalContext) {
+        self.writes.last_mut().unwrap().restored = dots;
+    }
+
+    /// Returns whether a write needs an earlier one that a page has lost.
+    fn builds_on_loss(&self, number: usize) -> bool {
+        let write = &self.writes[number];
+        self.writes[..number].iter().filter(|base| base.may_be_lost).any(|base| {
+            dots(write.delta.dead()).any(|dot| base.delta.entries().iter().any(|(added, _)| *added == dot))
+                || dots(&write.restored).any(|dot| base.delta.dead().contains(dot))
+        })
     }
 
     pub(super) fn may_lose(&mut self, writes: &[usize]) {
@@ -116,6 +138,7 @@ impl Oracle {
             breaks_rule |= write.breaks_rule;
         }
         let is_true = match refused.reason.as_str() {
+            _ if number.is_some_and(|number| self.builds_on_loss(number)) => true,
             "against the rule" => breaks_rule,
             // A conversion also has the updates of members that this host lacks.
             reason if reason.contains("another writer") => number.is_none(),

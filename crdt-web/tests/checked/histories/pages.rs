@@ -71,7 +71,10 @@ impl Page {
                     true
                 })
             };
-            return self.undo.undo_in(&mut self.client, Client::doc, write).map(drop);
+            if self.undo.undo_in(&mut self.client, Client::doc, write)? {
+                self.client.note_undo(&self.undo);
+            }
+            return Ok(());
         };
         let step: UndoStep<Json> =
             self.client.update_as_step(now, false, &mut |doc| edit.run(doc).is_ok())?;
@@ -96,6 +99,9 @@ impl History {
         });
         page.unstored.push(number);
         self.oracle.wrote(Some((USERS[index], is_change.get())), &before, delta);
+        if edit.is_none() {
+            self.oracle.restored(page.undo.restored().clone());
+        }
     }
 
     pub(super) fn connect(&mut self, index: usize, host: usize) {

@@ -1,0 +1,238 @@
+//! Takes refused changes and lost data out of the document of a client.
+//!
+//! A page cannot take a change out of its document, because the merge never forgets a dot. After a refusal it *rebuilds*: a
+//! second engine fetches the state of the host, merges the outbox, and replaces the first one. If the host has all
+//! updates of the page, that engine starts with a copy without the dots of the untaken changes, so only these travel.
+//!
+//! Until a page has met such a host, its writes are updates, and the outbox has only their keys. If the host lacks some of
+//! them, a rebuild *converts* their net effect into one change.
+
+use std::time::Duration;
+
+use crdt_core::Delta;
+use crdt_core::clock::CausalContext;
+use crdt_core::codec::Wire;
+use crdt_sync::proto::{Engine, Now, PeerId, PeerStatus, Stored};
+
+use super::Client;
+use super::chain::Chains;
+use super::checked::merge_item;
+use super::outbox::{Item, Name};
+
+/// A rebuild needs its link within this time. A later link must first show that the document still exists.
+const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
+/// A page that keeps building on refused changes loses them after this many rebuilds.
+const MAX_REPRIEVES: u32 = 3;
+
+const LOST: &str = "the servers have lost data that this page had, for example by a restore";
+
+/// The reason why a client needs a new link: see [`Client::wants_rebuild`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rebuild {
+    /// The document has changes that the host has refused, or data that the cluster has lost.
+    Repair,
+    /// The document has edits from before the host checked them. Two tabs can have the same ones. They should not convert
+    /// them within seconds of each other, because two hosts could take that for a fork.
+    Conversion,
+}
+
+/// A change that the host has refused, or data that the cluster has lost. The document no longer has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Refused {
+    /// The text for the user.
+    pub reason: String,
+    /// The text of [`Client::annotate`], or nothing.
+    pub note: String,
+}
+
+/// A rebuild that has begun.
+pub(super) struct Rebuilding<T: Wire> {
+    pub(super) engine: Engine<T>,
+    dropped: Vec<(Name, Option<String>)>,
+    until: Duration,
+    start: Start,
+}
+
+/// The state from which a rebuild starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Empty,
+    /// The page's own copy. It waits for the version vector of the host.
+    Copy,
+    /// That copy, which has asked for the rest.
+    Fetching,
+    /// That copy, which this host cannot complete.
+    Useless,
+}
+
+impl<T: Wire> Client<T> {
+    /// Returns whether the document must be fetched again. Then call [`begin_rebuild`](Client::begin_rebuild).
+    #[must_use]
+    pub fn wants_rebuild(&self) -> Option<Rebuild> {
+        if let Some(rebuilding) = &self.rebuilding {
+            return (rebuilding.start == Start::Useless).then_some(Rebuild::Repair);
+        }
+        let link = self.link.filter(|link| self.engine.is_checked_at(*link))?;
+        if !self.outbox.terms().is_checked {
+            return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
+        }
+        // A change that builds on lost data gets its report from the same rebuild.
+        (self.is_spoiled && !self.offers.has_parts()
+            || self.offers.wants_rebuild()
+            || self.has_stray_parts(link))
+        .then_some(Rebuild::Repair)
+    }
+
+    /// Returns whether an unfinished state transfer has left data that this host cannot complete.
+    fn has_stray_parts(&self, link: PeerId) -> bool {
+        let has_sent_all =
+            |host: &PeerStatus| host.peer == link && !host.partial && host.missing_updates == Some(0);
+        self.engine.is_partial() && self.engine.status().peers.iter().any(has_sent_all)
+    }
+
+    /// Ends the link. Open a new one at once. The client shows the old document and accepts edits until it has the new one.
+    pub fn begin_rebuild(&mut self, now: Now) {
+        let is_intact = self.outbox.terms().is_checked && !self.is_spoiled && !self.engine.is_partial();
+        let has_copy =
+            is_intact && self.rebuilding.is_none() && self.link.and_then(|link| self.lag(link)) == Some(0);
+        let dropped = self
+            .rebuilding
+            .as_mut()
+            .map_or_else(|| self.offers.dropped(), |it| std::mem::take(&mut it.dropped));
+        let mut open = CausalContext::default();
+        for item in self.offers.names().filter_map(|name| self.outbox.items().get(&name)) {
+            open.union_with(&self.outbox.dots(item).added);
+            open.union_with(&self.outbox.dots(item).removed);
+        }
+        self.disconnected(now);
+        let (now, seed) = (self.time(now), self.engine.draw_seed());
+        // The same settings have made the present engine.
+        let Ok(mut engine) = Engine::recover(self.engine.config().clone(), seed, now, &Stored::default())
+        else {
+            return;
+        };
+        engine.use_keys(true);
+        engine.set_ahead(true);
+        if has_copy {
+            engine.copy_without(&self.engine, &open, now);
+        }
+        let start = if has_copy { Start::Copy } else { Start::Empty };
+        self.rebuilding =
+            Some(Box::new(Rebuilding { engine, dropped, until: now.mono + REBUILD_PATIENCE, start }));
+    }
+
+    /// Returns the refused changes if a rebuild has ended since the last call. Any part of the document may have changed, and
+    /// earlier steps for an undo are invalid.
+    pub fn take_rebuilt(&mut self) -> Option<Vec<Refused>> {
+        self.rebuilt.take()
+    }
+
+    /// Ends a rebuild whose link comes too late.
+    pub(super) fn check_rebuild(&mut self, now: Now) {
+        self.rebuilding.take_if(|rebuilding| rebuilding.until < now.mono);
+    }
+
+    /// Continues after a message of the host.
+    pub(super) fn continue_rebuild(&mut self, link: PeerId, now: Now) {
+        let Some(mut start) = self.rebuilding.as_ref().map(|rebuilding| rebuilding.start) else { return };
+        if start == Start::Copy && self.may_write().is_some() {
+            start = match self.lag(link) {
+                _ if !self.is_checked() => Start::Useless,
+                Some(0) => Start::Fetching,
+                Some(_) => Start::Useless,
+                None => Start::Copy,
+            };
+            if start == Start::Fetching {
+                self.linked_mut().fetch_state(link, now);
+            }
+            self.rebuilding.iter_mut().for_each(|rebuilding| rebuilding.start = start);
+        }
+        let is_fetched = start == Start::Fetching && self.linked().status().counters.walks_in_complete > 0;
+        if (start == Start::Empty || is_fetched) && self.is_current() {
+            self.finish_rebuild(now);
+        }
+    }
+
+    /// Returns the changes that leave the outbox. If a newer change builds on a dropped one, as an undo during the rebuild
+    /// does, both get another verdict.
+    fn leaving(&mut self, dropped: &[(Name, Option<String>)]) -> Vec<(Name, Option<String>)> {
+        let reason = |name: &Name| Some(&dropped[dropped.binary_search_by_key(name, |it| it.0).ok()?].1);
+        let mut chains = Chains::default();
+        for (name, item) in self.outbox.items() {
+            if reason(name).is_some() || !item.is_taken && chains.has_base_of(item, &self.outbox) {
+                let chain = chains.take_with(*name, &self.outbox);
+                chains.push(chain);
+            }
+        }
+        let mut leaving = Vec::new();
+        let reprieves = std::mem::take(&mut self.reprieves);
+        for chain in chains.take_if(&|_| true) {
+            if reprieves < MAX_REPRIEVES && chain.names.iter().any(|name| reason(name).is_none()) {
+                self.reprieves = reprieves + 1;
+                continue;
+            }
+            let first = chain.names.iter().find_map(reason);
+            leaving.extend(chain.names.iter().map(|name| (*name, reason(name).or(first).cloned().flatten())));
+        }
+        leaving
+    }
+
+    fn finish_rebuild(&mut self, now: Now) {
+        let Some(rebuilding) = self.rebuilding.take() else { return };
+        let Rebuilding { mut engine, dropped, .. } = *rebuilding;
+        let leaving = self.leaving(&dropped);
+        let (refused, has_dropped) = (self.rebuilt.get_or_insert_default(), !dropped.is_empty());
+        for (name, reason) in leaving {
+            let item = self.outbox.remove(name);
+            refused.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
+        }
+        for (name, item) in self.outbox.items() {
+            // The present engine has decoded the same bytes.
+            let _ = merge_item(&mut engine, (*name, item), now);
+        }
+        let old = std::mem::replace(&mut self.engine, engine);
+        let gone = old.doc().difference(self.engine.doc());
+        if !self.outbox.terms().is_checked {
+            self.convert(gone, now);
+        } else if !has_dropped
+            && self.engine.doc().offered(&gone).entries().any(|entry| T::opaque(entry).is_none())
+        {
+            self.rebuilt
+                .get_or_insert_default()
+                .push(Refused { reason: LOST.to_owned(), note: String::new() });
+        }
+        self.set_checked(true);
+        self.offers.restart(&self.outbox);
+        (self.written, self.is_spoiled) = (self.engine.token(), false);
+        self.checkpoint = self.written.clone();
+        self.replace_store(now);
+    }
+
+    /// Makes one change of the updates that the host lacks.
+    fn convert(&mut self, unsent: Delta<T>, now: Now) {
+        let (dots, mut change) = (unsent.context(), Item::default());
+        for (name, item) in self.outbox.items().clone().into_iter().filter(|(_, item)| item.is_update) {
+            for key in item.keys.iter().filter(|key| dots.get(key.id()).is_some()) {
+                if !change.keys.contains(key) {
+                    change.keys.push(*key);
+                    change.user.clone_from(&item.user);
+                }
+            }
+            if !item.delta.is_empty() {
+                self.outbox.change(name, &mut |item| item.is_update = false);
+                change.bases.extend(item.keys.is_empty().then_some(name));
+            }
+        }
+        self.forget_updates(None);
+        if let Some(delta) = unsent
+            .encode()
+            .ok()
+            .filter(|delta| !unsent.is_empty() && self.engine.merge_change(delta, now).is_ok())
+        {
+            self.outbox.push(Item { delta, ..change });
+        }
+        self.checkpoint_name = self.outbox.end();
+    }
+}
