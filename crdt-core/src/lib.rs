@@ -43,6 +43,7 @@
 //! | [`#[derive(Crdt)]`](derive@Crdt) struct | any of these by field | field by field |
 //! | [`Json`] | maps, lists, texts, counters and plain values, nested at run time | as the types above |
 //!
+//! [`Tree`] reads a tree without cycles from records that name their parents.
 //! [`IdGen`] makes unique ids without coordination. With an [`Observed`] token, an outdated screen removes
 //! only the entries that it showed. If no struct of these types fits, write a type by hand: [`view`] explains
 //! how, and `laws` checks it. The example `leaderboard` in the repository is such a type.
@@ -139,6 +140,7 @@ mod set;
 mod shown;
 mod sort;
 mod text;
+mod tree;
 mod undo;
 pub mod view;
 
@@ -290,5 +292,6 @@ pub use register::{
 pub use replica::Replica;
 pub use set::{GSet, GSetEditor, OrSet, OrSetEditor, RwSet, RwSetEditor};
 pub use text::{Anchor, Side, Text, TextChange, TextEditor, TextEntry, TextScratch, TextSlot};
+pub use tree::Tree;
 pub use undo::{UndoLog, UndoStep};
 pub use view::Crdt;

@@ -16,6 +16,7 @@ mod node;
 mod offers;
 mod path;
 mod stock;
+mod tree;
 mod value;
 
 use alloc::string::String;
@@ -41,6 +42,7 @@ pub use offers::size::{Growth, Length, SizeMeter};
 pub use offers::writes::{Content, Path, Step, Write};
 #[doc(hidden)]
 pub use path::{escape_key, index as step_index, steps as pointer_steps, unescape_step};
+pub use tree::{TreeError, TreeId};
 pub use value::de::to_serde;
 pub use value::{Number, Value};
 

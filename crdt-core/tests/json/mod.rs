@@ -13,6 +13,7 @@ mod patches;
 mod removals;
 mod requests;
 mod rust_values;
+mod trees;
 mod whole;
 
 use crdt_core::json::Value;

@@ -1,0 +1,148 @@
+//! A tree without cycles, read from records that name their parents.
+//!
+//! `crdt-web/npm/parent-tree.js` has the same rule for pages.
+
+use alloc::collections::BTreeMap;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::iter::{from_fn, successors};
+
+/// A tree in which each id appears once, read from records that name their parents.
+///
+/// It is a snapshot, and stores nothing in a document. Equal records give an equal tree on all replicas.
+///
+/// | records | tree |
+/// |---|---|
+/// | no parent, or a missing one | the node is at the top |
+/// | a cycle, as after concurrent moves | the node with the lowest id of the cycle is at the top |
+/// | one parent | the children have the order of their records |
+/// | one id | only the first record counts |
+///
+/// ```
+/// use crdt_core::Tree;
+///
+/// let tree = Tree::new([(1, Some(2)), (2, Some(1)), (3, None)]);
+/// assert!(tree.walk(None).eq([(&1, 0), (&2, 1), (&3, 0)]));
+/// assert_eq!(tree.plan_move(&2, Some(&3)), Some(vec![(1, None), (2, Some(3))]));
+/// ```
+#[derive(Clone, Debug)]
+pub struct Tree<K> {
+    nodes: Vec<Node<K>>,
+    indices: BTreeMap<K, usize>,
+    roots: Vec<usize>,
+}
+
+#[derive(Clone, Debug)]
+struct Node<K> {
+    id: K,
+    written_parent: Option<K>,
+    parent: Option<usize>,
+    children: Vec<usize>,
+    /// If the record is part of a cycle, the node of that cycle at the top.
+    cycle_top: Option<usize>,
+}
+
+impl<K: Ord + Clone> Tree<K> {
+    /// Returns the tree of pairs of an id and its parent. It takes O(n log n) time at any depth.
+    pub fn new(records: impl IntoIterator<Item = (K, Option<K>)>) -> Self {
+        let mut tree = Self { nodes: Vec::new(), indices: BTreeMap::new(), roots: Vec::new() };
+        for (id, written_parent) in records {
+            if !tree.contains(&id) {
+                tree.indices.insert(id.clone(), tree.nodes.len());
+                tree.nodes.push(Node {
+                    id,
+                    written_parent,
+                    parent: None,
+                    children: Vec::new(),
+                    cycle_top: None,
+                });
+            }
+        }
+        for node in &mut tree.nodes {
+            node.parent = node.written_parent.as_ref().and_then(|id| tree.indices.get(id).copied());
+        }
+        tree.break_cycles();
+        for at in 0..tree.nodes.len() {
+            match tree.nodes[at].parent {
+                Some(parent) => tree.nodes[parent].children.push(at),
+                None => tree.roots.push(at),
+            }
+        }
+        tree
+    }
+
+    /// Returns whether a record has this id.
+    #[must_use]
+    pub fn contains(&self, id: &K) -> bool {
+        self.indices.contains_key(id)
+    }
+
+    /// Returns the parent in the tree, or `None` for a node at the top and for an unknown id.
+    #[must_use]
+    pub fn parent(&self, id: &K) -> Option<&K> {
+        Some(&self.nodes[self.nodes[*self.indices.get(id)?].parent?].id)
+    }
+
+    /// Returns the children of a node, or with `None` the nodes at the top.
+    pub fn children<'a>(&'a self, parent: Option<&K>) -> impl Iterator<Item = &'a K> + use<'a, K> {
+        self.below(parent).iter().map(|at| &self.nodes[*at].id)
+    }
+
+    /// Returns the descendants of a node, or with `None` all nodes, in the order of an outline and with depths from 0.
+    pub fn walk<'a>(&'a self, parent: Option<&K>) -> impl Iterator<Item = (&'a K, usize)> + use<'a, K> {
+        let mut stack: Vec<_> = self.below(parent).iter().rev().map(|at| (*at, 0)).collect();
+        from_fn(move || {
+            let (at, depth) = stack.pop()?;
+            stack.extend(self.nodes[at].children.iter().rev().map(|child| (*child, depth + 1)));
+            Some((&self.nodes[at].id, depth))
+        })
+    }
+
+    /// Returns the pairs of an id and its new parent that move this node and no other. Write them in one update.
+    ///
+    /// Returns `None` if an id is unknown, or if `parent` is the node or one of its descendants.
+    #[must_use]
+    pub fn plan_move(&self, id: &K, parent: Option<&K>) -> Option<Vec<(K, Option<K>)>> {
+        let at = *self.indices.get(id)?;
+        if let Some(parent) = parent
+            && self.upward(*self.indices.get(parent)?).any(|above| above == at)
+        {
+            return None;
+        }
+        if self.nodes[at].written_parent.as_ref() == parent {
+            return Some(Vec::new());
+        }
+        // The move ends the cycle, so its top would jump below the parent in its record.
+        let top = self.nodes[at].cycle_top.filter(|top| *top != at);
+        let kept = top.map(|top| (self.nodes[top].id.clone(), None));
+        Some(kept.into_iter().chain([(id.clone(), parent.cloned())]).collect())
+    }
+
+    fn break_cycles(&mut self) {
+        let mut reached_from = vec![None; self.nodes.len()];
+        for start in 0..self.nodes.len() {
+            let mut next = Some(start);
+            while let Some(at) = next.filter(|at| reached_from[*at].is_none()) {
+                reached_from[at] = Some(start);
+                next = self.nodes[at].parent;
+            }
+            let Some(first) = next.filter(|at| reached_from[*at] == Some(start)) else { continue };
+            let cycle: Vec<_> =
+                self.upward(first).skip(1).take_while(|at| *at != first).chain([first]).collect();
+            let top = cycle.iter().copied().min_by_key(|at| &self.nodes[*at].id).unwrap_or(first);
+            self.nodes[top].parent = None;
+            for at in cycle {
+                self.nodes[at].cycle_top = Some(top);
+            }
+        }
+    }
+
+    fn upward(&self, start: usize) -> impl Iterator<Item = usize> {
+        successors(Some(start), |at| self.nodes[*at].parent)
+    }
+
+    fn below(&self, parent: Option<&K>) -> &[usize] {
+        let Some(parent) = parent else { return &self.roots };
+        self.indices.get(parent).map_or(&[], |at| &self.nodes[*at].children)
+    }
+}

@@ -1,0 +1,54 @@
+import type { Document, Handle } from "./index.js";
+
+/** A string or a safe integer. `1` and `"1"` are different ids. */
+export type TreeId = string | number;
+
+/** A list item that is part of a tree. It can have any other fields. */
+export interface TreeRecord {
+  id: TreeId;
+  parent?: TreeId | null | undefined;
+}
+
+/** A record with its place in the tree. */
+export interface TreeNode<R extends TreeRecord = TreeRecord> {
+  readonly id: R["id"];
+  readonly record: R;
+  /** The index of the record in the list. */
+  readonly listIndex: number;
+  /** It is `null` at the top, also if the record names a missing parent or has the lowest id of a cycle. */
+  readonly parent: TreeNode<R> | null;
+  readonly children: readonly TreeNode<R>[];
+  /** It is 0 at the top. */
+  readonly depth: number;
+}
+
+/** A snapshot of a tree, with each id once. */
+export interface Tree<R extends TreeRecord = TreeRecord> {
+  /** The nodes at the top. */
+  readonly roots: readonly TreeNode<R>[];
+  /** All nodes in the order of an outline. */
+  readonly nodes: readonly TreeNode<R>[];
+  get(id: R["id"]): TreeNode<R> | undefined;
+  /** Returns whether both ids exist, and `parent` is neither the node nor one of its descendants. */
+  canMove(id: R["id"], parent: R["id"] | null): boolean;
+}
+
+/** Returns the tree of a list. It never has a cycle, and equal lists give equal trees. */
+export declare function treeOf<L extends readonly TreeRecord[] | undefined>(records: L): Tree<NonNullable<L>[number]>;
+
+/**
+ * Moves a node below a parent, or with `null` to the top, as one change. The node has `index` among its siblings afterwards,
+ * and by default it is the last one. An impossible move throws an error, and writes nothing.
+ */
+export declare function moveNode<L extends readonly TreeRecord[] | undefined>(
+  list: Handle<L> | Document<L>,
+  id: NonNullable<L>[number]["id"],
+  parent: NonNullable<L>[number]["id"] | null,
+  index?: number,
+): void;
+
+/** Removes a node with its descendants, as one change. A child that is added concurrently shows at the top. */
+export declare function removeNode<L extends readonly TreeRecord[] | undefined>(
+  list: Handle<L> | Document<L>,
+  id: NonNullable<L>[number]["id"],
+): void;
