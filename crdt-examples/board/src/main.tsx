@@ -13,6 +13,8 @@ type Board = { cards: Card[]; note: string };
 const COLUMNS = ["To do", "Doing", "Done"];
 const address = `ws://${import.meta.env.VITE_HOST ?? "localhost:8080"}/replicas/board`;
 const name = new URLSearchParams(location.search).get("name") ?? "Guest";
+// Only CSS puts a card into its column. With another parent element, its field would lose the focus.
+const place = (column = "") => ({ gridColumn: COLUMNS.indexOf(column) + 1, order: COLUMNS.indexOf(column) });
 
 function App() {
   const { document: board, error } = useDocument<Board>(address, { initial: { cards: [], note: text("Notes: ") } });
@@ -20,7 +22,6 @@ function App() {
   const others = usePresence(board, { name });
   const status = useStatus(board);
   const cards = useItems(board, "/cards");
-  useValue(board, "/cards"); // The columns depend on the content of the cards.
   if (!board) return <p>{error?.message ?? `Connecting to ${address}`}</p>;
   return (
     <>
@@ -30,20 +31,22 @@ function App() {
         <button onClick={undo} disabled={!canUndo}>Undo</button>
         <button onClick={redo} disabled={!canRedo}>Redo</button>
       </header>
-      {COLUMNS.map((column) => (
-        <section key={column} aria-label={column}>
-          <h2>{column}</h2>
-          {cards.map((card) => card.value?.column === column && <CardView key={card.id} card={card} undo={manager} />)}
-          <button onClick={() => board.insert("/cards", { title: text(), column })}>Add a card</button>
-        </section>
-      ))}
+      <section aria-label="Cards">
+        {COLUMNS.map((column) => <h2 key={column} style={place(column)}>{column}</h2>)}
+        {cards.map((card) => <CardView key={card.id} card={card} undo={manager} />)}
+        {COLUMNS.map((column) => (
+          <button key={column} style={place(column)} onClick={() => board.insert("/cards", { title: text(), column })}>
+            Add a card to “{column}”
+          </button>
+        ))}
+      </section>
       <Note board={board} undo={manager} />
     </>
   );
 }
 
 const CardView = memo(({ card, undo }: { card: Handle<Card>; undo?: UndoManager }) => (
-  <article>
+  <article style={place(useValue(card, "/column"))}>
     <input aria-label="Title" placeholder="Title" ref={useText(card, "/title", { undo })} />
     <select aria-label="Column" value={useValue(card, "/column")} onChange={(e) => card.set("/column", e.target.value)}>
       {COLUMNS.map((column) => <option key={column}>{column}</option>)}

@@ -25,8 +25,13 @@ const browser = await startChromium({ after });
 
 const user = async (t, name, site = host.http) => openPage(t, await browser.newContext(), `${site}/?name=${name}`);
 const note = (page) => page.$eval(".cm-content", (content) => content.textContent);
+/** Returns the titles that show below the heading of a column. */
 const titles = (page, column) =>
-  page.$$eval(`[aria-label="${column}"] input`, (fields) => fields.map(({ value }) => value).join());
+  page.evaluate((column) => {
+    const heading = [...document.querySelectorAll("h2")].find(({ textContent }) => textContent === column);
+    const cards = [...document.querySelectorAll("article")].filter(({ offsetLeft }) => offsetLeft === heading.offsetLeft);
+    return cards.map((card) => card.querySelector("input").value).join();
+  }, column);
 const reset = () => host.ask("PUT", "board", { cards: [], note: "" });
 
 test("the example has under 100 lines, and its types are right", async () => {
@@ -81,7 +86,7 @@ test("two users share a board through a composition, an offline phase and a relo
   await bob.keyboard.type("garden ");
   await bob.getByLabel("Column").selectOption("Done");
   await bob.getByText("Add a card").nth(1).click();
-  await bob.getByLabel("Doing").getByLabel("Title").fill("Water");
+  await bob.getByLabel("Title").nth(1).fill("Water");
   await host.start();
   // The edits that Bob's page has not sent yet come from his local copy.
   await bob.reload();
@@ -89,7 +94,7 @@ test("two users share a board through a composition, an offline phase and a relo
   await both(async (page) => (await note(page)) === "Our garden Notes: 你好");
   await both(async (page) => (await titles(page, "Done")) === "Plant beans" && (await titles(page, "Doing")) === "Water");
 
-  await ann.getByLabel("Doing").getByText("Remove").click();
+  await ann.getByText("Remove").nth(1).click();
   await both(async (page) => (await titles(page, "Doing")) === "");
   await ann.getByText("Undo").click();
   await both(async (page) => (await titles(page, "Doing")) === "Water");
@@ -97,6 +102,27 @@ test("two users share a board through a composition, an offline phase and a relo
   for (const page of [ann, bob]) {
     page.errors = page.errors.filter((error) => !/WebSocket connection|ERR_CONNECTION_REFUSED/.test(error));
   }
+});
+
+test("a field keeps its focus, caret and composition while another user moves its card", async (t) => {
+  await reset();
+  const [ann, bob] = [await user(t, "Ann"), await user(t, "Bob")];
+  const move = async (column) => {
+    await ann.getByLabel("Column").selectOption(column);
+    await until(() => titles(bob, column));
+  };
+  await bob.getByText("Add a card").first().click();
+  await bob.getByLabel("Title").pressSequentially("Plant!");
+  await bob.keyboard.press("ArrowLeft");
+  await move("Done");
+  await bob.keyboard.type(" red ");
+  assert.equal(await titles(bob, "Done"), "Plant red !");
+
+  const ime = await inputMethod(bob);
+  await ime.compose("dou");
+  await move("Doing");
+  await ime.commit("豆");
+  await until(async () => (await titles(ann, "Doing")) === "Plant red 豆!");
 });
 
 test("Firefox shares a board with Chromium, and its fields keep their scroll position", async (t) => {
