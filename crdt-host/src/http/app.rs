@@ -16,6 +16,7 @@ use super::limits::memory::Budget;
 use super::limits::quotas::Quotas;
 use super::limits::rate::Rates;
 use super::message::conditions::json_at;
+use super::message::packed_files::PackedFiles;
 use super::options::{Limits, Options};
 use super::request_metrics::RequestMetrics;
 use super::users::Users;
@@ -60,6 +61,7 @@ pub struct App {
     pub(crate) commands: tokio::sync::Mutex<()>,
     /// The errors of the last reload, by the kind of file.
     pub(crate) reload_errors: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) packed_files: PackedFiles,
     pub(crate) feeds: Feeds,
     /// `None` without [`Options::store_file`].
     pub(crate) queries: Option<Queries>,
@@ -108,6 +110,7 @@ impl App {
             connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
             reload_errors: Mutex::default(),
+            packed_files: PackedFiles::new(),
             feeds: Feeds::default(),
             queries: None,
             placements: AtomicU64::new(1),

@@ -18,7 +18,7 @@ fn gzip(plain: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the head and the body of the answer.
-fn exchange(host: &Host, line: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {
+pub(crate) fn exchange(host: &Host, line: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {
     let mut answer = Vec::new();
     // After a refusal, the rest of the request can reset the connection.
     let _ = host.send_bytes(line, headers, body).read_to_end(&mut answer);

@@ -20,6 +20,7 @@ mod memory;
 mod monitoring;
 mod names;
 mod overviews;
+mod pages;
 mod patches;
 mod placement;
 mod places;

@@ -13,9 +13,9 @@ use flate2::write::GzEncoder;
 use crate::http::limits::heavy;
 
 /// A shorter answer fits into one packet anyway.
-const LEAST_BYTES: u64 = 1 << 10;
+pub(super) const LEAST_BYTES: u64 = 1 << 10;
 /// Higher levels take much longer, and gain little for JSON.
-const LEVEL: u32 = 3;
+const LEVEL: Compression = Compression::new(3);
 
 /// Compresses an answer with gzip if the client accepts that. Streams pass unchanged.
 ///
@@ -32,7 +32,8 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
     }
     let (mut parts, body) = response.into_parts();
     let plain = to_bytes(body, usize::MAX).await.map_err(io::Error::other);
-    let Ok(packed) = plain.and_then(|plain| heavy::run(plain.len() > 4 * heavy::BYTES, || gzip(&plain)))
+    let Ok(packed) =
+        plain.and_then(|plain| heavy::run(plain.len() > 4 * heavy::BYTES, || gzip(&plain, LEVEL)))
     else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
@@ -41,14 +42,14 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
     Response::from_parts(parts, Body::from(packed))
 }
 
-fn gzip(plain: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::new(LEVEL));
+pub(super) fn gzip(plain: &[u8], level: Compression) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), level);
     encoder.write_all(plain)?;
     encoder.finish()
 }
 
 /// Reads `Accept-Encoding` (RFC 9110, section 12.5.3).
-fn accepts_gzip(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let weight_of = |names: &[&str]| {
         let lines = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|line| line.to_str().ok());
         lines.flat_map(|line| line.split(',')).find_map(|item| {

@@ -7,6 +7,7 @@
 // - `body`: reads a body within its limits
 // - `conditions`: hashes of values, `ETag`, `If-Match` and `If-None-Match`
 // - `compression`: compressed answers
+// - `packed_files`: compressed copies of the files of a web site
 // - `download`: large answers count for the memory budget
 
 pub(super) mod body;
@@ -15,4 +16,5 @@ pub(super) mod conditions;
 pub(super) mod download;
 pub(super) mod media;
 pub(super) mod numbers;
+pub(super) mod packed_files;
 pub(super) mod problem;

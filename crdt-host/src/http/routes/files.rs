@@ -6,13 +6,15 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path as Part, Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use tokio::fs::canonicalize;
 use tower_http::services::ServeDir;
 
 use super::description;
 use crate::http::app::App;
+use crate::http::message::compression::accepts_gzip;
+use crate::http::message::packed_files::weak_tag;
 
 /// The endings of stores, backups and keys. Such a file gets into the folder only by mistake.
 const PRIVATE: [&str; 2] = ["redb", "key"];
@@ -25,7 +27,7 @@ pub(crate) async fn send(
 ) -> Response {
     match (&app.pages, path) {
         (Some(folder), Ok(path)) => {
-            send_page(folder, path.map(|Part(path)| path).unwrap_or_default(), request).await
+            send_page(&app, folder, path.map(|Part(path)| path).unwrap_or_default(), request).await
         }
         (None, Ok(None)) => description::INDEX.into_response(),
         _ => description::no_route().into_response(),
@@ -37,12 +39,12 @@ pub(crate) async fn openapi(State(app): State<Arc<App>>, request: Request) -> Re
     if let Some(folder) = &app.pages
         && is_public(folder, "openapi.json").await
     {
-        return send_page(folder, "openapi.json".to_owned(), request).await;
+        return send_page(&app, folder, "openapi.json".to_owned(), request).await;
     }
     description::openapi(request.uri().query())
 }
 
-async fn send_page(folder: &Path, mut path: String, mut request: Request) -> Response {
+async fn send_page(app: &App, folder: &Path, mut path: String, mut request: Request) -> Response {
     if request.uri().path().ends_with('/')
         && let Ok(uri) = format!("{}index.html", request.uri().path()).parse()
     {
@@ -53,14 +55,54 @@ async fn send_page(folder: &Path, mut path: String, mut request: Request) -> Res
     if !is_public(folder, &path).await {
         return absent();
     }
+    let (request, _) = request.into_parts();
+    let Some(mut response) = open(folder, &request.uri, request.headers.clone()).await else {
+        return absent();
+    };
+    if is_range_outdated(&request.headers, response.headers()) {
+        let mut headers = request.headers.clone();
+        headers.remove(header::RANGE);
+        let Some(whole) = open(folder, &request.uri, headers).await else { return absent() };
+        response = whole;
+    }
+    if response.status() == StatusCode::NOT_MODIFIED {
+        keep_weak_tag(&request.headers, response.headers_mut());
+    }
+    if response.status() == StatusCode::OK
+        && accepts_gzip(&request.headers)
+        && let Ok(file) = canonicalize(folder.join(&path)).await
+    {
+        return app.packed_files.compress(file, response).await;
+    }
+    response
+}
+
+/// Returns the answer to a `GET`. A `HEAD` needs it for the compressed length, and the router drops the body.
+async fn open(folder: &Path, uri: &Uri, headers: HeaderMap) -> Option<Response> {
+    let mut request = Request::new(Body::empty());
+    *request.uri_mut() = uri.clone();
+    *request.headers_mut() = headers;
     let mut files =
         ServeDir::new(folder).append_index_html_on_directories(false).precompressed_br().precompressed_gzip();
-    match files.try_call(request).await {
-        Ok(mut response) if response.status() != StatusCode::NOT_FOUND => {
-            add_headers(response.headers_mut());
-            response.map(Body::new)
-        }
-        _ => absent(),
+    let mut response = files.try_call(request).await.ok()?;
+    add_headers(response.headers_mut());
+    (response.status() != StatusCode::NOT_FOUND).then(|| response.map(Body::new))
+}
+
+/// Returns whether `If-Range` names other bytes, such as a compressed copy. `ServeDir` ignores that header.
+fn is_range_outdated(request: &HeaderMap, response: &HeaderMap) -> bool {
+    let current = [header::ETAG, header::LAST_MODIFIED].map(|name| response.get(name));
+    request.get(header::IF_RANGE).is_some_and(|held| !current.contains(&Some(held)))
+}
+
+/// Confirms a compressed copy with its own tag, because a cache finds the copy by the tag of the answer.
+fn keep_weak_tag(request: &HeaderMap, response: &mut HeaderMap) {
+    let held = request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok()).unwrap_or_default();
+    if let Some(weak) = weak_tag(response)
+        && accepts_gzip(request)
+        && held.split(',').any(|tag| tag.trim() == weak)
+    {
+        response.insert(header::ETAG, weak);
     }
 }
 
