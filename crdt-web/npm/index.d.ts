@@ -1,4 +1,4 @@
-import type { At, Found, Item, MergePatch, Path } from "./paths.js";
+import type { At, Found, ItemAt, PatchAt, Path, Returned } from "./paths.js";
 import { Address, Options, Replica } from "./replica.js";
 
 export type { At, Found, Item, MergePatch, Path } from "./paths.js";
@@ -57,41 +57,41 @@ export interface Change {
  */
 export interface Place<T = any> {
   /** Returns the value at a path, or `undefined`. It is the same object until it changes. */
-  get<P extends string = "">(path?: Path<T, P>): Found<T, P>;
+  get<const P extends string = "">(path?: Path<T, P>): Found<T, P>;
   /** Returns a handle that follows the list items on a path. The place needs no value yet. */
-  at<P extends string>(path: Path<T, P>): Handle<At<T, P>>;
+  at<const P extends string>(path: Path<T, P>): Handle<Returned<At<T, P>>>;
   /** Returns handles for the items of a list. It is the same array until items come, go or move. */
-  items<P extends string = "">(path?: Path<T, P, readonly unknown[]>): readonly Handle<Item<At<T, P>>>[];
+  items<const P extends string = "">(path?: Path<T, P, readonly unknown[]>): readonly Handle<ItemAt<T, P>>[];
   /** Returns the values at or below a path that lost against concurrent changes. */
   conflicts(path?: string): Conflict[];
   /**
    * Calls `listener` directly after each change at or below a path. It follows list items as a handle does. Returns a
    * function that ends this.
    */
-  observe<P extends string>(path: Path<T, P>, listener: (change: Change) => void): () => void;
+  observe<const P extends string>(path: Path<T, P>, listener: (change: Change) => void): () => void;
   observe(listener: (change: Change) => void): () => void;
   /**
    * Returns a position in a text that keeps its place while others type. It is a string that `resolve` reads in any page.
    * It stays `"after"` the character on its left, or `"before"` the one on its right.
    */
-  anchor<P extends string>(path: Path<T, P, string>, index: number, side?: "before" | "after"): string;
+  anchor<const P extends string>(path: Path<T, P, string>, index: number, side?: "before" | "after"): string;
   /** Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes. */
-  set<P extends string>(path: Path<T, P>, value: At<T, P>): void;
+  set<const P extends string>(path: Path<T, P>, value: At<T, P>): void;
   /** Applies a JSON Merge Patch (RFC 7396): `null` removes a key. */
-  merge<P extends string>(path: Path<T, P>, patch: MergePatch<At<T, P>>): void;
+  merge<const P extends string>(path: Path<T, P>, patch: PatchAt<T, P>): void;
   /** Removes the value at a path: a key or a list item. */
-  remove<P extends string>(path: Path<T, P>): void;
+  remove<const P extends string>(path: Path<T, P>): void;
   /** Inserts an item into a list. Without an index, the item becomes the last one. */
-  insert<P extends string>(path: Path<T, P, readonly unknown[]>, value: Item<At<T, P>>, index?: number): void;
+  insert<const P extends string>(path: Path<T, P, readonly unknown[]>, value: ItemAt<T, P>, index?: number): void;
   /** Moves an item of a list. It has the index `to` afterwards. */
-  move<P extends string>(path: Path<T, P, readonly unknown[]>, from: number, to: number): void;
+  move<const P extends string>(path: Path<T, P, readonly unknown[]>, from: number, to: number): void;
   /** Adds to a counter. Additions of several users at the same time all count. */
-  add<P extends string>(path: Path<T, P, number>, amount: number): void;
+  add<const P extends string>(path: Path<T, P, number>, amount: number): void;
   /**
    * Replaces a part of a text that several users can edit at the same time. A plain string or a missing value becomes a
    * text. Indices count UTF-16 units, as those of JavaScript strings do.
    */
-  splice<P extends string>(path: Path<T, P, string>, at: number, removed: number, inserted?: string): void;
+  splice<const P extends string>(path: Path<T, P, string>, at: number, removed: number, inserted?: string): void;
 }
 
 /** A place that stays with its list item while items come, go and move. While the item is removed, edits throw an error. */
@@ -104,7 +104,7 @@ export interface Handle<T = any> extends Place<T> {
   /** The value, or `undefined`. Unchanged parts stay the same objects. Do not change the result. */
   readonly value: T | undefined;
   /** Without a path, this removes the place itself. */
-  remove<P extends string = "">(path?: Path<T, P>): void;
+  remove<const P extends string = "">(path?: Path<T, P>): void;
   /**
    * Moves the item to an index of a list, or to its end. A path begins at the root of the document.
    *
@@ -117,10 +117,12 @@ export interface Handle<T = any> extends Place<T> {
 export interface UndoOptions {
   /** It records the changes at or below these places. Default: the whole document. */
   paths?: readonly (string | Handle)[];
-  /** Edits of one string with shorter pauses are one step. Default: 500 milliseconds. */
+  /** Edits of one string with shorter pauses are one step, with the fields that each key sets. Default: 500 milliseconds. */
   pause?: number;
   /** The number of steps that it keeps. Default: 100. */
   steps?: number;
+  /** It does not record a `change` with one of these origins, and treats it like that of another user. */
+  ignoreOrigins?: readonly unknown[];
 }
 
 /** Takes back the changes of this page, and leaves those of all others. */
@@ -132,7 +134,7 @@ export interface UndoManager {
   readonly canRedo: boolean;
   /** Makes the next edit a step of its own. */
   endStep(): void;
-  /** Adds the next edit of the same string to the last step, however long the pause is. */
+  /** Adds the next edit of any kind to the last step, however long the pause is. After `endStep` or an undo, it has no effect. */
   continueStep(): void;
   /** Forgets all steps. */
   clear(): void;
@@ -142,10 +144,10 @@ export interface UndoManager {
   close(): void;
 }
 
-export interface Document<T = any> extends Place<T> {}
+export interface Document<T = any, Shown = any> extends Place<T> {}
 
-/** A shared JSON document. This page has all of it, so reads and changes need no network. */
-export declare class Document<T = any> extends Replica {
+/** A shared JSON document. This page has all of it, so reads and changes need no network. `Shown` is the type of its presence. */
+export declare class Document<T = any, Shown = any> extends Replica<any, Shown> {
   /**
    * The whole document as plain JSON. It is `undefined` if the document is empty, so pass `initial` to `open`. Unchanged
    * parts stay the same objects. Do not change the result.
@@ -171,13 +173,13 @@ export declare class Document<T = any> extends Replica {
  *
  * The promise is rejected if the server refuses the token or the document, or if the local copy is damaged.
  */
-export declare function open<T = any>(url: Address, options?: DocumentOptions<Given<T>>): Promise<Document<T>>;
+export declare function open<T = any, Shown = any>(url: Address, options?: DocumentOptions<Given<T>>): Promise<Document<T, Shown>>;
 
 /** Makes a document without a server and without a local copy. `connect` adds both. */
-export declare function create<T = any>(initial?: Given<T>, options?: LocalOptions): Promise<Document<T>>;
+export declare function create<T = any, Shown = any>(initial?: Given<T>, options?: LocalOptions): Promise<Document<T, Shown>>;
 
 /** Does the same with the bytes of `save`. */
-export declare function load<T = any>(bytes: Uint8Array | ArrayBuffer, options?: LocalOptions): Promise<Document<T>>;
+export declare function load<T = any, Shown = any>(bytes: Uint8Array | ArrayBuffer, options?: LocalOptions): Promise<Document<T, Shown>>;
 
 /** Marks a string in a written value as a text that several users can edit. The result is only for writes. */
 export declare function text(value?: string): string;

@@ -1,3 +1,9 @@
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped documents, and paths that no type describes
+type Unchecked = any;
+
+/** Whether a string has a variable part, as `/cards/${string}` has. */
+type IsPattern<S extends string> = Record<never, never> extends Record<S, 1> ? true : false;
+
 /** The type at one step. `Missing` is added where a list item or a key of a record may be absent. */
 type Step<T, Key extends string, Missing> = T extends null | undefined
   ? Missing
@@ -6,24 +12,26 @@ type Step<T, Key extends string, Missing> = T extends null | undefined
       ? T[Key]
       : Key extends `${number}` | "-" | `${string}=${string}`
         ? Item | Missing
-        : string extends Key
+        : IsPattern<Key> extends true
           ? Item | Missing
           : never
     : T extends object
       ? Key extends keyof T
         ? T[Key] | (string extends keyof T ? Missing : never)
-        : Key extends `${infer Index extends number}`
-          ? Index extends keyof T
-            ? T[Index] | Missing
-            : never
-          : string extends Key
-            ? T[keyof T] | Missing
+        : IsPattern<Key> extends true
+          ? Field<T, Key>
+          : Key extends `${infer Index extends number}`
+            ? Index extends keyof T
+              ? T[Index] | Missing
+              : never
             : never
       : never;
 
+/** A variable among fixed fields can name any of them, or hold several steps. */
+type Field<T, Key extends string> = number extends keyof T ? (Key extends `${number}` ? T[number & keyof T] : Unchecked) : Unchecked;
+
 type Walk<T, P extends string, Missing> = 0 extends 1 & T
-  ? // eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped documents
-    any
+  ? Unchecked
   : unknown extends T
     ? unknown
     : P extends ""
@@ -34,25 +42,61 @@ type Walk<T, P extends string, Missing> = 0 extends 1 & T
           ? Step<T, Key, Missing>
           : never;
 
-/** A path that is computed, or has an escaped step, is not checked. */
-// eslint-disable-next-line @typescript-eslint/no-explicit-any -- see above
-type Checked<T, P extends string, Missing> = string extends P ? any : P extends `${string}~${string}` ? any : Walk<T, P, Missing>;
+/**
+ * A path is not checked if it has an escaped step, begins with a variable, or has two variables in a row. A variable step adds
+ * no `Missing`, like an index in TypeScript.
+ */
+type Checked<T, P extends string, Missing> = P extends `${string}~${string}`
+  ? Unchecked
+  : IsPattern<P> extends false
+    ? Walk<T, P, Missing>
+    : IsSame<Rejoined<P>, P> extends true
+      ? OrUnchecked<Walk<T, P, never>>
+      : Unchecked;
+
+/** The path after a division into steps. It differs if a variable may hold several steps, as in `/cards/${id}${rest}`. */
+type Rejoined<P> = P extends `/${infer Key}/${infer Rest}`
+  ? `/${Single<Key>}${Rejoined<`/${Rest}`> & string}`
+  : P extends `/${infer Key}`
+    ? `/${Single<Key>}`
+    : false;
+
+type IsSame<A, B> = (<X>() => X extends A ? 1 : 0) extends <X>() => X extends B ? 1 : 0 ? true : false;
+
+type Single<Key extends string> = `${number}${string}` extends Key ? string : Key;
+
+type OrUnchecked<T> = unknown extends T ? Unchecked : T;
+
+/**
+ * `Result`, or `Loose` while `T` or `P` has a type parameter: TypeScript cannot follow such a path, and would reject each use.
+ *
+ * A resolved condition is `any`, which selects the index signature. An unresolved one counts as its branch that is not `any`.
+ */
+type IfResolved<T, P extends string, Result, Loose> = { [resolved: number]: Result; generic: Loose }[
+  [Checked<T, P, never>] extends [unknown] ? Unchecked : "generic"
+];
 
 /** The type of the values that can be written at a path of `T`. */
-export type At<T, P extends string> = Checked<T, P, never>;
+export type At<T, P extends string> = IfResolved<T, P, Checked<T, P, never>, Unchecked>;
 
 /** The type that a read at a path of `T` returns. */
-export type Found<T, P extends string> = Checked<T, P, undefined>;
+export type Found<T, P extends string> = Returned<IfResolved<T, P, Checked<T, P, undefined>, Unchecked>>;
 
-/** The path `P`, if `T` has it and its value can be a `Kind`. */
-export type Path<T, P extends string, Kind = unknown> = P &
-  (0 extends 1 & At<T, P>
-    ? unknown
-    : unknown extends At<T, P>
-      ? unknown
-      : [Extract<At<T, P>, Kind>] extends [never]
-        ? "the document has no such value at this path"
-        : unknown);
+/** The type of the items of the list at a path. */
+export type ItemAt<T, P extends string> = IfResolved<T, P, Item<At<T, P>>, Unchecked>;
+
+/** The type of a JSON Merge Patch at a path. */
+export type PatchAt<T, P extends string> = IfResolved<T, P, MergePatch<At<T, P>>, Unchecked>;
+
+/** The same type. If it is unresolved, it also fits a type such as `Card[Key]`. */
+export type Returned<T> = T extends infer Same ? Same : never;
+
+/** The path `P`, if `T` has it and its value can be a `Kind`. The literal shows in errors, and keeps a template from becoming `string`. */
+export type Path<T, P extends string, Kind = unknown> =
+  | (P & IfResolved<T, P, Verdict<Checked<T, P, never>, Kind>, unknown>)
+  | "the document has no such value at this path";
+
+type Verdict<Value, Kind> = unknown extends Value ? unknown : [Extract<Value, Kind>] extends [never] ? never : unknown;
 
 /** The type of the items of a list. */
 export type Item<List> = 0 extends 1 & List ? List : unknown extends List ? unknown : List extends readonly (infer I)[] ? I : never;

@@ -1,10 +1,14 @@
 // Each hook accepts `undefined` in place of a document or a handle, so a component can call it while the document opens.
 
-import type { Address, At, Document, DocumentOptions, Found, Handle, Item, Path } from "./index.js";
+import type { Address, Document, DocumentOptions, Found, Handle, Path } from "./index.js";
 import type { Presence, Status, TextOptions, UndoManager, UndoOptions } from "./index.js";
+import type { ItemAt } from "./paths.js";
 
 /** The result of `useDocument`. Both fields are `undefined` while the document opens. */
-export type Opened<T> = { document: Document<T>; error: undefined } | { document: undefined; error: Error | undefined };
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped presence
+export type Opened<T, Shown = any> =
+  | { document: Document<T, Shown>; error: undefined }
+  | { document: undefined; error: Error | undefined };
 
 /** The result of `useUndo`. */
 export interface Undo {
@@ -24,38 +28,41 @@ export interface Undo {
  * `token` may be new in each render. The other options are read when the document opens.
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped documents
-export declare function useDocument<T = any>(address: Address | undefined, options?: DocumentOptions<NoInfer<T>>): Opened<T>;
+export declare function useDocument<T = any, Shown = any>(
+  address: Address | undefined,
+  options?: DocumentOptions<NoInfer<T>>,
+): Opened<T, Shown>;
 
 /**
  * Returns the value at a path. The component renders again only when this value changes. An index in the path means the item
  * that is there now; pass a handle to follow an item.
  */
-export declare function useValue<T, P extends string = "">(
+export declare function useValue<T, const P extends string = "">(
   place: Document<T> | Handle<T> | undefined,
   path?: Path<T, P>,
 ): Found<T, P> | undefined;
 
 /** Returns handles for the items of a list. The component renders again only when items come, go or move. */
-export declare function useItems<T, P extends string = "">(
+export declare function useItems<T, const P extends string = "">(
   place: Document<T> | Handle<T> | undefined,
   path?: Path<T, P, readonly unknown[]>,
-): readonly Handle<Item<At<T, P>>>[];
+): readonly Handle<ItemAt<T, P>>[];
 
 /** Returns the status of a document. */
 export declare function useStatus(document: Pick<Document, "status" | "subscribe"> | undefined): Status | undefined;
 
 /** Returns the other pages that have a presence. `fields` are part of this page's presence while the component is mounted. */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped presence
-export declare function usePresence<P extends object = any>(
-  document: Pick<Document, "presence"> | undefined,
-  fields?: Partial<P>,
-): Presence<P>["others"];
+export declare function usePresence<P extends object = any, Shown = any>(
+  document: { readonly presence: Presence<Shown> } | undefined,
+  fields?: unknown extends Shown ? Partial<P> : Partial<NoInfer<Shown>>,
+): Presence<unknown extends Shown ? P : Shown>["others"];
 
 /** Records the changes of this page while the component is mounted. Other options begin a new history. */
 export declare function useUndo(document: Pick<Document, "undoManager"> | undefined, options?: UndoOptions): Undo;
 
 /** Returns a `ref` that connects a `<textarea>` or an `<input>` to a text, as `bindText` does. Give the field no `value`. */
-export declare function useText<T, P extends string = "">(
+export declare function useText<T, const P extends string = "">(
   place: Document<T> | Handle<T> | undefined,
   path?: Path<T, P, string>,
   options?: TextOptions,

@@ -91,7 +91,7 @@ export interface Refusal extends Error {
 }
 
 /** A document of any type. `Core` is a class that the Rust macro `crdt_web::replica!` has exported. */
-export declare class Replica<Core = any> {
+export declare class Replica<Core = any, Shown = any> {
   /** Without an address, the document is local. For a later `connect`, a Rust type of your own needs the option `cluster` here. */
   constructor(
     core: new (cluster: string, seed: Uint8Array, store: [string, Uint8Array][]) => Core,
@@ -106,7 +106,7 @@ export declare class Replica<Core = any> {
   readonly version: number;
   /** It is the same object until one of its fields changes. */
   readonly status: Status;
-  readonly presence: Presence;
+  readonly presence: Presence<Shown>;
   /** Calls `edit` with the Rust object. A microtask then stores and sends the change. */
   edit<R>(edit: (core: Core) => R): R;
   /** Calls `listener` after each change of the document or its status. Returns a function that ends this. */
@@ -134,8 +134,8 @@ export declare class Replica<Core = any> {
 }
 
 /** Opens a document of any type. */
-export declare function openReplica<Core>(
+export declare function openReplica<Core, Shown = any>(
   core: new (cluster: string, seed: Uint8Array, store: [string, Uint8Array][]) => Core,
   url: Address,
   options?: Options,
-): Promise<Replica<Core>>;
+): Promise<Replica<Core, Shown>>;

@@ -20,7 +20,7 @@ export interface TextOptions {
  *
  * A script that changes `field.value` must dispatch an `input` event. Otherwise the field returns to the document's text.
  */
-export declare function bindText<T, P extends string>(
+export declare function bindText<T, const P extends string>(
   place: Document<T> | Handle<T>,
   path: Path<T, P, string>,
   field: HTMLTextAreaElement | HTMLInputElement,
