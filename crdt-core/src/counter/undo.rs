@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::bounded::{BoundedCounter, BoundedCounterEditor};
 use super::pn::net;
-use super::runs::{Lists, Record, Runs, RunsEditor, about, last_about, sum};
+use super::runs::{Lists, Record, Runs, RunsEditor, Tally, about, last_about, sum};
 use crate::dot::Dot;
 use crate::view::Change;
 
@@ -30,7 +30,7 @@ impl RunsEditor<'_> {
         if steps().next().is_some() && !steps().any(|(run, count)| counts(run, count)) {
             return;
         }
-        let ((up, down), (old_up, old_down)) = (added.totals(), removed.totals());
+        let ((up, down), (old_up, old_down)) = (totals(&added, &added), totals(&removed, &added));
         let (up, down) = (up.saturating_add(old_down), down.saturating_add(old_up));
         if up > down && !can_fall {
             return;
@@ -118,6 +118,14 @@ fn whole_runs(
     };
     let totals = sum(runs.iter().map(|record| record.tally.without(seen.longest_taken(record.run))));
     (!runs.is_empty() && net(totals) == amount).then(|| runs.iter().map(|record| record.run).collect())
+}
+
+/// Returns the sums of one side of a step. If unrecorded changes have interrupted a joined step, it has a tally on each side
+/// for each of its parts.
+fn totals(side: &Lists, added: &Lists) -> (u128, u128) {
+    let is_part = |pair: &&[Record]| pair[0].run == pair[1].run && about(&added.runs, pair[0].run).len() > 1;
+    let earlier = side.runs.windows(2).filter(is_part).map(|pair| pair[0].tally.without(Tally::default()));
+    sum(earlier.chain([side.totals()]))
 }
 
 fn lists(runs: Option<&Runs>) -> Lists {

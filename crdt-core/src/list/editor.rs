@@ -10,7 +10,7 @@ use super::entry::{ItemRef, Kind, ListEntry, Position};
 use super::items::Item;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
-use crate::sequence::{Draft, EMPTY, Element, Part, Sequence, Spot};
+use crate::sequence::{Draft, EMPTY, Element, Part, Restored, Sequence, Spot};
 use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
 
 /// The changes of a [`List`] in the current edit.
@@ -232,15 +232,16 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Moves an item that was [lifted](Self::lift) to an old place. Returns the dot of the move.
     pub(super) fn put_down(&self, item: Dot, (place, old): (Spot, &[Spot])) -> Dot {
         let (base, tx) = (self.sequence(), self.tx);
-        let seq =
-            self.with(|places| self.place(places, item, |draft| draft.insert_again(base, tx, (place, old))));
+        let seq = self.with(|places| {
+            self.place(places, item, |draft| draft.insert_again(base, tx, (place, old), false))
+        });
         Dot::new(self.tx.replica(), seq)
     }
 
     /// Inserts an item at an old place. Returns its id.
     pub(super) fn insert_at(&self, (place, old): (Spot, &[Spot])) -> Dot {
         self.with(|places| {
-            let (seq, _) = places.draft.insert_again(self.sequence(), self.tx, (place, old));
+            let (seq, _) = places.draft.insert_again(self.sequence(), self.tx, (place, old), true);
             let item = Dot::new(self.tx.replica(), seq);
             places.add(item, None);
             item
@@ -253,6 +254,19 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
             others.extend(places.draft.locate(self.sequence(), elements));
             places.draft.sort(self.sequence(), &mut others);
             others
+        })
+    }
+
+    /// Returns for each removed insertion whether another undo has brought its item back. `is_known` selects the items that
+    /// are no news.
+    pub(super) fn are_back(&self, removed: &[Spot], is_known: &dyn Fn(Dot) -> bool) -> Vec<bool> {
+        let items = self.base.into_iter().flat_map(|base| base.items.all.heads());
+        let news = items.filter(|(_, id, _)| !is_known(**id));
+        let present: Vec<Spot> = news.filter_map(|(_, _, item)| item.inserted).collect();
+        self.with(|places| {
+            let nodes = places.draft.nodes(self.sequence());
+            let restored = Restored::new(nodes, &present, removed);
+            removed.iter().map(|spot| restored.contains(nodes, *spot)).collect()
         })
     }
 

@@ -346,7 +346,7 @@ impl<V: Crdt> Crdt for List<V> {
             Kind::Move { to, .. } => (to, false),
             Kind::Content { entry, .. } => return V::positioned(entry),
         };
-        Some(Positioned { characters: None, shows, depth: place.path.depth() })
+        Some(Positioned { characters: None, shows, depth: place.path.depth(), is_copy: place.path.is_copy() })
     }
 
     fn characters_mut(ListEntry(entry): &mut Self::Entry) -> Option<&mut Characters> {

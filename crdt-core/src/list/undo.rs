@@ -35,7 +35,7 @@ impl<V: Crdt> ListEditor<'_, V> {
     /// An item that others have written to stays. A move stays if others have moved the item since.
     pub(super) fn take_back(&self, change: &Change<'_, List<V>>) {
         let (mut lost, mut returns) = (Vec::new(), Vec::new());
-        for (item, part) in parts(change) {
+        for (item, part) in self.open_parts(change) {
             let content = change.of(part.map(value));
             let was_removed = part[1].is_some_and(|removed| removed.inserted.is_some());
             if let Some(at) = self.index_of(item) {
@@ -72,6 +72,18 @@ impl<V: Crdt> ListEditor<'_, V> {
         if !returns.is_empty() {
             self.move_back(returns, change);
         }
+    }
+
+    /// Returns the parts of a change, without the removed items that are back under another id.
+    fn open_parts<'a>(&self, change: &Change<'a, List<V>>) -> impl Iterator<Item = (Dot, Part<'a, V>)> {
+        let parts = parts(change);
+        let insertion = |part: &Part<'_, V>| part[1]?.inserted;
+        let place = |part| Some(self.place_of(insertion(part)?, &change.removed()?.items));
+        let places: Vec<Spot> = parts.values().filter_map(place).collect();
+        let are_back =
+            if places.is_empty() { Vec::new() } else { self.are_back(&places, &|id| change.knows(id)) };
+        let mut are_back = are_back.into_iter();
+        parts.into_iter().filter(move |(_, part)| insertion(part).is_none() || are_back.next() == Some(false))
     }
 
     fn move_back(&self, returns: Vec<Return>, change: &Change<'_, List<V>>) {

@@ -1,4 +1,4 @@
-//! Characters that an undo brings back, and the way of an anchor to them.
+//! Elements that an undo brings back, and the way of an anchor to them.
 //!
 //! The *copy* of a piece has new dots, and so new keys. Its path names the old keys in two steps:
 //!
@@ -7,8 +7,12 @@
 //!
 //! These are ordinary steps, so the order of positions needs no rule for them.
 
-use super::Sequence;
-use super::branches::{Link, Nodes, ROOT, Spot};
+use alloc::vec::Vec;
+
+use super::branches::{Link, Nodes, Piece, ROOT, Spot};
+use super::{Path, Sequence};
+use crate::clock::Intervals;
+use crate::dot::Dot;
 
 /// The rank of the first step. It is the lowest rank, so a copy stands directly behind the old piece (I41).
 pub(super) const MARK: i32 = i32::MIN;
@@ -16,6 +20,62 @@ pub(super) const MARK: i32 = i32::MIN;
 pub(super) const DEEPEST: u32 = 64;
 /// An anchor looks for a copy among this many pieces behind it. Concurrent insertions can stand between.
 const NEAR: usize = 32;
+
+/// The removed elements that another undo has brought back already.
+pub(crate) struct Restored {
+    /// The numbers of their [origins](Nodes::origin), by branch.
+    origins: Vec<Intervals>,
+}
+
+impl Restored {
+    /// Finds the copies at the `present` positions. A copy counts in full, even if a part was removed again.
+    ///
+    /// A copy on the path to a `removed` position is older than the removal, and does not count.
+    pub(crate) fn new(nodes: Nodes<'_>, present: &[Spot], removed: &[Spot]) -> Self {
+        let mut done = Intervals::default();
+        for spot in removed {
+            let mut branch = nodes.main(spot.branch);
+            while branch != ROOT && done.insert(branch.into()) {
+                branch = nodes.link(branch).parent;
+            }
+        }
+        let mut origins = Vec::new();
+        for spot in present {
+            let branch = nodes.main(spot.branch);
+            let Link { after, rank, .. } = nodes.link(branch);
+            if nodes.original(*spot).is_none() || !done.insert(branch.into()) {
+                continue;
+            }
+            let mut rest = Piece { branch, key: after - i64::from(rank - 1), len: rank.unsigned_abs() };
+            while rest.len > 0 {
+                let origin = nodes.origin(rest);
+                let (first, last) = origin.seqs();
+                origins.resize(origins.len().max(origin.branch as usize + 1), Intervals::default());
+                origins[origin.branch as usize].insert_range(first, last);
+                rest = rest.from(origin.len);
+            }
+        }
+        Self { origins }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.origins.is_empty()
+    }
+
+    pub(crate) fn contains(&self, nodes: Nodes<'_>, Spot { branch, key }: Spot) -> bool {
+        let origin = nodes.origin(Piece { branch: nodes.main(branch), key, len: 1 });
+        self.origins.get(origin.branch as usize).is_some_and(|seqs| seqs.contains(origin.key.unsigned_abs()))
+    }
+}
+
+impl Path {
+    /// Returns whether the path ends with the two steps of a copy.
+    #[inline]
+    pub(crate) fn is_copy(&self) -> bool {
+        let mark = self.last_segment().iter().nth_back(1).or_else(|| self.before()?.last_segment().last());
+        mark.is_some_and(|mark| mark.rank == MARK)
+    }
+}
 
 impl Nodes<'_> {
     /// Returns the two steps to a branch, if it is that of a copy.
@@ -39,6 +99,17 @@ impl Nodes<'_> {
     fn original(&self, spot: Spot) -> Option<Spot> {
         let (mark, copy) = self.copy_steps(spot.branch)?;
         Some(Spot { branch: mark.parent, key: shift(spot.key, copy.after, mark.after, copy.rank)? })
+    }
+
+    /// Returns where the start of a piece stood before all undos. The result ends where the elements have another history.
+    fn origin(&self, mut piece: Piece) -> Piece {
+        // A path from a peer can name any key.
+        let is_valid = |spot: &Spot| spot.key.unsigned_abs() <= Dot::MAX_SEQ;
+        while let Some(Spot { branch, key }) = self.original(piece.at(0)).filter(is_valid) {
+            let copied = (self.link(piece.branch).after - piece.key + 1) as u32;
+            piece = Piece { branch, key, len: piece.len.min(copied) };
+        }
+        piece
     }
 
     /// Returns the copy of a position, if one is on the path to this branch.

@@ -26,6 +26,7 @@ use branches::Side;
 pub(crate) use branches::{Branches, END, Nodes, Piece, Spot, Writer};
 #[cfg(feature = "codec")]
 pub(crate) use branches::{Link, ROOT, START};
+pub(crate) use copies::Restored;
 use cursor::Cursor;
 pub(crate) use draft::{Draft, Part};
 use order::Around;

@@ -430,7 +430,12 @@ impl Crdt for Text {
 
     #[inline]
     fn positioned(entry: &TextEntry) -> Option<Positioned<'_>> {
-        Some(Positioned { characters: Some(&entry.characters), shows: true, depth: entry.path.depth() })
+        Some(Positioned {
+            characters: Some(&entry.characters),
+            shows: true,
+            depth: entry.path.depth(),
+            is_copy: entry.path.is_copy(),
+        })
     }
 
     fn characters_mut(entry: &mut TextEntry) -> Option<&mut Characters> {

@@ -2,7 +2,7 @@
 
 use super::{Text, TextEditor};
 use crate::dot::Dot;
-use crate::sequence::EMPTY;
+use crate::sequence::{EMPTY, Restored};
 use crate::view::{Change, Renewal};
 
 impl TextEditor<'_> {
@@ -22,6 +22,11 @@ impl TextEditor<'_> {
         true
     }
 
+    /// Returns the characters that other undos have brought back since a change.
+    pub(crate) fn restored<T>(&self, removed: &Text, change: &Change<'_, T>) -> Restored {
+        self.with(|changes| changes.draft.restored(self.base, removed.sequence(), &|dot| change.knows(dot)))
+    }
+
     /// Removes the characters that the change inserted. Inserts the removed ones again at their old places.
     pub(super) fn take_back(&self, change: &Change<'_, Text>) {
         if let Some(added) = change.added().filter(|added| !added.is_empty()) {
@@ -34,7 +39,8 @@ impl TextEditor<'_> {
         }
         let Some(removed) = change.removed().filter(|removed| !removed.is_empty()) else { return };
         let (old, waiting) = (removed.sequence(), change.waiting().map_or(&EMPTY, Text::sequence));
-        for stretch in self.with(|changes| changes.draft.stretches(self.base, old, waiting)) {
+        let restored = self.restored(removed, change);
+        for stretch in self.with(|changes| changes.draft.stretches(self.base, old, waiting, &restored)) {
             let (first, is_back) = self.with(|changes| {
                 let text = removed.slice(stretch.range.clone());
                 changes.add(&text, |draft, _, _| draft.insert_copy(self.base, self.tx, &stretch))

@@ -26,10 +26,10 @@ const STEPS: usize = 100;
 /// | own change | undo | others have since |
 /// |---|---|---|
 /// | text inserted | removes it | text that others wrote into it stays |
-/// | text removed | inserts it between its old neighbours | |
+/// | text removed | inserts it between its old neighbours | brought it back by an undo: nothing happens |
 /// | value of a register, flag or key of an `LwwMap` replaced | the old value comes back | written or removed the value: nothing happens |
 /// | element inserted into an `OrSet` | removes it | inserted it too: it stays |
-/// | element, key or item removed | comes back with its content | inserted it again: theirs stays |
+/// | element, key or item removed | comes back with its content | inserted it again, or brought it back by an undo: theirs stays |
 /// | part of a key or item removed or replaced | comes back | removed the key or item: it stays removed |
 /// | map, list, text or counter of a `Json` created | the old value comes back | written to it: it stays, with their part |
 /// | map of a `Json` inserted into a list, or written with several keys | removes it | edited it: all of it stays |
@@ -146,6 +146,14 @@ impl<T: Crdt> UndoLog<T> {
     /// Call it before the update of a key press that follows shortly after another one.
     pub fn join(&mut self) {
         self.joins = self.future.steps.is_empty();
+    }
+
+    /// Makes the last two steps one, for changes that turn out to belong together. With fewer steps, nothing happens.
+    pub fn join_last(&mut self) {
+        if let Some(last) = self.past.steps.pop_back() {
+            self.past.drop_index();
+            self.past.join(last);
+        }
     }
 
     /// Forgets all steps.

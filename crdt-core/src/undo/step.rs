@@ -17,7 +17,7 @@ pub struct UndoStep<T: Crdt> {
     /// The added entries that [began](Standing::is_first) their container.
     pub(crate) firsts: CausalContext,
     /// The entries of others that an undo left at the places that it changed. If the change has
-    /// [revealed](Standing::reveals) content, all dots before it.
+    /// [revealed](Standing::reveals) content or removed the copy of an element, all dots before it.
     pub(crate) spared: CausalContext,
     /// The removed entries, by their standing directly after the change.
     pub(crate) standings: Vec<(Standing, CausalContext)>,
@@ -53,11 +53,14 @@ impl<T: Crdt> UndoStep<T> {
                 firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
         }
+        // Concurrent undos make two copies. If the change removes one, the other must not count as its return.
+        let removes_copy =
+            removed.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|at| at.is_copy));
         Self {
             added: Delta::new(change.entries.to_vec(), CausalContext::default()),
             removed,
             firsts,
-            spared: if reveals { before.context() } else { CausalContext::default() },
+            spared: if reveals || removes_copy { before.context() } else { CausalContext::default() },
             standings: if loose.is_empty() { Vec::new() } else { vec![(cut, loose)] },
         }
     }

@@ -35,7 +35,6 @@ pub(crate) struct Names<'a> {
     /// The replica ids in the view of the removed entries.
     pub(crate) removed: &'a Ids,
     pub(crate) lineage: &'a Lineage,
-    #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` asks"))]
     pub(crate) added_dots: &'a CausalContext,
     /// The added entries that began their container.
     pub(crate) firsts: &'a CausalContext,
@@ -245,6 +244,11 @@ impl<'a, T> Change<'a, T> {
         let mut known = self.names.added_dots.clone();
         known.union_with(self.names.spared);
         known
+    }
+
+    /// Returns whether the change added a dot, or its step has recorded that the dot was there before.
+    pub(crate) fn knows(&self, dot: Dot) -> bool {
+        self.names.added_dots.contains(dot) || self.names.spared.contains(dot)
     }
 
     /// Returns whether the user of the log has written under this id.

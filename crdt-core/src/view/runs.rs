@@ -35,6 +35,8 @@ pub struct Positioned<'a> {
     /// The number of steps in its path.
     #[cfg_attr(not(feature = "codec"), expect(dead_code, reason = "it selects the format"))]
     pub(crate) depth: usize,
+    /// Whether its branch is one that an undo has made.
+    pub(crate) is_copy: bool,
 }
 
 impl Characters {

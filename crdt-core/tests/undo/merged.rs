@@ -11,26 +11,26 @@ use serde_json::json;
 use super::{Card, replica_at};
 
 /// A writer with a copy of the document.
-struct User<T: Crdt> {
-    doc: Doc<T>,
-    me: Replica,
-    log: UndoLog<T>,
+pub(super) struct User<T: Crdt> {
+    pub(super) doc: Doc<T>,
+    pub(super) me: Replica,
+    pub(super) log: UndoLog<T>,
 }
 
 impl<T: Crdt> User<T> {
-    fn edit<R>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> R) {
+    pub(super) fn edit<R>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> R) {
         let _ = self.log.update(&mut self.doc, &mut self.me, edit);
     }
 
-    fn undo(&mut self) -> bool {
+    pub(super) fn undo(&mut self) -> bool {
         self.log.undo(&mut self.doc, &mut self.me).is_some()
     }
 
-    fn redo(&mut self) -> bool {
+    pub(super) fn redo(&mut self) -> bool {
         self.log.redo(&mut self.doc, &mut self.me).is_some()
     }
 
-    fn shown(&self) -> serde_json::Value
+    pub(super) fn shown(&self) -> serde_json::Value
     where
         T: serde::Serialize,
     {
@@ -39,7 +39,7 @@ impl<T: Crdt> User<T> {
 }
 
 impl User<Json> {
-    fn change(&mut self, edit: impl FnOnce(JsonEditor<'_>) -> Result<(), Error>) {
+    pub(super) fn change(&mut self, edit: impl FnOnce(JsonEditor<'_>) -> Result<(), Error>) {
         let _ = self.log.try_update(&mut self.doc, &mut self.me, edit).unwrap();
     }
 
@@ -49,12 +49,12 @@ impl User<Json> {
 }
 
 /// Returns Ann and Bob. The clock of Ann is ahead.
-fn users<T: Crdt>() -> (User<T>, User<T>) {
+pub(super) fn users<T: Crdt>() -> (User<T>, User<T>) {
     let user = |id, millis| User { doc: Doc::default(), me: replica_at(id, millis), log: UndoLog::new() };
     (user(1, 2000), user(2, 1000))
 }
 
-fn sync<T: Crdt>(ann: &mut User<T>, bob: &mut User<T>) {
+pub(super) fn sync<T: Crdt>(ann: &mut User<T>, bob: &mut User<T>) {
     ann.doc.merge_from(&bob.doc);
     bob.doc.merge_from(&ann.doc);
 }
@@ -412,4 +412,19 @@ fn an_undo_of_the_first_addition_or_key_press_keeps_the_plain_value() {
     sync(&mut ann, &mut bob);
     assert!(bob.undo());
     assert_eq!(bob.shown(), json!({ "n": 15, "t": "hiA" }));
+}
+
+#[test]
+fn a_joined_step_leaves_the_unrecorded_additions_between_its_own() {
+    for start in [0, 100] {
+        let (mut ann, _) = users::<PnCounter>();
+        ann.edit(|count| count.add(start));
+        for _ in 0..3 {
+            ann.edit(|count| count.add(1));
+            let _ = ann.doc.update(&mut ann.me, |count| count.add(10));
+            ann.log.join();
+        }
+        ann.undo();
+        assert_eq!(ann.doc.value(), i128::from(start) + 30);
+    }
 }

@@ -9,6 +9,7 @@ mod released;
 mod several;
 mod subjects;
 mod together;
+mod twice;
 mod upkeep;
 mod ways;
 

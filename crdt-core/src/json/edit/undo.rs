@@ -16,7 +16,7 @@ use crate::view::{Change, Crdt, Presence, Reset, Standing};
 
 /// Takes back the change of a node. A container that the change created stays if others have written into it.
 pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
-    if node.depth() == 0 && is_move_overtaken(node, change) {
+    if node.depth() == 0 && is_move_overtaken(node, change) || is_rewritten(node, change) {
         return;
     }
     // The removal of a whole `Json` from a map or a list has taken its marker too.
@@ -79,6 +79,20 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
         Some(node) if node.held().inner.is_empty() => Presence::Loose,
         Some(_) => Presence::Firm,
     })
+}
+
+/// Returns whether the change removed a text that another undo has brought back, and whose characters were all replaced since.
+/// Only the stamp of the text then tells that it is back (I40).
+fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
+    let (None, Some(removed), Some(base)) = (change.added(), change.removed(), node.base) else {
+        return false;
+    };
+    let (Some(text), Some(old)) = (removed.as_text(), removed.held().inner.first()) else { return false };
+    let now = &base.held().inner;
+    now.first() == Some(old)
+        && now.dots().all(|dot| !change.knows(node.tx.ids().dot(dot)))
+        && !node.text.open().is_empty()
+        && node.text.open().restored(text, change).is_empty()
 }
 
 /// Returns the plain value that the change made a counter or a text. The new kind has the stamp of the value.

@@ -4,12 +4,13 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::{BASE, Draft, Seen};
+use crate::dot::Dot;
 use crate::sequence::between::{Insertion, New, Target};
 use crate::sequence::branches::{Link, Nodes, Piece, Side, Spot};
 use crate::sequence::copies::{DEEPEST, MARK};
 use crate::sequence::order::Around;
 use crate::sequence::path::tag_of;
-use crate::sequence::{Element, Sequence};
+use crate::sequence::{Element, Restored, Sequence};
 use crate::sort;
 use crate::view::Tx;
 
@@ -27,22 +28,22 @@ pub(crate) struct Stretch {
 /// The draft is ready for use in all these methods.
 impl Draft {
     /// Inserts a new element in place of the removed one at `last`. It comes before all positions in `old` that are
-    /// after that one.
+    /// after that one. With `is_copy`, its path names the old position.
     pub(crate) fn insert_again(
         &mut self,
         base: &Sequence,
         tx: &Tx<'_>,
         (last, old): (Spot, &[Spot]),
+        is_copy: bool,
     ) -> (u64, bool) {
         let nodes = self.nodes(base);
         let limit = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
-        self.insert_behind(base, tx, (last, limit), 1, false)
+        self.insert_behind(base, tx, (last, limit), 1, is_copy)
     }
 
     /// Inserts the [copy](crate::sequence::copies) of removed characters.
     pub(crate) fn insert_copy(&mut self, base: &Sequence, tx: &Tx<'_>, stretch: &Stretch) -> (u64, bool) {
-        let is_piece = self.nodes(base).depth(stretch.last.branch) < DEEPEST;
-        self.insert_behind(base, tx, (stretch.last, stretch.limit), stretch.range.len(), is_piece)
+        self.insert_behind(base, tx, (stretch.last, stretch.limit), stretch.range.len(), true)
     }
 
     fn insert_behind(
@@ -59,6 +60,7 @@ impl Draft {
         let nodes = self.nodes(base);
         let right = right.into_iter().chain(limit).min_by(|one, two| nodes.compare(*one, *two));
         let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
+        let is_copy = is_copy && nodes.depth(last.branch) < DEEPEST;
         let copy = if is_copy { self.copy_between(base, (last, right), new) } else { None };
         let around = Around { left: Some(last), right };
         let target =
@@ -139,30 +141,52 @@ impl Draft {
         ranges
     }
 
-    /// Divides removed elements where present ones, or those of `waiting`, stand between them.
+    /// Finds the characters that are back since `removed` went. `is_known` selects the dots that are no news.
+    pub(crate) fn restored(
+        &mut self,
+        base: &Sequence,
+        removed: &Sequence,
+        is_known: &dyn Fn(Dot) -> bool,
+    ) -> Restored {
+        let is_news =
+            |spot: &Spot| base.nodes().copy_steps(spot.branch).is_some() && !is_known(base.global_dot(*spot));
+        let present: Vec<Spot> = base.order.pieces().map(|piece| piece.at(0)).filter(is_news).collect();
+        let removed: Vec<Spot> = self.locate_pieces(base, removed).iter().map(|piece| piece.at(0)).collect();
+        Restored::new(self.nodes(base), &present, &removed)
+    }
+
+    /// Divides removed elements where present ones, or those of `waiting`, stand between them. Leaves out the restored ones.
     pub(crate) fn stretches(
         &mut self,
         base: &Sequence,
         removed: &Sequence,
         waiting: &Sequence,
+        restored: &Restored,
     ) -> Vec<Stretch> {
         let (pieces, waiting) = (self.locate_pieces(base, removed), self.locate_pieces(base, waiting));
         let (nodes, mut stretches) = (self.nodes(base), Vec::<Stretch>::new());
+        let is_back = |spot| !restored.is_empty() && restored.contains(nodes, spot);
+        let mut from = 0;
         for mut rest in pieces {
             while rest.len > 0 {
+                if is_back(rest.at(0)) {
+                    (from, rest) = (from + 1, rest.from(1));
+                    continue;
+                }
                 let (index, limit) =
                     (self.find_spot(base, rest.at(0)).0, next_after(nodes, &waiting, rest.at(0)));
                 let others = self.piece_from(base, index).map(|next| next.at(0)).into_iter().chain(limit);
                 let len = others.map(|other| before(nodes, other, &rest)).min().unwrap_or(rest.len);
-                let (from, last) =
-                    (stretches.last().map_or(0, |stretch| stretch.range.end), rest.at(len - 1));
+                let len = (1..len).find(|at| is_back(rest.at(*at))).unwrap_or(len);
+                let last = rest.at(len - 1);
                 let is_deep = |spot: Spot| nodes.depth(spot.branch) >= DEEPEST;
                 let goes_on = |end: Spot| {
                     Spot { key: end.key + 1, ..end } == rest.at(0) || is_deep(end) && is_deep(last)
                 };
                 match stretches.last_mut() {
                     Some(stretch)
-                        if (stretch.index, stretch.limit) == (index, limit) && goes_on(stretch.last) =>
+                        if (stretch.index, stretch.limit, stretch.range.end) == (index, limit, from)
+                            && goes_on(stretch.last) =>
                     {
                         (stretch.range.end, stretch.last) = (from + len as usize, last);
                     }
@@ -173,7 +197,7 @@ impl Draft {
                         stretches.push(Stretch { range: from..from + len as usize, last, limit, index });
                     }
                 }
-                rest = rest.from(len);
+                (from, rest) = (from + len as usize, rest.from(len));
             }
         }
         stretches
