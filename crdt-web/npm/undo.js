@@ -2,36 +2,43 @@
 
 import { Handle } from "./handle.js";
 import { call } from "./listeners.js";
-import { escape, known } from "./values.js";
+import { Typing } from "./typing.js";
+import { known } from "./values.js";
 import { History } from "./wasm/crdt_web.js";
 
-/** A step has at most this many edits, so that an undo never takes back minutes of typing. */
+/** Typing joins at most this many edits, so that an undo never takes back minutes of typing. */
 const JOINED = 500;
+const OPTIONS = ["paths", "pause", "steps", "ignoreOrigins"];
 
 export class UndoManager {
   #writer;
   #pause;
+  #ignored;
   /** @type {History | undefined} */
   #history;
   #stops;
   /** @type {Set<{ listener: () => void }>} */
   #subscribers = new Set();
   /**
-   * The last recorded change, its place if it was typed, and the number of edits in its step.
-   * @type {{ cause: unknown, at?: string, time: number, edits: number } | undefined}
+   * The last recorded change, the number of its step, and the number of edits in that step.
+   * @type {{ cause: unknown, step: number, typing: Typing, isContinued?: boolean, time: number, edits: number } | undefined}
    */
   #last;
   #state = "false,false";
 
   /**
    * @param {import("./handle.js").Context} context
-   * @param {{ paths?: readonly (string | Handle)[], pause?: number, steps?: number }} options
+   * @param {{ paths?: readonly (string | Handle)[], pause?: number, steps?: number, ignoreOrigins?: readonly unknown[] }} options
    */
   constructor(context, options) {
-    const { paths = [""], pause = 500, steps = 100 } = known(options, ["paths", "pause", "steps"]);
+    const { paths = [""], pause = 500, steps = 100, ignoreOrigins = [] } = known(options, OPTIONS);
     if (!Array.isArray(paths) || !(pause >= 0) || !Number.isInteger(steps) || steps < 1) {
       throw new TypeError("`paths` is an array, `pause` a number from 0, and `steps` a whole number from 1");
     }
+    if (!Array.isArray(ignoreOrigins)) {
+      throw new TypeError("`ignoreOrigins` is an array of the origins that `change` gets");
+    }
+    this.#ignored = new Set(ignoreOrigins);
     const places = paths.map((path) => Handle.placeOf(Handle.of(context, path)));
     this.#stops = places.map((place) => context.mirror.observe(place, { recorder: this.#record }));
     this.#history = new History(Math.min(steps, 2 ** 31));
@@ -41,25 +48,26 @@ export class UndoManager {
   }
 
   /**
-   * The undo of another manager counts as a change. Otherwise both could bring back the same removed text.
+   * The undo of another manager counts as a change. So this one can take it back before its own earlier steps.
    * @type {(cause: import("./mirror.js").Cause, patches: import("./index.js").Patch[]) => void}
    */
   #record = (cause, patches) => {
     const last = this.#last;
-    if (!cause.step || (cause.isUndo && cause.origin === this) || cause === last?.cause) {
+    if (!cause.step || (cause.isUndo && cause.origin === this) || cause === last?.cause || this.#ignored.has(cause.origin)) {
       return;
     }
-    const [first, ...rest] = patches.map(typedPlace);
-    const at = !cause.isUndo && rest.every((place) => place === first) ? first : undefined;
     const time = performance.now();
-    const joins = at !== undefined && at === last?.at && this.#continues(last, time);
-    this.#last = { cause, at, time, edits: joins ? last.edits + 1 : 1 };
-    this.#history?.record(cause.step, joins);
+    const isContinued = !cause.isUndo && last?.isContinued;
+    const typing = last && (isContinued || (time - last.time < this.#pause && last.edits < JOINED)) ? last.typing : new Typing();
+    const previous = last?.step ?? 0;
+    const step = typing.add(cause.isUndo ? [] : patches, isContinued ? previous : previous + 1);
+    for (let joined = step; joined < previous; joined += 1) {
+      this.#history?.joinLast();
+    }
+    this.#history?.record(cause.step, step <= previous);
+    this.#last = { cause, step, typing, time, edits: last && step <= previous ? last.edits + 1 : 1 };
     this.#notify();
   };
-
-  /** @type {(last: { time: number, edits: number }, time: number) => boolean} */
-  #continues = (last, time) => last.time === Infinity || (time - last.time < this.#pause && last.edits < JOINED);
 
   get canUndo() {
     return this.#history?.has(true) ?? false;
@@ -96,7 +104,7 @@ export class UndoManager {
 
   continueStep() {
     if (this.#last) {
-      this.#last.time = Infinity;
+      this.#last.isContinued = true;
     }
   }
 
@@ -128,17 +136,4 @@ export class UndoManager {
       queueMicrotask(() => [...this.#subscribers].forEach(({ listener }) => call(listener, undefined)));
     }
   }
-}
-
-/**
- * Returns the place of the one string that a patch changes. A first key can also create the maps above it.
- * @param {import("./index.js").Patch} patch
- */
-function typedPlace(patch) {
-  let [at, value] = [patch.at, /** @type {unknown} */ (patch.op === "set" ? patch.value : undefined)];
-  while (value && typeof value === "object" && Object.keys(value).length === 1) {
-    const [[key, child]] = Object.entries(value);
-    [at, value] = [`${at}/${escape(key)}`, child];
-  }
-  return patch.op === "text" || typeof value === "string" ? at : undefined;
 }

@@ -34,6 +34,12 @@ impl History {
         self.0.record(step.0.clone());
     }
 
+    /// Makes the last two steps one.
+    #[wasm_bindgen(js_name = joinLast)]
+    pub fn join_last(&mut self) {
+        self.0.join_last();
+    }
+
     /// Returns whether there is a step to undo, or to redo.
     #[must_use]
     pub fn has(&self, is_undo: bool) -> bool {
