@@ -54,7 +54,7 @@ export declare function useStatus(document: Pick<Document, "status" | "subscribe
 /** Returns the other pages that have a presence. `fields` are part of this page's presence while the component is mounted. */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped presence
 export declare function usePresence<P extends object = any, Shown = any>(
-  document: { readonly presence: Presence<Shown> } | undefined,
+  document: (Pick<Document, "presence"> & { readonly presence: Presence<Shown> }) | undefined,
   fields?: unknown extends Shown ? Partial<P> : Partial<NoInfer<Shown>>,
 ): Presence<unknown extends Shown ? P : Shown>["others"];
 

@@ -1,5 +1,4 @@
 // Only the compiler reads this program.
-/* eslint-disable @typescript-eslint/no-unused-expressions -- `satisfies` is the assertion */
 
 import { type At, type Document, type Found, type Handle, type Json, type Path, bindText, open } from "crdt-web";
 import { collaborate } from "crdt-web/codemirror";
