@@ -7,6 +7,8 @@
 //! The code 4410 says that the page's copy belongs to a deleted document. If the first message has the field `deletions`,
 //! the answer has it too: a [`DeletionMark`] in hexadecimal digits. The page sends the last one that it got, or `""`.
 //!
+//! For a [named](Admitted::named) guest, the answer has the field `user`.
+//!
 //! If the first message has `"channels": true`, the answer has it too, and the socket continues with
 //! channels. They carry presence, messages in pieces, and with [`serve_many`] further documents.
 
@@ -66,6 +68,16 @@ pub struct Guest<T: Replicated> {
 pub struct Admitted<T: Replicated> {
     guest: Guest<T>,
     checks: Option<Checks<T>>,
+    is_named: bool,
+}
+
+impl<T: Replicated> Admitted<T> {
+    /// Tells the page the [name](Guest::name) of its user, so that the browser keeps a local copy for each name. A user must
+    /// then have the same name on every link. Without this call, a page knows its user only from the claim `sub` of a JWT.
+    #[must_use]
+    pub fn named(self) -> Self {
+        Self { is_named: true, ..self }
+    }
 }
 
 impl<T: Replicated> Guest<T> {
@@ -73,17 +85,17 @@ impl<T: Replicated> Guest<T> {
     /// that, a modified page with the right to write can damage the document on all nodes.
     #[must_use]
     pub fn checked(self, checks: Checks<T>) -> Admitted<T> {
-        Admitted { guest: self, checks: Some(checks) }
+        Admitted { guest: self, checks: Some(checks), is_named: false }
     }
 }
 
 impl<T: Replicated> From<Guest<T>> for Admitted<T> {
     fn from(guest: Guest<T>) -> Self {
-        Self { guest, checks: None }
+        Self { guest, checks: None, is_named: false }
     }
 }
 
-/// Ends a link with this refusal. With the code 1012, the page connects again.
+/// Ends a link with this refusal. With the code 1012, the page connects again, and its presence stays for three seconds.
 pub type Until = Pin<Box<dyn Future<Output = Refusal> + Send>>;
 
 impl<T: Replicated> fmt::Debug for Guest<T> {
@@ -331,7 +343,8 @@ where
     F: Future<Output = Result<Admitted<T>, Refusal>>,
 {
     let last = greeting.deletions.as_deref().map(read_mark).transpose()?;
-    let Admitted { guest: Guest { node, name, may_write, until }, checks } = admit(greeting).await?;
+    let Admitted { guest: Guest { node, name, may_write, until }, checks, is_named } =
+        admit(greeting).await?;
     let pipe = match checks {
         _ if !may_write => node.attach_reader(&name),
         Some(checks) => node.attach_checked(&name, &checks),
@@ -341,6 +354,9 @@ where
     let mut welcome = serde_json::json!({ "cluster": node.cluster(), "node": node.name() });
     if !may_write {
         welcome["access"] = "read".into();
+    }
+    if is_named {
+        welcome["user"] = name.as_str().into();
     }
     if let Some(last) = last {
         let behind =

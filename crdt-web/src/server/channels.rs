@@ -13,7 +13,8 @@
 //! | `{"problem": text}` | server | the last value was refused |
 //!
 //! Both sides skip unknown control messages, and messages for a channel that has ended. The server closes a socket that has
-//! had no channel for two seconds.
+//! had no channel for two seconds. A page checks a quiet server with an invalid greeting, whose refusal must end only
+//! that channel.
 
 use std::collections::HashMap;
 use std::future::{pending, ready};

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::extract::ws::close_code;
 use crdt_sync::{Pipe, Presence};
 use serde_json::{Value, json};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
@@ -14,6 +15,8 @@ use super::{Link, MAX_MESSAGE, Opening, Refusal, ended};
 
 /// The pause after the presence of others. Of several values in this time, the page gets the last one.
 const PRESENCE_PAUSE: Duration = Duration::from_millis(30);
+/// The time for which a presence stays if its page must connect again, for example with a new token.
+const RETURN: Duration = Duration::from_secs(3);
 /// The largest control message in bytes. It holds a presence in which each character needs an escape.
 const MAX_CONTROL: usize = 3 * Presence::MAX_BYTES;
 
@@ -40,14 +43,26 @@ async fn exchange(opening: Opening, mut inbox: mpsc::Receiver<Received>, outbox:
     }
     let problem = watch::Sender::new(String::new());
     let large = Notify::new();
-    race([
+    let mut returns = false;
+    let end = race([
         Box::pin(send(&pipe, outbox, &large)),
         Box::pin(note_progress(&pipe, outbox, &large)),
         Box::pin(send_presence(&presence, problem.subscribe(), outbox)),
         Box::pin(receive(&pipe, &presence, inbox, &problem, &large)),
-        Box::pin(async { Err(Some(until.await)) }),
+        Box::pin(async {
+            let refusal = until.await;
+            returns = refusal.code == close_code::RESTART;
+            Err(Some(refusal))
+        }),
     ])
-    .await
+    .await;
+    if returns {
+        tokio::spawn(async move {
+            sleep(RETURN).await;
+            drop(presence);
+        });
+    }
+    end
 }
 
 async fn send(pipe: &Pipe, outbox: &Outbox, large: &Notify) -> End {

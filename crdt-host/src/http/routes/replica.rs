@@ -149,10 +149,11 @@ async fn admit(
     };
     let guest =
         Guest { node, name: user_name, may_write: right == Right::Write, until: Some(Box::pin(until)) };
-    Ok(match checks {
+    let admitted = match checks {
         Some(checks) => guest.checked(checks),
         None => guest.into(),
-    })
+    };
+    Ok(if matches!(socket.app.users, Users::Local(_)) { admitted } else { admitted.named() })
 }
 
 /// Counts a document that the page can create for its user.
