@@ -1,12 +1,13 @@
 // Shared JSON documents. The guide is docs/browser/guide.md in the repository of this package.
 
 import { Document } from "./document.js";
+import { forgetDocument } from "./forget.js";
 import { opened, storageName } from "./replica.js";
-import { deleteStorage } from "./storage.js";
 import { initialOperations, known, savedBytes } from "./values.js";
 import init, { JsonReplica } from "./wasm/crdt_web.js";
 
 export { Document } from "./document.js";
+export { forgetAll } from "./forget.js";
 export { bindText } from "./text-field.js";
 export { counter, text } from "./values.js";
 
@@ -80,5 +81,5 @@ export async function create(value, options = {}) {
 /** Makes a document without a server from the bytes of `save`. */
 export const load = (bytes, options = {}) => local(options, (document) => document.edit((core) => core.loadBytes(savedBytes(bytes))));
 
-/** Closes a document in all tabs, and deletes its local copies, for example when a user signs out. */
-export const forget = (url) => deleteStorage(storageName(url));
+/** Closes a document in all tabs, and deletes its local copies of all users. */
+export const forget = (url) => forgetDocument(storageName(url));

@@ -6,6 +6,8 @@ import { Listeners } from "./listeners.js";
 const MAX_BYTES = 16_000;
 /** The pause after a sent value, in milliseconds. Of several values in this time, the server gets the last one. */
 const PAUSE = 50;
+/** The milliseconds for which the others stay after the end of a link, if the next link follows at once. */
+const RETURN = 3_000;
 
 /** @typedef {{ id: string, user: string, value: unknown }} Other */
 
@@ -19,7 +21,7 @@ export function createPresence() {
   const page = crypto.getRandomValues(new Uint32Array(2)).join("-");
   /** @type {Listeners<void>} */
   const listeners = new Listeners();
-  /** @type {Map<string, { count: number, other: Other }>} by the id of the link */
+  /** @type {Map<string, { count: number, json: string | null, other: Other, isOld?: boolean }>} by the id of the link */
   const links = new Map();
   /** @type {readonly Other[]} */
   let others = [];
@@ -31,6 +33,8 @@ export function createPresence() {
   let send;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let pause;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  let expiry;
   let count = 0;
   let isUnsent = false;
   let isNotifying = false;
@@ -64,6 +68,11 @@ export function createPresence() {
       others = next;
       changed();
     }
+  };
+  const dropOld = () => {
+    clearTimeout(expiry);
+    links.forEach(({ isOld }, link) => isOld && links.delete(link));
+    collect();
   };
   /** @param {unknown} next */
   const set = (next) => {
@@ -100,19 +109,27 @@ export function createPresence() {
       clearTimeout(pause);
       pause = undefined;
       isUnsent = json !== undefined;
-      links.clear();
-      collect();
+      if (!sender && [...links.values()].some(({ isOld }) => !isOld)) {
+        links.forEach((entry) => (entry.isOld = true));
+        clearTimeout(expiry);
+        expiry = setTimeout(dropOld, RETURN);
+      }
       flush();
     },
 
+    /** Removes the others that only an ended link has shown. */
+    dropOld,
+
     /** @param {{ other: string, user: string, presence: string | null }} message */
     receive({ other: link, user, presence }) {
+      const before = links.get(link);
       links.delete(link);
       try {
         const [from, count, value] = JSON.parse(presence ?? "[]");
         if (typeof from === "string" && from !== page && value !== undefined) {
           // With the user in the id, no page can replace that of another user.
-          links.set(link, { count: Number(count), other: { id: `${user}/${encodeURIComponent(from)}`, user, value } });
+          const other = before?.json === presence ? before.other : { id: `${user}/${encodeURIComponent(from)}`, user, value };
+          links.set(link, { count: Number(count), json: presence, other });
         }
       } catch {
         // Another program has set this value.

@@ -3,7 +3,10 @@
 // The name of the package selects the entry for Node.js or for browsers.
 import { bindText, open } from "crdt-web";
 import { useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
+import { isRefusal } from "./dialer.js";
 import { raise } from "./edited-text.js";
+import { FORGOTTEN, USER_CHANGED } from "./login.js";
+import { SIGN_INS, identityOf } from "./tokens.js";
 
 /** @import { Place, UndoManager } from "./index.js" */
 /** @import * as Types from "./react.js" */
@@ -16,9 +19,12 @@ const ignore = () => {};
 /** @type {typeof Types.useDocument} */
 export function useDocument(address, options = {}) {
   const { token } = options;
-  const key = address === undefined ? undefined : JSON.stringify([address, typeof token === "function" || token]);
+  const [round, setRound] = useState(0);
+  const key = address === undefined ? undefined : JSON.stringify([address, typeof token === "function" || token, round]);
   const latest = useLatest({ address, options });
   const [opened, setOpened] = useState(/** @type {{ key: string, result: Types.Opened<any> } | undefined} */ (undefined));
+  const lastToken = useRef("");
+  const reopen = () => setRound(round + 1);
 
   useEffect(() => {
     const { address, options } = latest.current;
@@ -28,6 +34,10 @@ export function useDocument(address, options = {}) {
     const ending = new AbortController();
     /** @param {Types.Opened<any>} result */
     const settle = (result) => ending.signal.aborted || setOpened({ key, result });
+    const fetchToken = typeof options.token === "function" && newestToken(options.token, latest, ending.signal);
+    lastToken.current = typeof options.token === "string" ? options.token : "";
+    /** @param {Error} error */
+    const fail = (error) => (error?.name === USER_CHANGED ? ending.signal.aborted || reopen() : settle({ document: undefined, error }));
     // StrictMode ends the first effect at once, so that one opens nothing.
     const opening = Promise.resolve().then(() => {
       ending.signal.throwIfAborted();
@@ -35,13 +45,20 @@ export function useDocument(address, options = {}) {
         ...options,
         signal: options.signal ? AbortSignal.any([options.signal, ending.signal]) : ending.signal,
         onStatus: (status) => ending.signal.aborted || latest.current.options.onStatus?.(status),
-        ...(typeof options.token === "function" && { token: newestToken(options.token, latest, ending.signal) }),
+        ...(fetchToken && { token: async () => (lastToken.current = await fetchToken()) }),
       });
     });
-    opening.then(
-      (document) => settle({ document, error: undefined }),
-      (error) => settle({ document: undefined, error }),
-    );
+    opening.then((document) => {
+      const check = () => {
+        const { state, error } = document.status;
+        if (state === "closed" && (error?.name === USER_CHANGED || error?.name === FORGOTTEN)) {
+          fail(error);
+        }
+      };
+      settle({ document, error: undefined });
+      document.subscribe(check);
+      check();
+    }, fail);
     return () => {
       ending.abort();
       setOpened(undefined);
@@ -49,7 +66,43 @@ export function useDocument(address, options = {}) {
     };
   }, [key]);
 
-  return opened && opened.key === key ? opened.result : OPENING;
+  const result = opened && opened.key === key ? opened.result : OPENING;
+  const { name, code } = /** @type {{ name?: string, code?: number }} */ (result.error ?? {});
+  useSignIn(name === FORGOTTEN || (isRefusal(code) && typeof token === "function"), token, lastToken, reopen);
+  return result;
+}
+
+/**
+ * Calls `signedIn` at the signs of a new sign-in. A valid token alone is none, because a sign-out takes a moment.
+ * @param {boolean} isWaiting
+ * @param {string | (() => string | Promise<string>) | undefined} token
+ * @param {{ current: string }} lastToken
+ * @param {() => void} signedIn
+ */
+function useSignIn(isWaiting, token, lastToken, signedIn) {
+  useEffect(() => {
+    if (!isWaiting || !globalThis.document || !globalThis.BroadcastChannel) {
+      return undefined;
+    }
+    const [ending, channel] = [new AbortController(), new BroadcastChannel(SIGN_INS)];
+    /** @param {(next: string) => unknown} isNew */
+    const check = async (isNew) => {
+      const next = (await Promise.resolve().then(() => (typeof token === "function" ? token() : token)).catch(ignore)) ?? "";
+      if (!ending.signal.aborted && isNew(next)) {
+        signedIn();
+      } else if (!next) {
+        lastToken.current = "";
+      }
+    };
+    const look = () => document.hidden || check((next) => next && next !== lastToken.current);
+    channel.onmessage = ({ data }) => check((next) => identityOf(next).key === data);
+    ["focus", "visibilitychange"].forEach((type) => addEventListener(type, look, { signal: ending.signal }));
+    check((next) => next && (!lastToken.current || identityOf(next).subject !== identityOf(lastToken.current).subject));
+    return () => {
+      ending.abort();
+      channel.close();
+    };
+  }, [isWaiting, token]);
 }
 
 /**

@@ -1,33 +1,22 @@
 // A document in this page: its link to a server, its local store, and its subscribers.
 
+import { CLUSTER, clusterOf, content, hasUnsent, oldestMark } from "./copies.js";
+import { Dialer, isRefusal } from "./dialer.js";
 import { Listeners, call } from "./listeners.js";
+import { Login, forgotten, userChanged } from "./login.js";
 import { addresses, checkOptions, socketClass } from "./options.js";
 import { createPresence } from "./presence.js";
 import { Waiters } from "./saved.js";
-import { Channel, redirected } from "./socket.js";
+import { Siblings } from "./siblings.js";
+import { Channel } from "./socket.js";
 import { openStorage } from "./storage.js";
 
-/** The pauses between attempts to connect, in milliseconds: the first, the longest, and the one after a refusal. */
-const [FIRST_PAUSE, LONGEST_PAUSE, REFUSED_PAUSE] = [500, 2_000, 32_000];
-/** Pages that a server has lost together do not return together. The documents of one page do, so they need one socket. */
-const PHASE = Math.random() * REFUSED_PAUSE;
 /** The milliseconds in which a server confirms the changes that it has from an earlier link. */
 const CONFIRMATION = 500;
-/** Close codes from 4400 to 4499 are refusals, and their reason is for people. */
-const isRefusal = (code) => code >= 4400 && code < 4500;
-/** The close codes for a busy server, for a copy that the server cannot take, and for a copy of a deleted document. */
-const [AGAIN, CONFLICT, DELETED] = [1013, 4409, 4410];
+/** The close codes for a copy that the server cannot take, and for a copy of a deleted document. */
+const [CONFLICT, DELETED] = [4409, 4410];
 /** The code of the error for one refused change. */
 const REFUSED = 4422;
-/** The close code for an invalid token, and the number of times that a function gets to correct it at once. */
-const [UNAUTHORIZED, RENEWALS] = [4401, 2];
-/** The close code for a document of another server, and the number of such answers in a row that a page follows. */
-const [MOVED, REDIRECTS] = [4421, 4];
-/** After these events, the network may work again. */
-const HINTS = ["online", "pageshow", "visibilitychange"];
-
-/** The key of the cluster's name in the local store. All other keys belong to the Rust object. */
-const CLUSTER = "cluster";
 
 /** A route without an item is a pointer. The note of a Rust type of your own need not be JSON. */
 function operationsOf(note) {
@@ -40,11 +29,6 @@ function operationsOf(note) {
 }
 
 const seed = () => crypto.getRandomValues(new Uint8Array(32));
-const content = (entries) => [...entries].filter(([key]) => key !== CLUSTER);
-const clusterOf = (entries) => {
-  const entry = [...entries].find(([key]) => key === CLUSTER);
-  return entry && new TextDecoder().decode(entry[1]);
-};
 
 /** Opens a document. `Core` is a class that the Rust macro `replica!` has exported. */
 export async function openReplica(Core, url, options = {}) {
@@ -67,12 +51,13 @@ export class Replica {
   #core;
   /** Whether the core is that of a document without a server. */
   #isLocal = false;
-  /** The addresses of the document. The first one is in use. */
-  #urls;
-  #redirects = 0;
+  /** It is set while the document has a server. */
+  #dialer;
+  #login;
   #options;
   #channel;
   #storage;
+  #siblings;
   #presence = createPresence();
   #subscribers = new Listeners();
   #refusalListeners = new Listeners();
@@ -85,9 +70,6 @@ export class Replica {
   #status = {};
   /** The status that the subscribers know. */
   #told;
-  #attempts = 0;
-  /** The refused tokens since the last accepted one. */
-  #renewals = 0;
   #timers = {};
   /** The time at which the timer of the Rust object fires. */
   #due = Infinity;
@@ -107,10 +89,6 @@ export class Replica {
     refusal: isRefusal(this.#errors.link?.code) ? this.#errors.link : this.#errors.edits,
     send: () => this.#channel?.wake(),
   }));
-  /** Whether other tabs may lack edits of this one. */
-  #isUnshared = false;
-  /** The areas of other tabs that have new edits. */
-  #changedAreas = new Set();
   #discarding;
   /** The server's mark for the deletions of the name, from the last link that has accepted this copy. */
   #deletions = "";
@@ -233,6 +211,18 @@ export class Replica {
     }
   }
 
+  /** Connects now with a new token, without the pause after a failure. A present link ends first. */
+  reconnect(...unknown) {
+    if (unknown.length > 0) {
+      throw new TypeError("`reconnect` takes no argument; for a new token, pass a function as the option `token` of `open`");
+    }
+    this.#needServer();
+    [this.#errors.link, this.#errors.edits] = [null, null];
+    this.#disconnect();
+    this.#endDiscards();
+    this.#dialer.now();
+  }
+
   /** Waits until the device or the server has stored the edits so far. */
   async saved(options = {}) {
     this.#flush();
@@ -244,13 +234,19 @@ export class Replica {
   /** Replaces a copy that the server refuses with the document of the server. */
   async discard() {
     if (await this.#discard()) {
-      this.#storage?.tabs.post({ discard: true });
+      this.#storage?.tabs.post({ discard: true, user: this.#login.user });
     }
   }
 
   /** Ends the link, and waits until the local store has everything. */
   close() {
     return (this.#closing ??= this.#close());
+  }
+
+  #closeFor(error) {
+    this.#errors.link = error;
+    this.#settle?.(error);
+    this.close();
   }
 
   async #close() {
@@ -265,9 +261,10 @@ export class Replica {
 
   /** Ends the link and the timers, and closes the local store. */
   async #stop() {
-    this.#urls = undefined;
+    this.#login?.close();
+    this.#dialer?.stop();
+    this.#dialer = undefined;
     Object.keys(this.#timers).forEach((timer) => this.#cancel(timer));
-    HINTS.forEach((type) => globalThis.removeEventListener?.(type, this.#hurry));
     this.#disconnect();
     if (this.#state === "online") {
       this.#state = "offline";
@@ -281,7 +278,9 @@ export class Replica {
     socketClass(options);
     const { signal } = options;
     signal?.throwIfAborted();
-    const urls = (this.#urls = addresses(url));
+    const canRenew = typeof options.token === "function";
+    const dialer = (this.#dialer = new Dialer(addresses(url), { connect: this.#connect, suspend: this.#suspend, canRenew }));
+    this.#login = new Login(dialer.urls, { ...options });
     this.#options = { ...options, onStatus: options.onStatus ?? this.#options?.onStatus };
     this.#after = options.after;
     this.opened = new Promise((resolve, reject) => {
@@ -295,28 +294,32 @@ export class Replica {
     });
     // A caller of the constructor need not wait.
     this.opened.catch(() => {});
-    this.#start(storageName(url), urls).catch((error) => {
+    this.#start(storageName(url), dialer).catch((error) => {
       this.#errors.link = error;
       this.#settle?.(error);
     });
   }
 
-  async #start(name, urls) {
-    const failed = (error) => void (this.#errors.tabs = error);
+  async #start(name, dialer) {
+    const failed = (error) => {
+      this.#errors.tabs = error;
+      this.#notify();
+    };
     // The hooks of a subclass need its fields, so this waits in each case.
-    const storage = await (this.#options.storage === false ? undefined : openStorage(name, this.#stored, this.#fromTab).catch(failed));
-    if (this.#urls !== urls) {
+    const storage = await (this.#options.storage === false ? undefined : openStorage(name, this.#login, this.#stored, this.#fromTab).catch(failed));
+    if (this.#dialer !== dialer) {
       await storage?.close();
       return;
     }
-    this.#storage = storage;
+    // A copy with a link takes no edits of other tabs, because the server has not checked them against deletions.
+    const mayMerge = () => this.#dialer === dialer && this.cluster && !this.#discarding && /^(offline|connecting)$/.test(this.#state);
+    [this.#storage, this.#siblings] = [storage, storage && new Siblings(storage, { mayMerge, merge: this.#mergeTab, failed })];
     const areas = storage ? [storage, ...storage.others] : [];
     const isDeleted = storage?.notes.isDeleted;
     if (isDeleted && this.#isLocal) {
       throw new Error("this browser has a copy of a deleted document at this address; call `forget` first");
     }
-    // The oldest mark gets the strictest check.
-    this.#deletions = areas.map(({ notes }) => notes.deletions).filter(Boolean).sort()[0] ?? "";
+    this.#deletions = oldestMark(areas.map(({ notes }) => notes.deletions));
     const cluster = areas.map(({ entries }) => clusterOf(entries)).find(Boolean) ?? this.#options.cluster;
     if (cluster) {
       this.#open(cluster);
@@ -327,19 +330,19 @@ export class Replica {
     }
     if (isDeleted) {
       this.#tell("deleted");
-      return;
     }
-    HINTS.forEach((type) => globalThis.addEventListener?.(type, this.#hurry));
-    this.#connect();
+    dialer.start();
   }
 
   /** Creates the Rust object with the content of the local store. */
   #open(cluster) {
     const storage = this.#storage;
     const core = new this.#Core(cluster, seed(), content(storage?.entries ?? []));
+    const isUnsent = storage && (this.#isLocal || [storage, ...storage.others].some(hasUnsent));
     // An area that cannot be added stays for a later attempt.
     const kept = storage?.others.filter(({ entries }) => !this.#mergeArea(core, entries));
     this.#replace(core, cluster, this.#isLocal);
+    storage?.note("isUnsent", isUnsent);
     storage?.adopt(kept);
     this.#flush();
   }
@@ -372,6 +375,7 @@ export class Replica {
     if (this.#storage && !this.#storage.entries.has(CLUSTER)) {
       this.#storage.add([[CLUSTER, new TextEncoder().encode(cluster)]]);
     }
+    this.#storage?.note("user", this.#login.user);
     this.#noteDeletions();
   }
 
@@ -382,15 +386,18 @@ export class Replica {
   }
 
   #connect = () => {
-    clearTimeout(this.#timers.connect);
-    if (!this.#urls || this.#channel || this.#state === "deleted") {
+    if (!this.#dialer?.mayConnect || this.#channel || this.#state === "deleted") {
       return;
     }
     this.#tell("connecting");
-    this.#channel = new Channel(socketClass(this.#options), this.#urls[0], this.#after, {
+    const channel = new Channel(socketClass(this.#options), this.#dialer.urls[0], this.#after, {
       greeting: async () => {
-        const { token } = this.#options;
-        return { token: (typeof token === "function" ? await token() : token) ?? "", deletions: this.#deletions };
+        const token = await this.#login.token();
+        // Without a cluster, the document has no data of a user yet.
+        if (this.#channel === channel && !this.#login.greets(token) && this.cluster) {
+          this.#closeFor(userChanged());
+        }
+        return { token, deletions: this.#deletions };
       },
       welcome: (welcome) => this.#onLink(() => this.#welcome(welcome)),
       receive: (message) => this.#onLink(() => this.#receive(message)),
@@ -398,15 +405,11 @@ export class Replica {
       next: () => (this.#state === "online" ? this.#core.nextMessage() : undefined),
       closed: (end) => this.#closed(end),
     });
+    this.#channel = channel;
   };
 
-  #hurry = ({ type }) => {
-    // A refusal needs more than a look at the page.
-    if (type === "online" || !isRefusal(this.#errors.link?.code)) {
-      this.#attempts = 0;
-      this.#connect();
-    }
-  };
+  /** The browser stops the scripts of this page, for example in its back/forward cache. */
+  #suspend = () => this.#channel && this.#closed({});
 
   /** Runs a step of the link. An error ends the link. */
   #onLink(step) {
@@ -458,12 +461,13 @@ export class Replica {
   }
 
   /** The server has accepted the token. */
-  #welcome({ cluster, node, access, deletions, channels }) {
+  #welcome({ cluster, node, access, deletions, channels, user }) {
     const channel = this.#channel;
     this.#offered = deletions;
-    this.#renewals = 0;
-    this.#redirects = 0;
-    if (this.#isLocal && access === "read") {
+    this.#dialer.accepted();
+    if (!this.#login.accepted(user) && this.cluster) {
+      this.#closeFor(userChanged());
+    } else if (this.#isLocal && access === "read") {
       this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
     } else if (!this.#core || this.#isLocal) {
       this.#open(cluster);
@@ -474,6 +478,7 @@ export class Replica {
     if (this.#channel !== channel) {
       return;
     }
+    this.#storage?.note("user", this.#login.user);
     this.#core.connected(node);
     this.#errors.link = null;
     this.#tell("online");
@@ -496,8 +501,8 @@ export class Replica {
     const isChanged = core.receive(message);
     const mayWrite = core.mayWrite();
     this.#access = mayWrite === undefined ? this.#access : mayWrite ? "write" : "read";
-    if ((this.#settle || this.#attempts > 0 || this.#after) && core.isCurrent()) {
-      [this.#after, this.#attempts] = [undefined, 0];
+    if ((this.#settle || this.#dialer.attempts > 0 || this.#after) && core.isCurrent()) {
+      [this.#after, this.#dialer.attempts] = [undefined, 0];
       this.#settle?.();
     }
     if (this.#access === "read" && core.unsent() > 0) {
@@ -530,57 +535,33 @@ export class Replica {
   }
 
   /** The link has ended, or cannot continue. */
-  #closed({ code, reason, error }) {
+  #closed(end) {
     this.#disconnect();
-    this.#rebuild.ends.splice(0).forEach((end) => end(Promise.reject(new Error("the link has ended; call `discard` again"))));
-    if (code === DELETED && this.#core && !this.#isLocal) {
+    this.#endDiscards();
+    if (end.code === DELETED && this.#core && !this.#isLocal) {
       this.#storage?.note("isDeleted", true);
       this.#storage?.flush(true);
       this.#errors.link = null;
       this.#settle?.();
       this.#tell("deleted");
-      return;
+    } else if (this.#dialer?.continues(end)) {
+      this.#connect();
+    } else if (this.#dialer) {
+      const { error, isRefused } = this.#dialer.retry(end);
+      if (error && error.message !== this.#errors.link?.message) {
+        this.#errors.link = error;
+      }
+      if (isRefused) {
+        this.#settle?.(error);
+      }
+      this.#tell("offline");
+      this.#siblings?.share(false);
+      this.#siblings?.collect();
     }
-    if (code === MOVED && this.#follow(reason)) {
-      return;
-    }
-    this.#redirects = 0;
-    // A cache can return an expired token, for example after the device has slept.
-    if (code === UNAUTHORIZED && typeof this.#options.token === "function" && !this.#settle && this.#renewals++ < RENEWALS) {
-      code = undefined;
-    }
-    if (isRefusal(code) || code === AGAIN) {
-      error ??= Object.assign(new Error(reason || `refused with code ${code}`), { code });
-    }
-    if (error && error.message !== this.#errors.link?.message) {
-      this.#errors.link = error;
-    }
-    if (isRefusal(code)) {
-      this.#settle?.(error);
-    }
-    if (!this.#urls) {
-      return;
-    }
-    this.#urls.push(this.#urls.shift());
-    // After a refusal, a new attempt needs another token or another setting of the server, so it can wait.
-    const pause = isRefusal(code) ? REFUSED_PAUSE : Math.min(FIRST_PAUSE * 2 ** this.#attempts, LONGEST_PAUSE);
-    this.#attempts += 1;
-    this.#timers.connect = setTimeout(this.#connect, 1.25 * pause - ((performance.now() + PHASE + pause / 4) % pause));
-    this.#tell("offline");
-    this.#share();
-    this.#timers.tabs ??= setTimeout(this.#mergeTabs);
   }
 
-  /** Connects to the server that a refusal names. The other addresses stay, for the time when that server fails. */
-  #follow(reason) {
-    const urls = this.#urls;
-    const target = urls && this.#redirects++ < REDIRECTS && redirected(urls[0], reason);
-    if (target) {
-      urls.push(urls.shift());
-      urls.splice(0, urls.length, target, ...urls.filter(({ href }) => href !== target.href));
-      this.#connect();
-    }
-    return Boolean(target);
+  #endDiscards() {
+    this.#rebuild.ends.splice(0).forEach((end) => end(Promise.reject(new Error("the link has ended; call `discard` again"))));
   }
 
   #disconnect() {
@@ -619,18 +600,22 @@ export class Replica {
       return;
     }
     if (isEdited) {
-      [this.#isConfirmed, this.#isUnshared] = [false, true];
+      this.#isConfirmed = false;
       // An import needs a conversion.
       this.#beginRebuild();
     }
     // The store repeats failed writes by itself, so the Rust object need not wait.
     for (let changes; storage && (changes = core.nextChanges()); core.stored(true)) {
       storage.add(changes);
+      storage.note("isUnsent", isEdited || Boolean(storage.notes.isUnsent));
+    }
+    if (storage?.notes.isUnsent && this.#state === "online" && core.unsent() === 0) {
+      storage.note("isUnsent", false);
     }
     storage?.flush(isEdited);
     if (isEdited) {
       // The page may be gone before the transaction ends.
-      this.#share();
+      this.#siblings?.share(this.#state === "online", true);
     }
     this.#channel?.wake();
     const wait = Math.ceil(core.dueIn() ?? Infinity);
@@ -649,62 +634,47 @@ export class Replica {
 
   /** A transaction of the local store has ended. */
   #stored = () => {
-    this.#share();
+    this.#siblings?.share(this.#state === "online");
     this.#notify();
   };
 
-  /** Tells other tabs about stored edits, if the server cannot bring them there. */
-  #share() {
-    if (this.#isUnshared && this.#state !== "online" && this.#storage) {
-      this.#isUnshared = !this.#storage.isStored;
-      this.#storage.tabs.post({ changed: this.#storage.area });
-    }
-  }
-
-  #fromTab = ({ changed, discard, forget }) => {
-    if (!this.#storage || this.#isClosed) {
+  #fromTab = ({ changed, discard, user, forget }) => {
+    // A draft that is still connecting has no local copy.
+    if (this.#isClosed || (this.#isLocal && !this.#storage)) {
       return;
     }
     if (forget) {
-      this.#errors.link = new Error("the document was closed, because `forget` deletes its local copies");
-      this.close();
-    } else if (discard) {
-      // If this fails, the status of this tab shows the cause.
+      this.#closeFor(forgotten());
+    } else if (discard && this.#storage && (user === undefined || user === this.#login.user)) {
+      // If this fails, the status of this tab shows the cause. A tab up to version 0.1.3 names no user.
       this.#discard().catch(() => {});
     } else if (changed) {
-      this.#changedAreas.add(changed);
-      this.#timers.tabs ??= setTimeout(this.#mergeTabs);
+      this.#siblings?.collect(changed);
     }
   };
 
-  /** Adds the edits of other tabs. A copy with a link takes none, because the server has not checked them against deletions. */
-  #mergeTabs = async () => {
-    const mayMerge = () => this.#urls && this.cluster && !this.#discarding && /^(offline|connecting)$/.test(this.#state);
-    const [area] = this.#changedAreas;
-    const begun = performance.now();
-    if (!area || !mayMerge()) {
-      this.#timers.tabs = undefined;
-      return;
-    }
-    this.#changedAreas.delete(area);
-    const other = await this.#storage.read(area).catch((error) => void (this.#errors.tabs = error));
-    if (other && mayMerge() && !other.notes.isDeleted && clusterOf(other.entries) === this.cluster) {
-      this.#deletions = [this.#deletions, other.notes.deletions].filter(Boolean).sort()[0] ?? "";
+  /** Adds the edits of another tab. */
+  #mergeTab = (other) => {
+    if (this.#login.owns(other) && !other.notes.isDeleted && clusterOf(other.entries) === this.cluster) {
+      this.#deletions = oldestMark([this.#deletions, other.notes.deletions]);
       this.#noteDeletions();
+      this.#storage.note("isUnsent", [this.#storage, other].some(hasUnsent));
       [this.#errors.tabs, this.#isConfirmed] = [null, false];
       this.#mergeArea(this.#core, other.entries);
       this.#merged();
+      this.#flush();
     }
-    this.#flush();
-    // A merge reads the whole area, so it gets a fifth of the time.
-    this.#timers.tabs = setTimeout(this.#mergeTabs, 4 * (performance.now() - begun));
   };
+
+  #needServer() {
+    if (!this.#dialer) {
+      throw new Error(this.#isClosed ? "the document is closed" : "the document has no server");
+    }
+  }
 
   /** Returns whether the copy was replaced. */
   async #discard() {
-    if (!this.#urls) {
-      throw new Error(this.#isClosed ? "the document is closed" : "the document has no server");
-    }
+    this.#needServer();
     if (this.#state === "online" && this.#access === "write") {
       if (!this.#core.dropWaiting?.()) {
         return false;
@@ -717,7 +687,7 @@ export class Replica {
     if (!this.#discarding) {
       const { token, WebSocket } = this.#options;
       // The page shows the old copy until the new one is complete.
-      const fresh = new Replica(this.#Core, this.#urls, { token, WebSocket, storage: false });
+      const fresh = new Replica(this.#Core, this.#dialer.urls, { token, WebSocket, storage: false });
       const done = this.#take(fresh).finally(() => (this.#discarding = undefined));
       this.#discarding = { fresh, done };
     }
@@ -726,15 +696,18 @@ export class Replica {
 
   async #take(fresh) {
     await (await opened(fresh)).close();
+    if (!this.#isClosed && !this.#login.follows(fresh.#login)) {
+      this.#closeFor(userChanged());
+    }
     const isRefused = fresh.#access === "read" || this.#state === "deleted" || this.#errors.link?.code === CONFLICT;
     if (!isRefused || this.#isClosed) {
       return false;
     }
     this.#disconnect();
     this.#waiters.reject(new Error("the edits were discarded"));
-    this.#changedAreas.clear();
+    this.#siblings?.clear();
     [this.#state, this.#access, this.#deletions] = ["offline", fresh.#access, fresh.#deletions];
-    [this.#errors.link, this.#errors.edits, this.#isUnshared, this.#isConfirmed] = [null, null, false, true];
+    [this.#errors.link, this.#errors.edits, this.#isConfirmed] = [null, null, true];
     this.#storage?.clear();
     this.#replace(fresh.#core, fresh.cluster, false);
     this.#flush();
@@ -745,6 +718,9 @@ export class Replica {
 
   #tell(state) {
     this.#state = state;
+    if (state !== "connecting" && state !== "online") {
+      this.#presence.dropOld();
+    }
     this.#notify();
   }
 

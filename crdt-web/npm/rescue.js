@@ -61,3 +61,12 @@ export function rescued(name) {
     return [];
   }
 }
+
+/** Returns the names of the documents with a stored copy. */
+export function rescuedNames() {
+  try {
+    return Object.keys(localStorage).flatMap((key) => new RegExp(`^${DATABASE}/(.+)#`).exec(key)?.[1] ?? []);
+  } catch {
+    return [];
+  }
+}

@@ -17,6 +17,10 @@ const BACKLOG = 1 << 20;
 const SILENCE = 50_000;
 /** The milliseconds in which a socket must open. */
 const HANDSHAKE = 20_000;
+/** The seconds without a message after which a page asks for one: if it has sent data since the last one, and otherwise. */
+const [QUIET_BUSY, QUIET_IDLE] = [3, 8];
+/** The seconds in which a server must then send any message. */
+const ANSWER = 5;
 
 /**
  * @typedef {object} Owner the document of a channel
@@ -34,6 +38,8 @@ const HANDSHAKE = 20_000;
 const pools = new WeakMap();
 /** @type {Map<string, number>} the time of silence for servers without channels, after it was too short for a message */
 const patience = new Map();
+/** @type {Map<string, number>} the seconds for an answer after they were too few, because a slow link looks like a frozen server */
+const answerTimes = new Map();
 
 /**
  * Returns the address of a document at the server whose URL ends a reason. A token never moves from TLS to a plain socket.
@@ -159,6 +165,8 @@ class Socket {
   #recent = 0;
   #confirmedAt = 0;
   #heardAt = performance.now();
+  /** The time since the last message of the server, and since the request for one. It stands still while the page does. */
+  #quiet = { seconds: 0, hasSent: false, askedAt: Infinity };
   /** @type {Record<string, ReturnType<typeof setTimeout>>} */
   #timers = {};
 
@@ -249,6 +257,7 @@ class Socket {
     this.#state = welcome.channels ? "channels" : "plain";
     this.#byId.set((first.id = 0), first);
     if (welcome.channels && welcome.document === first.document) {
+      this.#timers.watch = setTimeout(this.#watch, 1000);
       waiting.forEach((channel) => this.add(channel));
     } else {
       this.#leavePool();
@@ -265,6 +274,11 @@ class Socket {
   /** @param {string | ArrayBuffer} data */
   #receive(data) {
     this.#heardAt = performance.now();
+    if (this.#quiet.seconds === this.#quiet.askedAt && this.#unconfirmed < PIECE_BYTES && typeof data !== "string" && data.byteLength < PIECE_BYTES) {
+      // The link is idle and answers at once.
+      answerTimes.delete(this.#first.url.host);
+    }
+    this.#quiet = { seconds: 0, hasSent: false, askedAt: Infinity };
     try {
       if (typeof data === "string") {
         if (this.#state === "greeting") {
@@ -418,9 +432,25 @@ class Socket {
   #send(message) {
     if (this.#socket.readyState === 1) {
       this.#unconfirmed += message.length;
+      this.#quiet.hasSent = true;
       this.#socket.send(/** @type {Uint8Array<ArrayBuffer>} */ (message));
     }
   }
+
+  /** Notices a frozen server. A script cannot send a ping, but every server refuses an invalid greeting at once. */
+  #watch = () => {
+    const [quiet, { host }] = [this.#quiet, this.#first.url];
+    const answerTime = answerTimes.get(host) ?? ANSWER;
+    quiet.seconds += 1;
+    this.#timers.watch = setTimeout(this.#watch, 1000);
+    if (quiet.seconds >= quiet.askedAt + answerTime) {
+      answerTimes.set(host, 2 * answerTime);
+      this.#end({ error: new Error("the server does not answer") });
+    } else if (quiet.askedAt === Infinity && quiet.seconds >= (quiet.hasSent ? QUIET_BUSY : QUIET_IDLE)) {
+      quiet.askedAt = quiet.seconds;
+      this.#control((this.#lastId += 1), { token: 0 });
+    }
+  };
 
   /** Ends a silent socket. */
   #listen = () => {

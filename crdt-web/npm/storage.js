@@ -2,40 +2,41 @@
 //
 // Each open tab has an area of its own, protected by a lock of the browser. A tab takes over the area of a closed tab,
 // and adds the content of all others. So two tabs never write to one area, and no edit of a closed tab is lost.
+// An area belongs to a user, and the tabs of other users leave it alone.
 //
 // A transaction does not wait for the result of the previous one, because the user may leave the page. So each must be
 // harmless after a failed one. It either replaces the whole area, or appends records. A reader stops at a gap in them.
 
+import { OUTBOX, TERMS } from "./copies.js";
 import { onLoss, visit } from "./database.js";
-import { isSameDocument } from "./options.js";
 import { rescue, rescued } from "./rescue.js";
-import { closeTabs, joinTabs, lockArea, stillOpen } from "./tabs.js";
+import { joinTabs, lockArea } from "./tabs.js";
+import { remembering } from "./tokens.js";
 
 /** The prefixes and keys of `crdt-web/src/key_value.rs`. */
 const [RECORD, STATE] = ["record/", "state"];
-/** The prefix of `crdt-web/src/client/outbox.rs`. These entries come and go one by one, and are stored among the notes. */
-const OUTBOX = "outbox/";
 /** Beyond this many running transactions, edits wait for one of them, or for the end of the page. */
 const MAX_RUNNING = 64;
 /** The pause after the first failed transaction, and the longest one, in milliseconds. */
 const [FIRST_PAUSE, LONGEST_PAUSE] = [250, 30_000];
 
 /** Version 0.1.1 refuses unknown keys among the entries, so notes have their own name. No address has this ending. */
-const notesName = (name) => `${name}#notes`;
-const below = (...prefix) => IDBKeyRange.bound(prefix, [...prefix, []]);
+export const notesName = (name) => `${name}#notes`;
+export const below = (...prefix) => IDBKeyRange.bound(prefix, [...prefix, []]);
+/** These entries come and go one by one, and are stored among the notes. */
 const isOfOutbox = ([key]) => key.startsWith(OUTBOX);
-const hasStore = () => Boolean(globalThis.indexedDB && globalThis.navigator?.locks);
+export const hasStore = () => Boolean(globalThis.indexedDB && globalThis.navigator?.locks);
 /** The user has blocked the data of this site. */
-const isBlocked = (error) => error?.name === "SecurityError";
+export const isBlocked = (error) => error?.name === "SecurityError";
 
 /**
  * Opens the store of a document. Returns `undefined` if the browser has none, for example on a page without HTTPS.
  * `changed` runs after each transaction, and `receive` gets the messages of other tabs.
  */
-export async function openStorage(name, changed, receive) {
+export async function openStorage(name, login, changed, receive) {
   const storage = new Storage(name, changed);
   try {
-    return hasStore() ? await storage.open(receive) : undefined;
+    return hasStore() ? await storage.open(login, receive) : undefined;
   } catch (error) {
     storage.release();
     if (!isBlocked(error)) {
@@ -47,7 +48,7 @@ export async function openStorage(name, changed, receive) {
 class Storage {
   /** The content of the area of this tab, with all changes so far. */
   entries = new Map();
-  /** The notes about the content: `deletions` from the last link, and `isDeleted`. */
+  /** The notes about the content. `copies.js` lists them. */
   notes = {};
   /** The areas of other tabs at the start, each with `entries` and `notes`. `release` is set if the tab is closed. */
   others = [];
@@ -80,50 +81,37 @@ class Storage {
     this.#changed = changed;
   }
 
-  async open(receive) {
+  async open(login, receive) {
     const name = this.#name;
     this.tabs = await joinTabs(name, receive);
     this.#releases.push(this.tabs.leave);
-    const locks = new Map();
+    await login.identify([...(await outlines(name)), ...rescued(name)]);
     for (const area of await areasOf(name)) {
-      locks.set(area, await lockArea(name, area));
-      this.#releases.push(locks.get(area));
-    }
-    this.area = [...locks].find(([, release]) => release)?.[0];
-    if (!this.area) {
-      this.area = crypto.randomUUID();
-      this.#releases.push(await lockArea(name, this.area));
-    }
-    // A tab can write until its lock is free, so the content is read after that.
-    for (const [area, release] of locks) {
+      const release = await lockArea(name, area);
+      this.#releases.push(release);
+      // A tab can write until its lock is free, so the content is read after that.
       const { entries, notes, isCut } = await this.read(area);
-      if (area === this.area) {
-        [this.entries, this.notes, this.#needsWhole] = [new Map(entries), notes, isCut];
+      if (!login.owns({ entries, notes })) {
+        release?.();
+      } else if (release && !this.area) {
+        [this.area, this.entries, this.notes, this.#needsWhole] = [area, new Map(entries), notes, isCut];
       } else {
         this.others.push({ area, release, entries, notes });
       }
     }
-    this.others.push(...rescued(name).map((copy) => ({ ...copy, area: "", release() {} })));
+    if (!this.area) {
+      this.area = crypto.randomUUID();
+      this.#releases.push(await lockArea(name, this.area));
+    }
+    this.others.push(...rescued(name).filter(login.owns).map((copy) => ({ ...copy, area: "", release() {} })));
     this.#dropDeleted();
     onLoss.add(this.#lost);
     globalThis.addEventListener?.("pagehide", this.#leave);
     return this;
   }
 
-  /** Returns the entries and the notes of an area. `isCut` says that records behind a gap were left out. */
-  async read(area) {
-    let requests;
-    await visit("readonly", (store) => {
-      const ranges = [this.#name, notesName(this.#name)].map((name) => below(name, area));
-      requests = ranges.map((range) => [store.getAllKeys(range), store.getAll(range)]);
-    });
-    const [all, notes] = requests.map(([keys, values]) => keys.result.map(([, , key], at) => [key, values.result[at]]));
-    const index = ([key]) => Number(key.slice(RECORD.length));
-    const records = all.filter(([key]) => key.startsWith(RECORD));
-    const hasState = all.some(([key]) => key === STATE);
-    const lost = new Set(records.filter((record, at) => !hasState || index(record) !== index(records[0]) + at));
-    const entries = [...all.filter((entry) => !lost.has(entry)), ...notes.filter(isOfOutbox)];
-    return { entries, notes: Object.fromEntries(notes.filter((note) => !isOfOutbox(note))), isCut: lost.size > 0 };
+  read(area) {
+    return readArea(this.#name, area);
   }
 
   get isStored() {
@@ -195,6 +183,8 @@ class Storage {
       this.#write();
       await Promise.all(this.#running);
     }
+    // `forget` deletes the remembered users as soon as the locks are free.
+    await remembering;
     this.entries = new Map();
     this.release();
   }
@@ -274,13 +264,37 @@ class Storage {
   }
 }
 
-async function areasOf(name) {
+/** Returns the entries and the notes of an area. `isCut` says that records behind a gap were left out. */
+export async function readArea(name, area) {
+  let requests;
+  await visit("readonly", (store) => {
+    const ranges = [name, notesName(name)].map((name) => below(name, area));
+    requests = ranges.map((range) => [store.getAllKeys(range), store.getAll(range)]);
+  });
+  const [all, notes] = requests.map(([keys, values]) => keys.result.map(([, , key], at) => [key, values.result[at]]));
+  const index = ([key]) => Number(key.slice(RECORD.length));
+  const records = all.filter(([key]) => key.startsWith(RECORD));
+  const hasState = all.some(([key]) => key === STATE);
+  const lost = new Set(records.filter((record, at) => !hasState || index(record) !== index(records[0]) + at));
+  const entries = [...all.filter((entry) => !lost.has(entry)), ...notes.filter(isOfOutbox)];
+  return { entries, notes: Object.fromEntries(notes.filter((note) => !isOfOutbox(note))), isCut: lost.size > 0 };
+}
+
+/** Returns each area with only the note and the entry that name its user. */
+async function outlines(name) {
+  const areas = [...(await areasOf(name))];
+  let requests;
+  await visit("readonly", (store) => (requests = areas.map((area) => ["user", TERMS].map((key) => store.get([notesName(name), area, key])))));
+  return requests.map(([user, terms]) => ({ notes: { user: user.result }, entries: terms.result ? [[TERMS, terms.result]] : [] }));
+}
+
+export async function areasOf(name) {
   let keys;
   await visit("readonly", (store) => (keys = store.getAllKeys(below(name))));
   return new Set(keys.result.map(([, area]) => area));
 }
 
-async function storedNames() {
+export async function storedNames() {
   const names = [];
   await visit("readonly", (store) => {
     const request = store.openKeyCursor();
@@ -293,37 +307,4 @@ async function storedNames() {
     };
   });
   return names.filter((name) => !name.includes("#"));
-}
-
-/**
- * Closes a document in all tabs, and deletes all its local copies. It fails if a tab keeps its copy. A copy has the address
- * as the application wrote it, so one document can have several names.
- */
-export async function deleteStorage(name) {
-  try {
-    const others = hasStore() ? (await storedNames()).filter((other) => isSameDocument(other, name)) : [];
-    await Promise.all(hasStore() ? [...new Set([name, ...others])].map(deleteAreas) : []);
-  } catch (error) {
-    if (!isBlocked(error)) {
-      throw error;
-    }
-  }
-}
-
-async function deleteAreas(name) {
-  const releases = [];
-  try {
-    releases.push(await closeTabs(name));
-    // A tab of version 0.1.1 has only the lock of its area.
-    for (const area of await areasOf(name)) {
-      releases.push(await lockArea(name, area));
-    }
-    if (releases.includes(undefined)) {
-      throw stillOpen();
-    }
-    rescued(name).forEach(({ drop }) => drop());
-    await visit("readwrite", (store) => [name, notesName(name)].forEach((name) => store.delete(below(name))));
-  } finally {
-    releases.forEach((release) => release?.());
-  }
 }

@@ -7,7 +7,7 @@ const [PATIENCE, REPEAT] = [5_000, 200];
 /** The milliseconds in which a change of one tab reaches all servers, if they have links. */
 const TURN = 15_000;
 
-/** @typedef {{ changed?: string, discard?: boolean, forget?: boolean }} TabMessage `changed` names an area */
+/** @typedef {{ changed?: string, discard?: boolean, user?: string, forget?: boolean }} TabMessage `changed` names an area */
 
 /**
  * Takes a lock until the returned function is called. Returns `undefined` if `ifAvailable` is set and another tab has it.
@@ -87,6 +87,12 @@ export async function closeTabs(name) {
     clearInterval(timer);
     channel.close();
   }
+}
+
+/** Returns the names of the documents that a tab has open. */
+export async function openNames() {
+  const { held = [] } = await navigator.locks.query();
+  return [...new Set(held.flatMap(({ name = "" }) => new RegExp(`^${DATABASE}/(.+)#tabs$`).exec(name)?.[1] ?? []))];
 }
 
 export const stillOpen = () => new Error("another tab keeps the document open; close that tab, and call `forget` again");

@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { startHost } from "../host.mjs";
 import { bundle, inputMethod, openPage, startChromium } from "./bundled.mjs";
 
-const host = await startHost({ after }, { users: { ann: "*=write" } });
+const host = await startHost({ after }, { users: { ann: "*=write", dan: "*=read" } });
 const [address, browser] = await Promise.all([bundle(host, "react"), startChromium({ after })]);
 const context = await browser.newContext();
 const token = host.tokens.ann;
@@ -89,4 +89,32 @@ test("presence shows each page once, and ends with its fields", async (t) => {
   await says(ann, "p", /^Robert$/);
   await render(bob, { name: "room", token });
   await says(ann, "p", /^$/);
+});
+
+test("a second tab hides its document at a sign-out, and follows each new sign-in", async (t) => {
+  await host.ask("PUT", "session", { title: "shown" }, token);
+  const [one, two] = [await openPage(t, context, address), await openPage(t, context, address)];
+  const signIn = (token) => two.evaluate((token) => localStorage.setItem("token", token), token);
+  const hasAccess = (access) => two.waitForFunction((access) => doc?.status.access === access, access);
+  const signOut = async () => {
+    await one.evaluate("forgetAll()");
+    await says(two, "output", /forget/);
+    assert.equal(await two.inputValue("input"), "");
+  };
+  await signIn(token);
+  await two.evaluate(() => show({ name: "session", token: () => localStorage.getItem("token"), storage: true }));
+  await hasAccess("write");
+  await signOut();
+  await render(one, { name: "session", token, storage: true });
+  await hasAccess("write");
+
+  await signOut();
+  await signIn(host.tokens.dan);
+  await two.evaluate(() => dispatchEvent(new Event("focus")));
+  await hasAccess("read");
+  await says(one, "output", /forget/);
+
+  await signIn(token);
+  await two.evaluate(() => doc.reconnect());
+  await hasAccess("write");
 });

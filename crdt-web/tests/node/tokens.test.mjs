@@ -1,28 +1,13 @@
 // Pages with signed tokens that expire.
 
 import assert from "node:assert/strict";
-import { createHmac, randomBytes } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, test } from "node:test";
 import { open } from "crdt-web";
 import WebSocket from "ws";
-import { startHost, until } from "../host.mjs";
+import { until } from "../host.mjs";
+import { signed, startSignedHost } from "../signed.mjs";
 
-const [secret, folder] = [randomBytes(32).toString("hex"), mkdtempSync(join(tmpdir(), "crdt-web-"))];
-writeFileSync(join(folder, "secret"), secret);
-after(() => rmSync(folder, { recursive: true }));
-const claims = ["--jwt-issuer", "login", "--jwt-audience", "notes", "--jwt-rights", "users/{user}/=write"];
-const args = ["--jwt-secret-file", join(folder, "secret"), ...claims, "--max-user-documents", "2"];
-const host = await startHost({ after }, { args });
-
-/** Returns a token that expires after this many seconds. */
-function signed(sub, seconds) {
-  const parts = [{ alg: "HS256" }, { iss: "login", aud: "notes", sub, exp: Date.now() / 1000 + seconds }];
-  const message = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-  return `${message}.${createHmac("sha256", secret).update(message).digest("base64url")}`;
-}
+const host = await startSignedHost({ after }, { args: ["--max-user-documents", "2"] });
 
 async function opened(t, name, options) {
   const document = await open(host.url(name), { WebSocket, ...options });
@@ -77,4 +62,47 @@ test("a page beyond the limit of documents gets the reason, and the others on it
   one.set("/a", 1);
   await one.saved();
   assert.deepEqual(await host.read("users/eve/1", token), { a: 1 });
+});
+
+test("open asks again after an expired first token, but not forever", async (t) => {
+  const tokens = [signed("kim", -600), signed("kim")];
+  await opened(t, "users/kim/notes", { token: () => tokens.shift() });
+  const token = t.mock.fn(() => signed("kim", -600));
+  await assert.rejects(opened(t, "users/kim/notes", { token }), { code: 4401 });
+  assert.equal(token.mock.callCount(), 3);
+});
+
+test("a renewal changes no presence on either side", async (t) => {
+  const watcher = await opened(t, "shared/room", { token: signed("lea") });
+  const token = t.mock.fn(() => signed("max", 2));
+  const renewing = await opened(t, "shared/room", { token });
+  const [both, seen] = [[watcher, renewing], new Set()];
+  both.forEach(({ presence }) => presence.set("here"));
+  await until(() => both.every(({ presence }) => presence.others.length === 1));
+  both.forEach(({ presence }) => presence.subscribe(() => seen.add(presence.others.length)));
+  const calls = token.mock.callCount();
+  await until(() => token.mock.callCount() > calls + 1);
+  renewing.presence.set("still here");
+  await until(() => watcher.presence.others[0]?.value === "still here");
+  assert.deepEqual([...seen], [1]);
+  await renewing.close();
+  assert.deepEqual(renewing.presence.others, []);
+  await until(() => watcher.presence.others.length === 0);
+});
+
+test("reconnect ends the pause after a refusal", async (t) => {
+  let token = signed("ned");
+  const document = await opened(t, "users/ned/notes", { token: () => token });
+  token = signed("ned", -600);
+  document.reconnect();
+  await until(() => document.status.error?.code === 4401);
+  document.set("/a", 1);
+  token = signed("ned");
+  assert.throws(() => document.reconnect({ token }), TypeError);
+  document.reconnect();
+  assert.equal(document.status.state, "connecting");
+  await document.saved();
+  assert.deepEqual(await host.read("users/ned/notes", token), { a: 1 });
+  await document.close();
+  assert.throws(() => document.reconnect(), /closed/);
 });

@@ -1,5 +1,6 @@
 // An application with all hooks. It counts the renders of its cards.
 
+import { forgetAll } from "crdt-web";
 import { useDocument, useItems, usePresence, useStatus, useText, useUndo, useValue } from "crdt-web/react";
 import { StrictMode, createElement as h, memo } from "react";
 import { createRoot } from "react-dom/client";
@@ -10,8 +11,8 @@ const Card = memo(({ card }) => {
   return h("li", null, title);
 });
 
-function App({ name, token, user }) {
-  const { document, error } = useDocument(name && `ws://${location.host}/replicas/${name}`, { token, storage: false });
+function App({ name, token, user, storage = false }) {
+  const { document, error } = useDocument(name && `ws://${location.host}/replicas/${name}`, { token, storage });
   const { undo, canUndo } = useUndo(document);
   const title = useValue(document, "/title");
   const others = usePresence(document, user && { user });
@@ -32,6 +33,7 @@ function App({ name, token, user }) {
 
 const root = createRoot(document.querySelector("main"));
 Object.assign(window, {
+  forgetAll,
   rendered: [],
   seen: [],
   show: (properties) => root.render(h(StrictMode, null, properties && h(App, properties))),
