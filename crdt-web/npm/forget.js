@@ -48,7 +48,10 @@ export async function forgetAll(options = {}) {
   });
 }
 
-/** @param {Unsent[]} unsent */
+/**
+ * @param {Unsent[]} unsent
+ * @returns {never}
+ */
 function refuse(unsent) {
   const text = `\`forgetAll\` has deleted nothing, because ${unsent[0].address} has unsent edits; send them, or pass the option \`confirm\``;
   throw Object.assign(new Error(text), { unsent });
