@@ -26,7 +26,7 @@ export class Login {
   #identity = identityOf("");
   /** The token of the present link. */
   #token = "";
-  /** Until this time, the next link takes the token of `identify`. */
+  /** Until this time, the first link takes the token of `identify`. */
   #freshUntil = 0;
   /** The user that the opened copy names, if the token names none. */
   #inherited = "";
@@ -59,7 +59,10 @@ export class Login {
     const [token, known] = await Promise.all([this.#inTime(this.#fetch()), remembered(this.#urls[0].origin)]);
     const shown = identityOf(token ?? "");
     const owners = copies.map((copy) => copy.notes.user ?? ownerOf(copy)).filter(Boolean);
-    let identity = token === undefined ? (known[0] ?? shown) : (known.find(({ key }) => key === shown.key) ?? shown);
+    // After the browser has cleared the database, an open tab writes only its copy again.
+    const [only = "", ...further] = new Set(copies.map(({ notes }) => notes.user).filter(Boolean));
+    const last = known[0] ?? { key: "", user: further.length > 0 ? "" : only };
+    let identity = token === undefined ? last : (known.find(({ key }) => key === shown.key) ?? shown);
     [this.#token, this.#freshUntil] = [token ?? "", token ? performance.now() + PATIENCE : 0];
     if (token !== undefined && !identity.isNamed && owners.length > 0 && !owners.includes(identity.user)) {
       const { user, code, isWelcome } = await this.#ask(token);
@@ -74,8 +77,8 @@ export class Login {
     this.#identity = identity;
     this.#inherited = identity.user ? "" : (copies.filter(this.owns).map(ownerOf).find(Boolean) ?? "");
     this.#hasStore = true;
-    if (identity.key && identity !== known[0]) {
-      remember(this.#urls[0].origin, identity);
+    if (identity !== known[0]) {
+      this.#remember();
     }
   }
 
@@ -96,9 +99,12 @@ export class Login {
 
   /** Returns the token for a link. */
   async token() {
-    const isFresh = performance.now() < this.#freshUntil;
+    return performance.now() < this.#freshUntil ? this.#token : this.#fetch();
+  }
+
+  /** An attempt to connect has ended, so the next one needs a new token. */
+  expire() {
     this.#freshUntil = 0;
-    return isFresh ? this.#token : this.#fetch();
   }
 
   /**
@@ -152,10 +158,17 @@ export class Login {
 
   /** @param {Identity} identity */
   #become(identity) {
-    if (this.#hasStore && JSON.stringify(identity) !== JSON.stringify(this.#identity)) {
-      remember(this.#urls[0].origin, identity);
-    }
+    const isNew = JSON.stringify(identity) !== JSON.stringify(this.#identity);
     this.#identity = identity;
+    if (isNew) {
+      this.#remember();
+    }
+  }
+
+  #remember() {
+    if (this.#hasStore && this.#identity.key) {
+      remember(this.#urls[0].origin, this.#identity);
+    }
   }
 
   async #fetch() {

@@ -568,6 +568,7 @@ export class Replica {
     const channel = this.#channel;
     this.#channel = undefined;
     channel?.close();
+    this.#login?.expire();
     this.#cancel("refusal");
     this.#presence.link(undefined);
     if (this.#state === "online") {

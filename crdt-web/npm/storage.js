@@ -190,7 +190,8 @@ class Storage {
   }
 
   release() {
-    this.#releases.splice(0).forEach((release) => release?.());
+    // `forget` waits only for the first lock, and then needs all others.
+    this.#releases.splice(0).reverse().forEach((release) => release?.());
   }
 
   /** The page is left, and may not see the end of its transactions. */
