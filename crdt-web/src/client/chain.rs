@@ -53,6 +53,11 @@ impl Chains {
         self.all.push(chain);
     }
 
+    pub(super) fn add(&mut self, name: Name, outbox: &Outbox) {
+        let chain = self.take_with(name, outbox);
+        self.push(chain);
+    }
+
     pub(super) fn take_if(&mut self, is_wanted: &dyn Fn(&Chain) -> bool) -> Vec<Chain> {
         self.all.extract_if(.., |chain| is_wanted(chain)).collect()
     }

@@ -44,7 +44,7 @@ impl<T: Wire> Client<T> {
 
     /// Drops the changes that wait. Returns whether there were any. They stay in the document until the rebuild.
     pub fn drop_waiting(&mut self) -> bool {
-        self.link.is_some() && self.offers.drop_waiting()
+        self.link.is_some() && self.offers.drop_waiting(&self.outbox)
     }
 
     /// Returns whether another client has the keys for all of its entries that this one lacks. A loaded copy has none.

@@ -70,6 +70,8 @@ pub(super) struct Offers {
     answered: u64,
     agreed: u64,
     pass: Pass,
+    /// The number of repeated passes.
+    repeats: u64,
     next_pass: Option<Duration>,
     pause: Duration,
     waiting: Option<String>,
@@ -145,7 +147,9 @@ impl Offers {
     ) -> Option<&[Name]> {
         self.room = room;
         if self.unanswered.is_empty() && self.next_pass.take_if(|at| *at <= now).is_some() {
-            self.pass = Pass::default();
+            self.repeats += 1;
+            // The checks of large groups can use up the host's patience before it sees a single change.
+            self.pass = Pass { stride: (self.repeats % 4 == 3).then_some(1), ..Pass::default() };
         }
         let window = if room.is_some() { WINDOW + self.pass.failures } else { MAX_UNANSWERED };
         let is_full = self.unanswered.len() >= window.min(MAX_UNANSWERED);
@@ -188,9 +192,15 @@ impl Offers {
             }
             let mut chain = self.pass.chains.take_with(name, outbox);
             let len = chain.names.len();
+            let only_removes = || outbox.dots(item).added.is_empty();
+            let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
             // After many changes had to wait, only a removal is worth an offer: it may make room.
-            if self.pass.waiting >= MAX_UNANSWERED && !outbox.dots(item).added.is_empty() {
+            if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
                 (chain.waits, chain.judged_at) = (true, (len == 1).then_some(self.answered));
+            } else if may_overtake && (only_removes() || !self.fits(&chain, outbox)) {
+                // The remedy for a waiting change must not wait with it.
+                self.pass.chains.push(chain);
+                return Some(Offer::Chain(Chains::default().take_with(name, outbox), false));
             } else if (len <= SHORT_CHAIN || len.is_power_of_two()) && self.fits(&chain, outbox) {
                 let is_final =
                     matches!(self.open.get(&name), Some(Open::Part(number)) if *number < self.agreed);
@@ -228,10 +238,7 @@ impl Offers {
         if chain.waits {
             self.mark(&chain.names[marked..], &Open::Waiting);
         }
-        // At a host of 0.1.2, the remedy for a waiting change can only go alone.
-        if !chain.waits || self.room.is_some() || chain.refusal.is_some() {
-            self.pass.chains.push(chain);
-        }
+        self.pass.chains.push(chain);
     }
 
     fn mark(&mut self, names: &[Name], state: &Open) {
@@ -264,12 +271,15 @@ impl Offers {
         if !self.unanswered.is_empty() {
             return None;
         }
-        for chain in self.pass.chains.take_if(&|_| true).into_iter().filter(|chain| !chain.waits) {
+        // A change that waits, for example for the rate, may make a refused one valid.
+        let is_early = self.pass.waiting > 0 && self.repeats < 2;
+        for chain in self.pass.chains.take_if(&|_| true).into_iter().filter(|chain| !chain.waits && !is_early)
+        {
             self.mark(&chain.names, &Open::Dropped(chain.refusal));
         }
         self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
         if !self.has_dropped && (!self.pass.must_repeat || self.open.is_empty()) {
-            (self.pass, self.next_pass, self.waiting) = (Pass::default(), None, None);
+            (self.pass, self.repeats, self.next_pass, self.waiting) = (Pass::default(), 0, None, None);
             return self.advance(outbox);
         }
         if self.next_pass.is_none() {
@@ -330,7 +340,9 @@ impl Offers {
     }
 
     fn take(&mut self, name: Name, number: u64, outbox: &mut Outbox) {
-        self.open.remove(&name);
+        if self.open.remove(&name).is_none() {
+            return;
+        }
         outbox.note_taken(name);
         self.pause = Duration::ZERO;
         let cost = outbox.items().get(&name).map_or(0, |item| 256 + item.delta.len() + item.note.len());
@@ -356,11 +368,16 @@ impl Offers {
         }
     }
 
-    /// Drops the changes that wait. Returns whether there were any.
-    pub(super) fn drop_waiting(&mut self) -> bool {
+    /// Drops the changes that wait, and those that build on them. Returns whether there were any.
+    pub(super) fn drop_waiting(&mut self, outbox: &Outbox) -> bool {
         let mut has_dropped = false;
-        for open in self.open.values_mut().filter(|open| matches!(open, Open::Waiting | Open::Part(_))) {
-            (*open, has_dropped) = (Open::Dropped(None), true);
+        let mut chains = Chains::default();
+        for (name, open) in &mut self.open {
+            let has_base = outbox.items().get(name).is_some_and(|item| chains.has_base_of(item, outbox));
+            if has_base || matches!(open, Open::Waiting | Open::Part(_)) {
+                chains.add(*name, outbox);
+                (*open, has_dropped) = (Open::Dropped(None), true);
+            }
         }
         (self.has_dropped, self.waiting) = (self.has_dropped || has_dropped, None);
         has_dropped

@@ -162,8 +162,7 @@ impl<T: Wire> Client<T> {
         let mut chains = Chains::default();
         for (name, item) in self.outbox.items() {
             if reason(name).is_some() || !item.is_taken && chains.has_base_of(item, &self.outbox) {
-                let chain = chains.take_with(*name, &self.outbox);
-                chains.push(chain);
+                chains.add(*name, &self.outbox);
             }
         }
         let mut leaving = Vec::new();

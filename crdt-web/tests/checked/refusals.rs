@@ -4,7 +4,7 @@ use crdt_core::json::{Content, Error, Value};
 use crdt_core::{Doc, Json, JsonEditor, Replica};
 use crdt_sync::proto::{Answer, Checks, GuestKey};
 
-use super::world::{A, B, Edit, World, forge};
+use super::world::{A, B, Edit, World, checks, forge};
 
 const START: &str = r#"{"note": "Our plan.", "title": "old", "todo": ["card"], "doing": ["full"]}"#;
 
@@ -234,4 +234,42 @@ fn a_group_cannot_give_a_dot_two_contents() {
     });
     let verdict = world.offer_group("mallory", A, &[key], &[&one, &two]);
     assert_eq!(verdict, Answer::Refused("two changes of a group add the same dot".to_owned()));
+}
+
+/// Returns a page with a text of 4,000 letters, and 2,000 more that wait for the quota.
+fn page_at_the_quota() -> (World, usize) {
+    let mut world = World::new();
+    world.hosts[A].checks = Some(checks().quota(5_000));
+    let page = world.visit("ann", A);
+    for len in [4_000, 2_000] {
+        world.edit(page, &|doc| doc.at("/note")?.text().map(|text| text.push_str(&"x".repeat(len))));
+        world.run(1);
+    }
+    (world, page)
+}
+
+#[test]
+fn a_removal_makes_room_although_it_touches_a_waiting_change() {
+    let (mut world, page) = page_at_the_quota();
+    world.edit(page, &|doc| doc.at("/note")?.text().map(|text| text.remove(2_101..4_001)));
+    world.run(30);
+    world.assert_all(&format!(r#"{{"note": "{}"}}"#, "x".repeat(4_100)));
+}
+
+#[test]
+fn a_waiting_change_is_discarded_with_its_later_edits() {
+    let (mut world, page) = page_at_the_quota();
+    world.edit(page, &|doc| doc.at("/note")?.text().map(|text| text.replace(5_000..5_001, "y")));
+    assert!(world.pages[page].client.drop_waiting());
+    world.run(1);
+    world.assert_all(&format!(r#"{{"note": "{}"}}"#, "x".repeat(4_000)));
+}
+
+#[test]
+fn waiting_values_that_exceed_a_group_can_be_removed() {
+    let (mut world, page) = page_at_the_quota();
+    (0..20).for_each(|more| world.edit(page, &|doc| doc.set_at("/note", "y".repeat(70_000 + more))));
+    world.edit(page, &|doc| doc.remove_at("/note"));
+    world.run(200);
+    world.assert_all("{}");
 }
