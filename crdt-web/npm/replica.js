@@ -2,6 +2,7 @@
 
 import { CLUSTER, clusterOf, content, hasUnsent, oldestMark } from "./copies.js";
 import { Dialer, isRefusal } from "./dialer.js";
+import { REFUSED, deliver } from "./draft.js";
 import { Listeners, call } from "./listeners.js";
 import { Login, forgotten, userChanged } from "./login.js";
 import { addresses, checkOptions, socketClass } from "./options.js";
@@ -15,8 +16,6 @@ import { openStorage } from "./storage.js";
 const CONFIRMATION = 500;
 /** The close codes for a copy that the server cannot take, and for a copy of a deleted document. */
 const [CONFLICT, DELETED] = [4409, 4410];
-/** The code of the error for one refused change. */
-const REFUSED = 4422;
 
 /** A route without an item is a pointer. The note of a Rust type of your own need not be JSON. */
 function operationsOf(note) {
@@ -29,6 +28,21 @@ function operationsOf(note) {
 }
 
 const seed = () => crypto.getRandomValues(new Uint8Array(32));
+
+/** Returns the content that a store of this Rust object would have. */
+function entriesOf(core) {
+  const entries = new Map();
+  for (let changes; (changes = core.nextChanges()); core.stored(true)) {
+    for (const [key, value] of changes) {
+      if (typeof value === "string") {
+        entries.forEach((_, other) => other >= key && other < value && entries.delete(other));
+      } else {
+        entries.set(key, value);
+      }
+    }
+  }
+  return [...entries];
+}
 
 /** Opens a document. `Core` is a class that the Rust macro `replica!` has exported. */
 export async function openReplica(Core, url, options = {}) {
@@ -90,6 +104,8 @@ export class Replica {
     send: () => this.#channel?.wake(),
   }));
   #discarding;
+  /** During `connect`: the declared kinds, the replica that gets the verdict of the server, and its result. */
+  #draft = {};
   /** The server's mark for the deletions of the name, from the last link that has accepted this copy. */
   #deletions = "";
   /** The mark of the present link, until its first message. */
@@ -109,6 +125,7 @@ export class Replica {
     this.#options = options;
     this.#core = new Core(options.cluster ?? "local", seed(), []);
     this.#isLocal = true;
+    this.#draft.kinds = JSON.stringify(options.kinds);
     this.#state = "local";
     this.opened = Promise.resolve();
   }
@@ -170,11 +187,7 @@ export class Replica {
   /** Runs after `core` became another object. With `keeps`, it moves the content of the local document `previous` over. */
   replaced(previous, keeps) {
     if (keeps) {
-      const entries = new Map();
-      for (let changes; (changes = previous.nextChanges()); previous.stored(true)) {
-        changes.filter(([, value]) => typeof value !== "string").forEach(([key, value]) => entries.set(key, value));
-      }
-      this.#core.merge(seed(), [...entries]);
+      this.#core.merge(seed(), entriesOf(previous));
     }
   }
 
@@ -221,6 +234,7 @@ export class Replica {
     this.#disconnect();
     this.#endDiscards();
     this.#dialer.now();
+    this.#draft.courier?.reconnect();
   }
 
   /** Waits until the device or the server has stored the edits so far. */
@@ -262,6 +276,8 @@ export class Replica {
   /** Ends the link and the timers, and closes the local store. */
   async #stop() {
     this.#login?.close();
+    this.#draft.courier?.close();
+    this.#draft = { kinds: this.#draft.kinds };
     this.#dialer?.stop();
     this.#dialer = undefined;
     Object.keys(this.#timers).forEach((timer) => this.#cancel(timer));
@@ -295,8 +311,10 @@ export class Replica {
     // A caller of the constructor need not wait.
     this.opened.catch(() => {});
     this.#start(storageName(url), dialer).catch((error) => {
-      this.#errors.link = error;
-      this.#settle?.(error);
+      if (this.#dialer === dialer) {
+        this.#errors.link = error;
+        this.#settle?.(error);
+      }
     });
   }
 
@@ -321,6 +339,12 @@ export class Replica {
     }
     this.#deletions = oldestMark(areas.map(({ notes }) => notes.deletions));
     const cluster = areas.map(({ entries }) => clusterOf(entries)).find(Boolean) ?? this.#options.cluster;
+    if (this.#isLocal && this.#core.rewrite) {
+      await this.#deliver(Boolean(cluster));
+      if (this.#dialer !== dialer) {
+        return;
+      }
+    }
     if (cluster) {
       this.#open(cluster);
       // The page can show the local copy at once.
@@ -334,6 +358,28 @@ export class Replica {
     dialer.start();
   }
 
+  /** Waits for the verdict on a local JSON document, if the server checks changes. */
+  async #deliver(hasCluster) {
+    const [{ token, WebSocket, after }, draft] = [this.#options, this.#draft];
+    const onStatus = ({ state, error }) => {
+      if (this.#draft.courier === courier && /^(offline|connecting)$/.test(state)) {
+        this.#errors.link = error;
+        this.#tell(state);
+      }
+    };
+    const courier = (draft.courier = new Replica(this.#Core, this.#dialer.urls, { token, WebSocket, after, onStatus, storage: false }));
+    const newCore = () => new this.#Core("local", seed(), []);
+    // The server of a user who has signed in usually checks changes, and would refuse a loaded copy later.
+    const worksOffline = hasCluster && (!this.#login.user || newCore().canAdopt(this.#core));
+    try {
+      draft.delivery = await deliver(courier, { document: this, newCore, kinds: draft.kinds, worksOffline });
+      this.#deletions ||= draft.delivery ? courier.#deletions : "";
+    } finally {
+      draft.courier = undefined;
+      await courier.close();
+    }
+  }
+
   /** Creates the Rust object with the content of the local store. */
   #open(cluster) {
     const storage = this.#storage;
@@ -341,7 +387,16 @@ export class Replica {
     const isUnsent = storage && (this.#isLocal || [storage, ...storage.others].some(hasUnsent));
     // An area that cannot be added stays for a later attempt.
     const kept = storage?.others.filter(({ entries }) => !this.#mergeArea(core, entries));
-    this.#replace(core, cluster, this.#isLocal);
+    const { delivery } = this.#draft;
+    if (delivery) {
+      core.merge(seed(), entriesOf(delivery.core));
+      const rest = delivery.rest(this.#core);
+      if (rest) {
+        core.adopt(rest);
+      }
+      [this.#draft, this.#isEdited] = [{}, true];
+    }
+    this.#replace(core, cluster, this.#isLocal && !delivery);
     storage?.note("isUnsent", isUnsent);
     storage?.adopt(kept);
     this.#flush();

@@ -2,6 +2,7 @@
 //!
 //! Arguments and results cross the border as JSON. `crdt-web/npm/document.js` is the other side.
 
+mod draft;
 mod integers;
 mod operation;
 mod text_copy;

@@ -6,7 +6,7 @@ import { cpSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { create, open, text } from "crdt-web";
+import { counter, create, load, open, text } from "crdt-web";
 import WebSocket from "ws";
 import { startHost, until } from "../host.mjs";
 
@@ -83,6 +83,70 @@ test("a document that began without a server arrives with its edits", async (t) 
   undo.undo();
   await ann.saved({ on: "server" });
   assert.deepEqual([(await read("notes/2")).note, ann.status.error], ["Hello there", null]);
+});
+
+async function loaded(t, value, options) {
+  const first = await create({}, options);
+  first.set("", value);
+  const document = await load(first.save());
+  t.after(() => document.close());
+  return document;
+}
+
+const connect = (document, name) => document.connect(host.url(name), { WebSocket, token: host.tokens.ann });
+
+test("a loaded draft arrives once, with its kinds and the keys that were typed meanwhile", async (t) => {
+  const content = { note: text("draft"), votes: counter(2), at: { x: 1, y: 1 }, list: [{ id: 7, name: text("a") }, 2] };
+  const draft = () => loaded(t, content, { kinds: { "/at": "whole" } });
+  const [one, two] = [await draft(), await draft()];
+  await connect(one, "notes/draft");
+  await connect(two, "notes/draft");
+  [one, two].forEach((copy) => copy.add("/votes", 1));
+  one.splice("/note", 0, 0, "my ");
+  two.splice("/note", 5, 0, "!");
+  one.set("/at/x", 5);
+  two.set("/at/y", 5);
+  await Promise.all([one, two].map((copy) => copy.saved({ on: "server" })));
+  const { at, ...rest } = await read("notes/draft");
+  assert.deepEqual([at.x + at.y, rest], [6, { note: "my draft!", votes: 4, list: [{ id: 7, name: "a" }, 2] }]);
+
+  for (const [name, typist] of [["notes/loaded", await draft()], ["notes/created", await create(content)]]) {
+    let typed = "draft";
+    const typing = setInterval(() => typist.splice("/note", (typed += "k").length - 1, 0, "k"), 2);
+    await connect(typist, name).finally(() => clearInterval(typing));
+    await typist.saved({ on: "server" });
+    assert.deepEqual([typist.get("/note"), (await read(name)).note], [typed, typed]);
+    await typist.close();
+  }
+});
+
+test("a refused draft stays local, and arrives after a correction", async (t) => {
+  const long = { title: "Far too long for a title" };
+  const edited = await create({ title: "Short" });
+  edited.set("", long);
+  for (const [number, draft] of [await loaded(t, long), await create(long), edited].entries()) {
+    t.after(() => draft.close());
+    await assert.rejects(connect(draft, `boards/draft${number}`), { code: 4422, message: /\/title/ });
+    assert.deepEqual([draft.status.state, draft.value], ["local", long]);
+    draft.set("/title", "Garden");
+    await connect(draft, `boards/draft${number}`);
+    assert.deepEqual([draft.value, await read(`boards/draft${number}`)], [{ title: "Garden" }, { title: "Garden" }]);
+  }
+});
+
+test("a loaded copy joins its own document, and no other one", async (t) => {
+  const ann = await opened(t, "notes/own", "ann");
+  ann.set("/note", text("one"));
+  await ann.saved({ on: "server" });
+  const stranger = await loaded(t, { note: text("other") });
+  await assert.rejects(connect(stranger, "notes/own"), { code: 4422, message: /other content/ });
+  assert.deepEqual([stranger.status.state, stranger.value], ["local", { note: "other" }]);
+
+  const copy = await load(ann.save());
+  t.after(() => copy.close());
+  copy.splice("/note", 3, 0, " two");
+  await connect(copy, "notes/own");
+  assert.deepEqual(await read("notes/own"), { note: "one two" });
 });
 
 test("a host with a copied store takes changes only when it has heard its peer", async (t) => {

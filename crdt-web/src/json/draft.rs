@@ -1,0 +1,70 @@
+//! Gives a loaded copy new entries. A host that checks changes takes no entries without their keys.
+
+use crdt_core::json::{Error, Kind, Kinds};
+use crdt_core::{Delta, Json, JsonEditor};
+use wasm_bindgen::prelude::*;
+
+use super::JsonReplica;
+
+#[wasm_bindgen]
+impl JsonReplica {
+    /// See [`Client::is_checked`](crate::Client::is_checked).
+    #[wasm_bindgen(js_name = isChecked)]
+    #[must_use]
+    pub fn is_checked(&self) -> bool {
+        self.page.0.is_checked()
+    }
+
+    /// See [`Client::can_adopt`](crate::Client::can_adopt).
+    #[wasm_bindgen(js_name = canAdopt)]
+    #[must_use]
+    pub fn can_adopt(&self, local: &Self) -> bool {
+        self.page.0.can_adopt(&local.page.0)
+    }
+
+    /// Returns whether the document is new, or has seen all entries of this other one.
+    #[wasm_bindgen(js_name = canStartWith)]
+    #[must_use]
+    pub fn can_start_with(&self, start: &Self) -> bool {
+        let doc = self.page.0.doc();
+        doc.is_new() || doc.context().is_superset(&start.page.0.doc().context())
+    }
+
+    /// Writes the value and the kinds of another replica: as initial content if this one is new, and otherwise as an edit.
+    ///
+    /// # Errors
+    /// If the value has stock, or is too large for one update.
+    pub fn rewrite(&mut self, source: &Self, kinds: Option<String>) -> Result<(), JsError> {
+        let source: &Json = source.page.0.doc();
+        let kinds: Kinds = kinds.as_deref().map_or(Ok(Kinds::default()), serde_json::from_str)?;
+        let copy = |doc: JsonEditor<'_>| {
+            doc.with_kinds(&kinds).set(source.value())?;
+            copy_kinds(source, doc)
+        };
+        if !self.page.0.doc().is_new() {
+            return self.write(&mut |doc| Ok(copy(doc)?));
+        }
+        let content = Delta::<Json>::initial(|doc| Ok::<_, JsError>(copy(doc)?))?;
+        Ok(self.page.0.initialize(crate::now(), content)?)
+    }
+}
+
+/// Gives the places of an equal value the kinds that they have in the source.
+fn copy_kinds(source: &Json, place: JsonEditor<'_>) -> Result<(), Error> {
+    match source.kind() {
+        Some(Kind::Map) if place.kind() == Some(Kind::Map) => {
+            source.entries().try_for_each(|(key, child)| copy_kinds(child, place.entry(key)?))
+        }
+        Some(Kind::List) if place.kind() == Some(Kind::List) => {
+            source.iter().zip(place.iter()).try_for_each(|(child, item)| copy_kinds(child, item))
+        }
+        Some(kind) if place.kind() != Some(kind) && !matches!(kind, Kind::Map | Kind::List) => {
+            // A declared text or counter stays one.
+            if kind == Kind::Value && matches!(place.kind(), Some(Kind::Text | Kind::Counter)) {
+                return Ok(());
+            }
+            place.with_kinds(&Kinds::default().with("", kind)?).set(source.value())
+        }
+        _ => Ok(()),
+    }
+}
