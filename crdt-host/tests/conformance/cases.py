@@ -341,6 +341,14 @@ def integers_of_64_bits_stay_exact(rig):
 
 
 @case(php=False)
+def a_repeated_increment_of_a_removed_counter_gives_zero(rig):
+    db = rig.visitor(rig.tokyo)
+    equal(db.increment("emptied", "n", 1, key="once"), 1)
+    db.put("emptied", {})
+    equal(db.increment("emptied", "n", 1, key="once"), 0)
+
+
+@case(php=False)
 def threads_share_one_client(rig):
     db = rig.visitor(rig.tokyo)
     counts = at_once(lambda _: db.other().increment("shared", "n", 1, commit="gathered"), 40)

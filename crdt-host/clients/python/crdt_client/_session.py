@@ -135,7 +135,8 @@ class Session:
         """Adds to a counter, and returns its value on this host. Creates a missing document."""
         request = write("POST", name, [add(path, amount)], {}, options, **{"return": pointer(path)})
         request.needs_all = amount < 0
-        return int(self._send(request, name).field("value"))
+        # A repeat can find the counter removed.
+        return int(self._send(request, name).field("value") or 0)
 
     def update(self, name: str, edit: Callable[[Any], object], **options: "Unpack[Options]") -> Any:
         """Lets `edit` change the value in place, and writes the difference. Returns the value, or `None` if missing.

@@ -151,7 +151,8 @@ export class Session {
     options: Options = {},
   ): Promise<number | bigint> {
     const request = write("POST", name, [add(path, amount)], {}, options, { return: pointer(path) });
-    return field(await this.#send({ ...request, needsAll: amount < 0 }, name), "value") as number | bigint;
+    // A repeat can find the counter removed.
+    return (field(await this.#send({ ...request, needsAll: amount < 0 }, name), "value") ?? 0) as number | bigint;
   }
 
   /**
