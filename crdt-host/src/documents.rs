@@ -92,8 +92,8 @@ impl Documents {
         if let Some(node) = self.open_listed(name).await? {
             return Ok(node);
         }
-        // Clients resolve such segments in an address, and would reach another document.
-        if name.split('/').any(|segment| matches!(segment, "." | "..")) && !self.host.contains(name) {
+        // Clients resolve such segments in an address, and would reach another document. For `fetch`, `\` is a slash too.
+        if name.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) && !self.host.contains(name) {
             return Err(Refused::Name);
         }
         if self.host.expires_at(name).is_some() && !self.host.contains(name) {

@@ -13,8 +13,8 @@ fn no_route_creates_a_name_with_a_dot_segment() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--commit", "gathered"]);
     let large = json!("x".repeat(20_000)).to_string();
-    for name in ["a/../b", "a/./b", "../a", "a/..", "."] {
-        let path = name.replace('/', "%2F").replace('.', "%2E");
+    for name in ["a/../b", "a/./b", "../a", "a/..", ".", r"a/..\b"] {
+        let path = name.replace('/', "%2F").replace('\\', "%5C").replace('.', "%2E");
         for (method, query, body) in [
             ("PUT", "", "1"),
             ("PUT", "", &large),
