@@ -22,6 +22,7 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::limits::heavy;
+use crate::http::limits::memory::{NoRoom, Share};
 use crate::http::message::conditions::{digest, json_at, json_of};
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, media};
@@ -93,9 +94,10 @@ pub(crate) async fn list(
     let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
     let feed = host.feed(&asked.prefix).filter(&is_readable).after(after).limit(limit);
     let feed = feed.wait(Duration::from_secs(asked.wait));
+    let (share, mut room) = (app.memory.share(&caller.0.name), Ok(()));
     let page = async {
         if asked.values {
-            feed.values(reader()).await.map(|page| encode(&page, scope, write_with_value))
+            feed.values(reader(&share, &mut room)).await.map(|page| encode(&page, scope, write_with_value))
         } else {
             feed.names()
                 .await
@@ -112,7 +114,7 @@ pub(crate) async fn list(
         FeedError::Restart => Problem::new(StatusCode::GONE, error.to_string()),
         error => unavailable(&error.to_string()),
     })?;
-    let share = app.memory.share(&caller.0.name);
+    room?;
     share.try_resize(page.len())?;
     let answer = ([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, page));
     Ok(download::with_share(answer.into_response(), share))
@@ -178,11 +180,19 @@ fn admit(app: &App, caller: &Caller) -> Result<Permit, Problem> {
 /// The JSON of a document, if it has a value.
 type Value = Option<Vec<u8>>;
 
-fn reader() -> impl FnMut(&Doc<Json>) -> ControlFlow<Value, Value> {
+/// Each value counts for `share` at once, with its later copy in the page. If it does not fit, `room` gets the error.
+fn reader(
+    share: &Share,
+    room: &mut Result<(), NoRoom>,
+) -> impl FnMut(&Doc<Json>) -> ControlFlow<Value, Value> {
     let mut bytes = 0;
     move |doc| {
         let json = heavy::run(doc.live_len() >= heavy::ENTRIES, || json_at(doc, ""));
         bytes += json.as_ref().map_or(0, Vec::len);
+        *room = room.and_then(|()| share.try_resize(2 * bytes));
+        if room.is_err() {
+            return ControlFlow::Break(None);
+        }
         if bytes < PAGE_BYTES { ControlFlow::Continue(json) } else { ControlFlow::Break(json) }
     }
 }
