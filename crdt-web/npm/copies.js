@@ -1,4 +1,4 @@
-// Reads the facts about a stored copy that a page needs without the Rust object.
+// The entries of a stored copy, and the facts that a page reads from them without the Rust object.
 
 /**
  * @typedef {object} Notes
@@ -35,7 +35,7 @@ export const clusterOf = (entries) => text(find(entries, CLUSTER));
 export const oldestMark = (marks) => marks.filter(Boolean).sort()[0] ?? "";
 
 /**
- * Returns the owner, or "". A copy up to version 0.1.3 names its user only if its server checks changes.
+ * Returns the owner, or "". A copy up to version 0.1.2 names its user only if its server checks changes.
  * @param {Copy} copy
  */
 export const ownerOf = ({ entries, notes }) => notes.user || text(find(entries, TERMS)?.subarray(9));
@@ -53,11 +53,30 @@ export function writersOf({ entries }) {
 }
 
 /**
- * Whether the server may lack edits. A copy up to version 0.1.3 can deny that only if its server checks changes.
+ * Whether the server may lack edits. A copy up to version 0.1.2 can deny that only if its server checks changes.
  * @param {Copy} copy
  */
 export function hasUnsent(copy) {
   const { entries, notes } = copy;
   const isLive = clusterOf(entries) !== "" && !notes.isDeleted;
   return isLive && (notes.isUnsent ?? (find(entries, TERMS)?.[0] !== 1 || writersOf(copy).length > 0));
+}
+
+/**
+ * Returns the content that the store of a Rust object would have.
+ * @param {{ nextChanges(): [string, Uint8Array | string][] | undefined, stored(isStored: boolean): void }} core
+ */
+export function entriesOf(core) {
+  /** @type {Map<string, Uint8Array>} */
+  const entries = new Map();
+  for (let changes; (changes = core.nextChanges()); core.stored(true)) {
+    for (const [key, value] of changes) {
+      if (typeof value === "string") {
+        entries.forEach((_, other) => other >= key && other < value && entries.delete(other));
+      } else {
+        entries.set(key, value);
+      }
+    }
+  }
+  return [...entries];
 }

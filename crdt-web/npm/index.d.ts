@@ -190,5 +190,17 @@ export declare function counter(value?: number): number;
 /** Deletes the local copy of a document, for example when a user signs out. */
 export declare function forget(url: Address): Promise<void>;
 
+/** A local copy with edits that no server has confirmed. */
+export interface Unsent {
+  readonly address: string;
+  readonly user: string | undefined;
+}
+
+/**
+ * Closes the stored documents in all tabs, and deletes the copies of all users. Returns false if `confirm` declines.
+ * With unsent edits and no `confirm`, it deletes nothing, and rejects with an error that has `unsent`.
+ */
+export declare function forgetAll(options?: { confirm?: (unsent: Unsent[]) => boolean | Promise<boolean> }): Promise<boolean>;
+
 /** Initial content such as `{ tasks: [] }` says too little to infer a type from it. */
 type Given<T> = [T][T extends unknown ? 0 : never];

@@ -89,7 +89,7 @@ export class Login {
   owns = (copy) => {
     const { user, subject, isNamed } = this.#identity;
     const owner = ownerOf(copy);
-    // Up to version 0.1.3, the changes of several users could wait in one copy. Each user must still send them.
+    // Up to version 0.1.2, the changes of several users could wait in one copy. Each user must still send them.
     if (!owner || owner === user || owner === subject || (user && writersOf(copy).includes(user))) {
       return true;
     }

@@ -151,7 +151,8 @@ export function usePresence(document, fields) {
 
 /** @type {typeof Types.useUndo} */
 export function useUndo(document, options = {}) {
-  const key = JSON.stringify({ ...options, paths: options.paths?.map((path) => (typeof path === "string" ? path : [path.id])) });
+  const paths = options.paths?.map((path) => (typeof path === "string" ? path : [path.id]));
+  const key = JSON.stringify({ ...options, paths, ignoreOrigins: options.ignoreOrigins?.map(String) });
   const latest = useLatest(options);
   const [made, setMade] = useState(/** @type {{ document: unknown, manager: UndoManager } | undefined} */ (undefined));
   useEffect(() => {

@@ -49,7 +49,7 @@ export interface Presence<P = any> {
   set(value: P | undefined): void;
   /** Replaces these fields of the value, and keeps the others. */
   update(fields: Partial<P>): void;
-  /** The other pages with a value, on all hosts. It is empty without a link, and the same array until it changes. */
+  /** The other pages with a value, on all hosts. It is empty while offline, and the same array until it changes. */
   readonly others: readonly Other<P>[];
   /** Calls `listener` after each change of `value` or `others`. Returns a function that ends this. */
   subscribe(listener: () => void): () => void;
@@ -127,6 +127,8 @@ export declare class Replica<Core = any, Shown = any> {
    * keeps edits that the server accepts.
    */
   discard(): Promise<void>;
+  /** Connects now, and calls the function `token` again. A present link ends first. It throws if the document is local or closed. */
+  reconnect(): void;
   /** Runs after each call of the Rust object that may have changed the document and was no `edit`. */
   protected merged(): void;
   /** Runs after `core` became another object, or got another document without `previous`. With `keeps`, it moves the content of `previous` over, which is freed afterwards. */

@@ -1,6 +1,6 @@
 // A document in this page: its link to a server, its local store, and its subscribers.
 
-import { CLUSTER, clusterOf, content, hasUnsent, oldestMark } from "./copies.js";
+import { CLUSTER, clusterOf, content, entriesOf, hasUnsent, oldestMark } from "./copies.js";
 import { Dialer, isRefusal } from "./dialer.js";
 import { REFUSED, deliver } from "./draft.js";
 import { Listeners, call } from "./listeners.js";
@@ -28,21 +28,6 @@ function operationsOf(note) {
 }
 
 const seed = () => crypto.getRandomValues(new Uint8Array(32));
-
-/** Returns the content that a store of this Rust object would have. */
-function entriesOf(core) {
-  const entries = new Map();
-  for (let changes; (changes = core.nextChanges()); core.stored(true)) {
-    for (const [key, value] of changes) {
-      if (typeof value === "string") {
-        entries.forEach((_, other) => other >= key && other < value && entries.delete(other));
-      } else {
-        entries.set(key, value);
-      }
-    }
-  }
-  return [...entries];
-}
 
 /** Opens a document. `Core` is a class that the Rust macro `replica!` has exported. */
 export async function openReplica(Core, url, options = {}) {
@@ -702,7 +687,7 @@ export class Replica {
     if (forget) {
       this.#closeFor(forgotten());
     } else if (discard && this.#storage && (user === undefined || user === this.#login.user)) {
-      // If this fails, the status of this tab shows the cause. A tab up to version 0.1.3 names no user.
+      // If this fails, the status of this tab shows the cause. A tab up to version 0.1.2 names no user.
       this.#discard().catch(() => {});
     } else if (changed) {
       this.#siblings?.collect(changed);
