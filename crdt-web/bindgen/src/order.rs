@@ -81,7 +81,7 @@ fn by_similarity(bodies: &[FunctionBody<'_>], first: &[usize]) -> Vec<usize> {
     let mut left: Vec<usize> = (0..bodies.len()).collect();
     let (mut order, mut window, mut bytes) = (Vec::new(), VecDeque::new(), 0);
     loop {
-        let share = |function: &usize| (scores[*function] << 20) / (grams[*function].len() as i64 + 20);
+        let share = |function: &usize| (scores[*function] << 20) / (grams[*function].len() as i64 + 150);
         let next = first.get(order.len()).copied().or_else(|| left.iter().copied().max_by_key(share));
         let Some(next) = next else { return order };
         left.retain(|function| *function != next);

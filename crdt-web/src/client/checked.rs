@@ -24,9 +24,9 @@ impl<T: Wire> Client<T> {
     /// copy of the removed data. Call it before [`annotate`](Client::annotate).
     pub fn note_undo(&mut self, log: &UndoLog<T>) {
         let Some(undo) = self.last_change else { return };
-        let is_undone = |item| !self.outbox.dots(item).removed.intersection(log.restored()).is_empty();
-        let undone = self.outbox.items().range(..undo).filter(|(_, item)| is_undone(item));
-        let bases: Vec<Name> = undone.map(|(name, _)| *name).collect();
+        let bases = self
+            .outbox
+            .select(&|item| !self.outbox.dots(item).removed.intersection(log.restored()).is_empty());
         self.outbox.change(undo, &mut |item| item.bases.clone_from(&bases));
     }
 
@@ -171,8 +171,8 @@ impl<T: Wire> Client<T> {
         }
         if self.outbox.terms().is_checked || self.offers.len() > 0 {
             self.set_checked(false);
-            for (name, item) in self.outbox.items().clone().into_iter().filter(|(_, item)| !item.is_update) {
-                if self.engine.publish(&item.delta, now).is_ok() {
+            for name in self.outbox.select(&|item| !item.is_update) {
+                if self.engine.publish(&self.outbox.items()[&name].delta, now).is_ok() {
                     self.outbox.change(name, &mut |item| item.is_update = true);
                 }
             }
@@ -188,8 +188,8 @@ impl<T: Wire> Client<T> {
 
     /// Forgets the items that stand for updates, except one.
     pub(super) fn forget_updates(&mut self, kept: Option<Name>) {
-        let items = self.outbox.items().iter().filter(|(name, item)| item.is_update && Some(**name) != kept);
-        for name in items.map(|(name, _)| *name).collect::<Vec<_>>() {
+        for name in self.outbox.select(&|item| item.is_update).into_iter().filter(|name| Some(*name) != kept)
+        {
             self.outbox.remove(name);
         }
         self.marker.take_if(|_| kept.is_none());

@@ -7,7 +7,7 @@
 //!
 //! A name has 32 hexadecimal digits. Numbers in values are little-endian.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use crdt_core::Delta;
@@ -68,9 +68,9 @@ pub(super) struct Outbox {
     /// The highest count so far, and the random half of new names.
     count: u64,
     tag: u64,
-    /// The names whose entries the store lacks, and those of the running transaction.
-    unsaved: BTreeSet<Name>,
-    saving: BTreeSet<Name>,
+    /// The names whose entries the store lacks, and those of the running transaction. Both ascend.
+    unsaved: Vec<Name>,
+    saving: Vec<Name>,
 }
 
 impl Outbox {
@@ -118,6 +118,17 @@ impl Outbox {
         self.items.insert(name, item);
     }
 
+    fn note_unsaved(&mut self, name: Name) {
+        if let Err(at) = self.unsaved.binary_search(&name) {
+            self.unsaved.insert(at, name);
+        }
+    }
+
+    /// Returns the names of some items.
+    pub(super) fn select(&self, is_wanted: &dyn Fn(&Item) -> bool) -> Vec<Name> {
+        self.items.iter().filter(|(_, item)| is_wanted(item)).map(|(name, _)| *name).collect()
+    }
+
     pub(super) fn terms(&self) -> &Terms {
         &self.terms
     }
@@ -125,7 +136,7 @@ impl Outbox {
     pub(super) fn set_terms(&mut self, terms: Terms) {
         if terms != self.terms {
             self.terms = terms;
-            self.unsaved.insert(TERMS);
+            self.note_unsaved(TERMS);
         }
     }
 
@@ -151,13 +162,13 @@ impl Outbox {
 
     pub(super) fn insert(&mut self, name: Name, item: Item) {
         self.keep(name, item);
-        self.unsaved.insert(name);
+        self.note_unsaved(name);
     }
 
     pub(super) fn change(&mut self, name: Name, change: &mut dyn FnMut(&mut Item)) {
         if let Some(item) = self.items.get_mut(&name) {
             change(item);
-            self.unsaved.insert(name);
+            self.note_unsaved(name);
         }
     }
 
@@ -170,13 +181,13 @@ impl Outbox {
     /// Forgets the taken changes of other users. This one cannot repeat them.
     pub(super) fn forget_taken_of_others(&mut self) {
         let is_theirs = |item: &Item| item.is_taken && !item.user.is_empty() && item.user != self.terms.user;
-        let theirs: Vec<Name> =
-            self.items.iter().filter(|(_, item)| is_theirs(item)).map(|(name, _)| *name).collect();
-        theirs.into_iter().for_each(|name| drop(self.remove(name)));
+        for name in self.select(&is_theirs) {
+            self.remove(name);
+        }
     }
 
     pub(super) fn remove(&mut self, name: Name) -> Option<Item> {
-        self.unsaved.insert(name);
+        self.note_unsaved(name);
         self.items.remove(&name)
     }
 
@@ -204,7 +215,7 @@ impl Outbox {
 
     pub(super) fn saved(&mut self, is_stored: bool) {
         for name in std::mem::take(&mut self.saving).into_iter().filter(|_| !is_stored) {
-            self.unsaved.insert(name);
+            self.note_unsaved(name);
         }
     }
 }

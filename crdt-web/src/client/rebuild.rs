@@ -212,7 +212,8 @@ impl<T: Wire> Client<T> {
     /// Makes one change of the updates that the host lacks.
     fn convert(&mut self, unsent: Delta<T>, now: Now) {
         let (dots, mut change) = (unsent.context(), Item::default());
-        for (name, item) in self.outbox.items().clone().into_iter().filter(|(_, item)| item.is_update) {
+        for name in self.outbox.select(&|item| item.is_update) {
+            let item = &self.outbox.items()[&name];
             for key in item.keys.iter().filter(|key| dots.get(key.id()).is_some()) {
                 if !change.keys.contains(key) {
                     change.keys.push(*key);
@@ -220,8 +221,8 @@ impl<T: Wire> Client<T> {
                 }
             }
             if !item.delta.is_empty() {
-                self.outbox.change(name, &mut |item| item.is_update = false);
                 change.bases.extend(item.keys.is_empty().then_some(name));
+                self.outbox.change(name, &mut |item| item.is_update = false);
             }
         }
         self.forget_updates(None);

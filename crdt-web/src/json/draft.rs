@@ -1,7 +1,7 @@
 //! Gives a loaded copy new entries. A host that checks changes takes no entries without their keys.
 
 use crdt_core::json::{Error, Kind, Kinds};
-use crdt_core::{Delta, Json, JsonEditor};
+use crdt_core::{Json, JsonEditor};
 use wasm_bindgen::prelude::*;
 
 use super::JsonReplica;
@@ -37,15 +37,11 @@ impl JsonReplica {
     pub fn rewrite(&mut self, source: &Self, kinds: Option<String>) -> Result<(), JsError> {
         let source: &Json = source.page.0.doc();
         let kinds: Kinds = kinds.as_deref().map_or(Ok(Kinds::default()), serde_json::from_str)?;
-        let copy = |doc: JsonEditor<'_>| {
+        let mut copy = |doc: JsonEditor<'_>| {
             doc.with_kinds(&kinds).set(source.value())?;
-            copy_kinds(source, doc)
+            Ok(copy_kinds(source, doc)?)
         };
-        if !self.page.0.doc().is_new() {
-            return self.write(&mut |doc| Ok(copy(doc)?));
-        }
-        let content = Delta::<Json>::initial(|doc| Ok::<_, JsError>(copy(doc)?))?;
-        Ok(self.page.0.initialize(crate::now(), content)?)
+        if self.page.0.doc().is_new() { self.write_initial(&copy) } else { self.write(&mut copy) }
     }
 }
 

@@ -160,7 +160,14 @@ impl JsonReplica {
     /// As [`run_with_kinds`](Self::run_with_kinds).
     pub fn initialize(&mut self, operations: &str, kinds: Option<String>) -> Result<(), JsError> {
         let operations = Operations::parse(operations, kinds.as_deref())?;
-        let content = Delta::<Json>::initial(|doc| Ok::<_, JsError>(operations.run(doc)?))?;
+        self.write_initial(&|doc| operations.run(doc))
+    }
+
+    fn write_initial(
+        &mut self,
+        write: &dyn Fn(JsonEditor<'_>) -> Result<(), Refusal>,
+    ) -> Result<(), JsError> {
+        let content = Delta::<Json>::initial(|doc| Ok::<_, JsError>(write(doc)?))?;
         Ok(self.page.0.initialize(crate::now(), content)?)
     }
 
