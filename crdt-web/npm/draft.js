@@ -11,6 +11,7 @@
  * @property {Promise<void>} opened
  * @property {(edit: (core: JsonReplica) => void) => void} edit
  * @property {(options: { on: "server" }) => Promise<void>} saved
+ * @property {() => Promise<void>} discard
  * @property {(listener: () => void) => () => void} subscribe
  *
  * @typedef {object} Draft
@@ -29,8 +30,11 @@ export const REFUSED = 4422;
 /** The milliseconds for which a document that works offline waits for the server. */
 const PATIENCE = 3_000;
 /** The milliseconds for which a draft waits for a limit, or for a server that lacks data. */
-const LONGEST_WAIT = 10_000;
+const LONGEST_WAIT = 8_000;
 const OCCUPIED = "the server has other content at this address, and cannot check a loaded copy; use a new name, or `open` and `set`";
+
+/** @param {string} reason */
+const refusalOf = (reason) => Object.assign(new Error(reason), { code: REFUSED });
 
 /** @type {(courier: Courier, check: (status: Status) => unknown) => Promise<void>} */
 const until = (courier, check) =>
@@ -65,8 +69,13 @@ export async function deliver(courier, { document, newCore, kinds, worksOffline 
     courier.edit((own) => own.adopt(core));
     const saved = courier.saved({ on: "server" });
     await Promise.race([saved, until(courier, ({ waiting }) => waiting)]);
-    // A change that has to wait for long moves to the outbox of the document.
     await within(saved, LONGEST_WAIT);
+    const { waiting } = courier.status;
+    if (waiting) {
+      await courier.discard();
+      throw refusalOf(waiting);
+    }
+    await saved;
     /** @type {Delivery["rest"]} */
     const rest = (draft) => {
       if (document.version !== version && isRewritten) {
@@ -78,7 +87,7 @@ export async function deliver(courier, { document, newCore, kinds, worksOffline 
   };
 
   /** @type {unknown} */
-  let refusal = Object.assign(new Error(OCCUPIED), { code: REFUSED });
+  let refusal = refusalOf(OCCUPIED);
   if (courier.core.canAdopt(document.core)) {
     try {
       return await offer(document.core);
@@ -91,8 +100,13 @@ export async function deliver(courier, { document, newCore, kinds, worksOffline 
     }
   }
   const copy = newCore();
+  // If the draft knows all that the server has, its value is an edit of that. Otherwise the server must have begun with it.
+  const isAhead = document.core.includes(courier.core);
+  if (isAhead) {
+    copy.importBytes(courier.core.save());
+  }
   copy.rewrite(document.core, kinds);
-  if (!courier.core.canStartWith(copy)) {
+  if (!isAhead && !courier.core.includes(copy)) {
     throw refusal;
   }
   return offer(copy);

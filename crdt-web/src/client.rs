@@ -4,6 +4,7 @@ mod chain;
 mod checked;
 mod clock;
 mod copies;
+mod footprint;
 mod offers;
 mod outbox;
 mod rebuild;

@@ -1,7 +1,7 @@
 //! Changes that a host must take together or not at all.
 //!
-//! A change *builds on* another one if it removes one of its dots, or undoes one of its removals. Without that base, it would
-//! double data or bring old data back.
+//! A change *builds on* another one if it removes one of its dots, writes into its new container, or undoes one of its removals.
+//! Without that base, it would double data, bring old data back, or stay hidden.
 
 use crdt_core::clock::CausalContext;
 
@@ -11,7 +11,7 @@ use super::outbox::{Item, Name, Outbox};
 #[derive(Debug, Default)]
 pub(super) struct Chain {
     pub(super) names: Vec<Name>,
-    added: CausalContext,
+    gives: CausalContext,
     /// The last reason of the host, if it has refused some of the changes.
     pub(super) refusal: Option<String>,
     /// Whether one of the changes may pass later. Then none is dropped.
@@ -22,20 +22,12 @@ pub(super) struct Chain {
 
 impl Chain {
     pub(super) fn is_base_of(&self, item: &Item, outbox: &Outbox) -> bool {
-        removes_any(item, &self.added, outbox) || item.bases.iter().any(|base| self.names.contains(base))
-    }
-
-    fn append(&mut self, name: Name, outbox: &Outbox) {
-        self.names.push(name);
-        self.judged_at = None;
-        if let Some(item) = outbox.items().get(&name) {
-            self.added.union_with(&outbox.dots(item).added);
-        }
+        needs_any(item, &self.gives, outbox) || item.bases.iter().any(|base| self.names.contains(base))
     }
 
     fn join(mut self, other: Self) -> Self {
         self.names.extend(other.names);
-        self.added.union_with(&other.added);
+        self.gives.union_with(&other.gives);
         Self { refusal: other.refusal.or(self.refusal), waits: self.waits || other.waits, ..self }
     }
 }
@@ -44,12 +36,18 @@ impl Chain {
 pub(super) struct Chains {
     all: Vec<Chain>,
     /// The dots of all chains so far. They spare most changes a search.
-    added: CausalContext,
+    gives: CausalContext,
+    /// Whether only the [structure](super::footprint::Footprint::structure) of a change binds others. For example, one bad
+    /// change then does not take all later ones with it that set the same timestamp.
+    pub(super) are_loose: bool,
 }
 
 impl Chains {
+    pub(super) fn new(are_loose: bool) -> Self {
+        Self { are_loose, ..Self::default() }
+    }
+
     pub(super) fn push(&mut self, chain: Chain) {
-        self.added.union_with(&chain.added);
         self.all.push(chain);
     }
 
@@ -64,19 +62,27 @@ impl Chains {
 
     /// Takes the chains on which a change builds, and returns them as one that ends with this change.
     pub(super) fn take_with(&mut self, name: Name, outbox: &Outbox) -> Chain {
-        let item = outbox.items().get(&name).filter(|item| self.has_base_of(item, outbox));
-        let bases = item.map(|item| self.take_if(&|chain| chain.is_base_of(item, outbox)));
-        let mut chain = bases.into_iter().flatten().reduce(Chain::join).unwrap_or_default();
-        chain.append(name, outbox);
-        chain
+        let item = &outbox.items()[&name];
+        let mut chain = Chain::default();
+        if self.has_base_of(item, outbox) {
+            let bases = self.take_if(&|chain| chain.is_base_of(item, outbox));
+            chain = bases.into_iter().reduce(Chain::join).unwrap_or(chain);
+        }
+        let footprint = outbox.footprint(item);
+        let gives = if self.are_loose { &footprint.structure } else { &footprint.gives };
+        self.gives.union_with(gives);
+        chain.gives.union_with(gives);
+        chain.names.push(name);
+        Chain { judged_at: None, ..chain }
     }
 
     pub(super) fn has_base_of(&self, item: &Item, outbox: &Outbox) -> bool {
-        let is_possible = !item.bases.is_empty() || removes_any(item, &self.added, outbox);
+        let is_possible =
+            !self.all.is_empty() && (!item.bases.is_empty() || needs_any(item, &self.gives, outbox));
         is_possible && self.all.iter().rev().any(|chain| chain.is_base_of(item, outbox))
     }
 }
 
-fn removes_any(item: &Item, dots: &CausalContext, outbox: &Outbox) -> bool {
-    !dots.is_empty() && !outbox.dots(item).removed.intersection(dots).is_empty()
+fn needs_any(item: &Item, dots: &CausalContext, outbox: &Outbox) -> bool {
+    !outbox.footprint(item).needs.intersection(dots).is_empty()
 }

@@ -26,7 +26,7 @@ impl<T: Wire> Client<T> {
         let Some(undo) = self.last_change else { return };
         let bases = self
             .outbox
-            .select(&|item| !self.outbox.dots(item).removed.intersection(log.restored()).is_empty());
+            .select(&|item| !self.outbox.footprint(item).needs.intersection(log.restored()).is_empty());
         self.outbox.change(undo, &mut |item| item.bases.clone_from(&bases));
     }
 
@@ -53,7 +53,8 @@ impl<T: Wire> Client<T> {
         let items = || other.outbox.items().values();
         let has_key = |id| {
             items().any(|item| {
-                item.keys.iter().any(|key| key.id() == id) || other.outbox.dots(item).added.get(id).is_some()
+                item.keys.iter().any(|key| key.id() == id)
+                    || other.outbox.footprint(item).gives.get(id).is_some()
             })
         };
         other.doc().difference(self.doc()).live().iter().all(|(id, _)| has_key(id))

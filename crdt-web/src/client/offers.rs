@@ -4,7 +4,9 @@
 //! last saw. If it does not take a group, the page halves it until it has found the change that fails. That change begins a
 //! [chain](super::chain), and independent changes go on.
 //!
-//! At the end, a chain gets one more verdict if it has grown or the document has changed. Then the refused chains are dropped.
+//! At the end, a chain gets one more verdict if it has grown or the document has changed. If it still fails, the pass
+//! runs again with [loose](Chains::are_loose) chains, and drops the refused ones.
+//!
 //! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it edits.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -192,7 +194,7 @@ impl Offers {
             }
             let mut chain = self.pass.chains.take_with(name, outbox);
             let len = chain.names.len();
-            let only_removes = || outbox.dots(item).added.is_empty();
+            let only_removes = || outbox.footprint(item).gives.is_empty();
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
             // After many changes had to wait, only a removal is worth an offer: it may make room.
             if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
@@ -271,10 +273,15 @@ impl Offers {
         if !self.unanswered.is_empty() {
             return None;
         }
+        let chains = self.pass.chains.take_if(&|_| true);
+        if !self.pass.chains.are_loose && chains.iter().any(|chain| chain.names.len() > 1) {
+            self.pass =
+                Pass { chains: Chains::new(true), stride: Some(1), end: self.pass.end, ..Pass::default() };
+            return self.advance(outbox).or_else(|| self.finish(outbox, now));
+        }
         // A change that waits, for example for the rate, may make a refused one valid.
         let is_early = self.pass.waiting > 0 && self.repeats < 2;
-        for chain in self.pass.chains.take_if(&|_| true).into_iter().filter(|chain| !chain.waits && !is_early)
-        {
+        for chain in chains.into_iter().filter(|chain| !chain.waits && !is_early) {
             self.mark(&chain.names, &Open::Dropped(chain.refusal));
         }
         self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
@@ -371,7 +378,7 @@ impl Offers {
     /// Drops the changes that wait, and those that build on them. Returns whether there were any.
     pub(super) fn drop_waiting(&mut self, outbox: &Outbox) -> bool {
         let mut has_dropped = false;
-        let mut chains = Chains::default();
+        let mut chains = Chains::new(true);
         for (name, open) in &mut self.open {
             let has_base = outbox.items().get(name).is_some_and(|item| chains.has_base_of(item, outbox));
             if has_base || matches!(open, Open::Waiting | Open::Part(_)) {

@@ -10,11 +10,10 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use crdt_core::Delta;
-use crdt_core::clock::CausalContext;
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::Wire;
 use crdt_sync::proto::GuestKey;
 
+use super::footprint::Footprint;
 use crate::key_value::{Change, DamagedStore, Entry};
 
 const PREFIX: &str = "outbox/";
@@ -49,20 +48,13 @@ pub(super) struct Item {
     pub(super) is_taken: bool,
     /// Changes that it builds on, although it removes none of their dots. For example, it undoes their removals.
     pub(super) bases: Vec<Name>,
-    /// See [`Outbox::dots`].
-    pub(super) dots: OnceLock<Dots>,
-}
-
-/// The dots that a change adds and removes.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Dots {
-    pub(super) added: CausalContext,
-    pub(super) removed: CausalContext,
+    /// See [`Outbox::footprint`].
+    pub(super) footprint: OnceLock<Footprint>,
 }
 
 #[derive(Debug)]
 pub(super) struct Outbox {
-    read_dots: fn(&[u8]) -> Dots,
+    read_footprint: fn(&[u8]) -> Footprint,
     terms: Terms,
     items: BTreeMap<Name, Item>,
     /// The highest count so far, and the random half of new names.
@@ -76,12 +68,9 @@ pub(super) struct Outbox {
 impl Outbox {
     /// Takes its entries out of a store.
     pub(super) fn load<T: Wire>(store: &mut Vec<Entry>, tag: u64) -> Result<Self, DamagedStore> {
-        let read_dots = |bytes: &[u8]| {
-            let delta = Delta::<T>::decode(bytes, &Limits::TRUSTED).unwrap_or_default();
-            Dots { added: delta.live(), removed: delta.dead().clone() }
-        };
         let (terms, items, unsaved, saving) = Default::default();
-        let mut outbox = Self { read_dots, terms, items, count: 0, tag, unsaved, saving };
+        let mut outbox =
+            Self { read_footprint: Footprint::of::<T>, terms, items, count: 0, tag, unsaved, saving };
         for (key, value) in store.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
             outbox.read(&key[PREFIX.len()..], value).ok_or_else(|| DamagedStore { key: key.clone() })?;
         }
@@ -109,7 +98,10 @@ impl Outbox {
         let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
         let bases = rest.as_chunks().0.iter().copied().map(Name::from_le_bytes).collect();
         let (is_update, is_taken) = (flag & 1 != 0, flag & 2 != 0);
-        self.keep(name, Item { keys, delta, user, note, is_update, is_taken, bases, dots: OnceLock::new() });
+        self.keep(
+            name,
+            Item { keys, delta, user, note, is_update, is_taken, bases, footprint: OnceLock::new() },
+        );
         Some(())
     }
 
@@ -144,9 +136,9 @@ impl Outbox {
         &self.items
     }
 
-    /// Returns the dots of a change. Only the first call decodes it.
-    pub(super) fn dots<'a>(&self, item: &'a Item) -> &'a Dots {
-        item.dots.get_or_init(|| (self.read_dots)(&item.delta))
+    /// Returns the footprint of a change. Only the first call decodes it.
+    pub(super) fn footprint<'a>(&self, item: &'a Item) -> &'a Footprint {
+        item.footprint.get_or_init(|| (self.read_footprint)(&item.delta))
     }
 
     /// Returns a name behind those of all items so far.

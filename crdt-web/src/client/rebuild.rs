@@ -103,8 +103,8 @@ impl<T: Wire> Client<T> {
             .map_or_else(|| self.offers.dropped(), |it| std::mem::take(&mut it.dropped));
         let mut open = CausalContext::default();
         for item in self.offers.names().filter_map(|name| self.outbox.items().get(&name)) {
-            open.union_with(&self.outbox.dots(item).added);
-            open.union_with(&self.outbox.dots(item).removed);
+            open.union_with(&self.outbox.footprint(item).gives);
+            open.union_with(&self.outbox.footprint(item).needs);
         }
         self.disconnected(now);
         let (now, seed) = (self.time(now), self.engine.draw_seed());
@@ -159,7 +159,7 @@ impl<T: Wire> Client<T> {
     /// does, both get another verdict.
     fn leaving(&mut self, dropped: &[(Name, Option<String>)]) -> Vec<(Name, Option<String>)> {
         let reason = |name: &Name| Some(&dropped[dropped.binary_search_by_key(name, |it| it.0).ok()?].1);
-        let mut chains = Chains::default();
+        let mut chains = Chains::new(self.reprieves >= MAX_REPRIEVES);
         for (name, item) in self.outbox.items() {
             if reason(name).is_some() || !item.is_taken && chains.has_base_of(item, &self.outbox) {
                 chains.add(*name, &self.outbox);
@@ -195,9 +195,7 @@ impl<T: Wire> Client<T> {
         let gone = old.doc().difference(self.engine.doc());
         if !self.outbox.terms().is_checked {
             self.convert(gone, now);
-        } else if !has_dropped
-            && self.engine.doc().offered(&gone).entries().any(|entry| T::opaque(entry).is_none())
-        {
+        } else if !has_dropped && !self.includes(&gone) {
             self.rebuilt
                 .get_or_insert_default()
                 .push(Refused { reason: LOST.to_owned(), note: String::new() });
@@ -207,6 +205,11 @@ impl<T: Wire> Client<T> {
         (self.written, self.is_spoiled) = (self.engine.token(), false);
         self.checkpoint = self.written.clone();
         self.replace_store(now);
+    }
+
+    /// Returns whether the difference of another document to this one has only receipts.
+    pub(crate) fn includes(&self, difference: &Delta<T>) -> bool {
+        self.doc().offered(difference).entries().all(|entry| T::opaque(entry).is_some())
     }
 
     /// Makes one change of the updates that the host lacks.

@@ -22,12 +22,10 @@ impl JsonReplica {
         self.page.0.can_adopt(&local.page.0)
     }
 
-    /// Returns whether the document is new, or has seen all entries of this other one.
-    #[wasm_bindgen(js_name = canStartWith)]
+    /// Returns whether this replica has all changes of another one, except for the receipts of a host.
     #[must_use]
-    pub fn can_start_with(&self, start: &Self) -> bool {
-        let doc = self.page.0.doc();
-        doc.is_new() || doc.context().is_superset(&start.page.0.doc().context())
+    pub fn includes(&self, other: &Self) -> bool {
+        self.page.0.includes(&other.page.0.doc().difference(self.page.0.doc()))
     }
 
     /// Writes the value and the kinds of another replica: as initial content if this one is new, and otherwise as an edit.

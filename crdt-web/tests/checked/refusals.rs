@@ -273,3 +273,30 @@ fn waiting_values_that_exceed_a_group_can_be_removed() {
     world.run(200);
     world.assert_all("{}");
 }
+
+#[test]
+fn a_shared_timestamp_does_not_tie_good_changes_to_a_bad_one() {
+    let (mut world, page) = board();
+    world.edit(page, &|doc| doc.set_at("/title", "bad").and_then(|()| doc.set_at("/at", 0)));
+    (1..=100).for_each(|at| world.edit(page, &|doc| key("/note")(doc).and_then(|()| doc.set_at("/at", at))));
+    world.connect(page, A);
+    world.run(1);
+    world.assert_all(
+        &START.replace("plan.", &format!("plan.{}", "k".repeat(100))).replace('}', r#", "at": 100}"#),
+    );
+    assert_eq!(world.pages[page].refused.len(), 1);
+}
+
+#[test]
+fn edits_in_a_refused_container_are_reported_and_never_show_later() {
+    let (mut world, page) = board();
+    world.edit(page, &|doc| doc.set_at("/map/a", "bad").and_then(|()| key("/text")(doc)));
+    world.edit(page, &|doc| doc.set_at("/map/b", 1));
+    world.edit(page, &key("/text"));
+    world.connect(page, A);
+    world.run(1);
+    world.edit(page, &|doc| doc.set_at("/map/c", 2).and_then(|()| key("/text")(doc)));
+    world.run(1);
+    world.assert_all(&START.replace('}', r#", "map": {"c": 2}, "text": "k"}"#));
+    assert_eq!(world.pages[page].refused.len(), 3);
+}

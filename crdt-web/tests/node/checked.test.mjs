@@ -134,6 +134,17 @@ test("a refused draft stays local, and arrives after a correction", async (t) =>
   }
 });
 
+test("a draft beyond the quota stays local, and arrives after a reload and a correction", async (t) => {
+  const first = await create({ note: text() });
+  first.splice("/note", 0, 0, "x".repeat(30_000));
+  await assert.rejects(connect(first, "notes/large"), { code: 4422, message: /quota/ });
+  const second = await load(first.save());
+  t.after(() => second.close());
+  second.splice("/note", 3, 29_997);
+  await connect(second, "notes/large");
+  assert.deepEqual([second.value, await read("notes/large")], [{ note: "xxx" }, { note: "xxx" }]);
+});
+
 test("a loaded copy joins its own document, and no other one", async (t) => {
   const ann = await opened(t, "notes/own", "ann");
   ann.set("/note", text("one"));

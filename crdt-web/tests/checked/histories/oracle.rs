@@ -108,6 +108,7 @@ impl Oracle {
         self.writes[..number].iter().filter(|base| base.may_be_lost).any(|base| {
             dots(write.delta.dead()).any(|dot| base.delta.entries().iter().any(|(added, _)| *added == dot))
                 || dots(&write.restored).any(|dot| base.delta.dead().contains(dot))
+                || is_inside(&write.delta, &base.delta)
         })
     }
 
@@ -216,6 +217,13 @@ impl Oracle {
             assert!(is_of_member || !is_forbidden(&write), "the document breaks the rule: {write:?}");
         }
     }
+}
+
+/// Returns whether a change writes into a container of another one.
+fn is_inside(change: &Delta<Json>, base: &Delta<Json>) -> bool {
+    let [change, base] = [change, base].map(|delta| Doc::<Json>::new().offered(delta));
+    let mut containers = base.writes().filter(|write| matches!(write.content, Content::Container(_)));
+    containers.any(|outer| change.writes().any(|write| write.path.steps().starts_with(outer.path.steps())))
 }
 
 /// A host may drop the record of a removal from a counter if these increments are gone already.
