@@ -67,8 +67,8 @@ pub struct Client<T: Wire> {
     is_spoiled: bool,
     rebuilding: Option<Box<Rebuilding<T>>>,
     rebuilt: Option<Vec<Refused>>,
-    /// The number of rebuilds in a row that have kept refused changes for another verdict.
-    reprieves: u32,
+    /// The end of the outbox at the last rebuild that has kept refused changes for another verdict.
+    reprieved: Name,
     /// The changes that replace the stored document after a rebuild, until the store has them.
     replacement: Vec<Change>,
     /// The content of the running transaction: a batch of the engine, and this many changes of the replacement.
@@ -137,7 +137,7 @@ impl<T: Wire> Client<T> {
             is_spoiled: false,
             rebuilding: None,
             rebuilt: None,
-            reprieves: 0,
+            reprieved: 0,
             replacement: Vec::new(),
             saving: None,
         })

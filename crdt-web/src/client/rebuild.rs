@@ -21,8 +21,6 @@ use super::outbox::{Item, Name};
 
 /// A rebuild needs its link within this time. A later link must first show that the document still exists.
 const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
-/// A page that keeps building on refused changes loses them after this many rebuilds.
-const MAX_REPRIEVES: u32 = 3;
 
 const LOST: &str = "the servers have lost data that this page had, for example by a restore";
 
@@ -156,20 +154,20 @@ impl<T: Wire> Client<T> {
     }
 
     /// Returns the changes that leave the outbox. If a newer change builds on a dropped one, as an undo during the rebuild
-    /// does, both get another verdict.
+    /// does, both get another verdict. That happens once, so that a page that keeps writing learns of the refusal.
     fn leaving(&mut self, dropped: &[(Name, Option<String>)]) -> Vec<(Name, Option<String>)> {
         let reason = |name: &Name| Some(&dropped[dropped.binary_search_by_key(name, |it| it.0).ok()?].1);
-        let mut chains = Chains::new(self.reprieves >= MAX_REPRIEVES);
+        let is_final = dropped.first().is_some_and(|(name, _)| *name <= self.reprieved);
+        let mut chains = Chains::new(is_final);
         for (name, item) in self.outbox.items() {
             if reason(name).is_some() || !item.is_taken && chains.has_base_of(item, &self.outbox) {
                 chains.add(*name, &self.outbox);
             }
         }
         let mut leaving = Vec::new();
-        let reprieves = std::mem::take(&mut self.reprieves);
         for chain in chains.take_if(&|_| true) {
-            if reprieves < MAX_REPRIEVES && chain.names.iter().any(|name| reason(name).is_none()) {
-                self.reprieves = reprieves + 1;
+            if !is_final && chain.names.iter().any(|name| reason(name).is_none()) {
+                self.reprieved = self.outbox.end();
                 continue;
             }
             let first = chain.names.iter().find_map(reason);
