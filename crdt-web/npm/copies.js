@@ -5,7 +5,7 @@
  * @property {string} [deletions] the server's mark from the last link
  * @property {boolean} [isDeleted]
  * @property {string} [user] the owner, or "" if the page did not know its user
- * @property {boolean} [isUnsent] whether no server has confirmed the last edits
+ * @property {"yes" | ""} [unsent] whether no server has confirmed the last edits
  *
  * @typedef {Iterable<[string, Uint8Array]>} Entries
  * @typedef {{ entries: Entries, notes: Notes }} Copy
@@ -59,7 +59,7 @@ export function writersOf({ entries }) {
 export function hasUnsent(copy) {
   const { entries, notes } = copy;
   const isLive = clusterOf(entries) !== "" && !notes.isDeleted;
-  return isLive && (notes.isUnsent ?? (find(entries, TERMS)?.[0] !== 1 || writersOf(copy).length > 0));
+  return isLive && Boolean(notes.unsent ?? (find(entries, TERMS)?.[0] !== 1 || writersOf(copy).length > 0));
 }
 
 /**

@@ -382,7 +382,7 @@ export class Replica {
       [this.#draft, this.#isEdited] = [{}, true];
     }
     this.#replace(core, cluster, this.#isLocal && !delivery);
-    storage?.note("isUnsent", isUnsent);
+    storage?.noteUnsent(isUnsent);
     storage?.adopt(kept);
     this.#flush();
   }
@@ -648,10 +648,10 @@ export class Replica {
     // The store repeats failed writes by itself, so the Rust object need not wait.
     for (let changes; storage && (changes = core.nextChanges()); core.stored(true)) {
       storage.add(changes);
-      storage.note("isUnsent", isEdited || Boolean(storage.notes.isUnsent));
+      storage.noteUnsent(isEdited || Boolean(storage.notes.unsent));
     }
-    if (storage?.notes.isUnsent && this.#state === "online" && core.unsent() === 0) {
-      storage.note("isUnsent", false);
+    if (storage?.notes.unsent && this.#state === "online" && core.unsent() === 0) {
+      storage.noteUnsent(false);
     }
     storage?.flush(isEdited);
     if (isEdited) {
@@ -699,7 +699,7 @@ export class Replica {
     if (this.#login.owns(other) && !other.notes.isDeleted && clusterOf(other.entries) === this.cluster) {
       this.#deletions = oldestMark([this.#deletions, other.notes.deletions]);
       this.#noteDeletions();
-      this.#storage.note("isUnsent", [this.#storage, other].some(hasUnsent));
+      this.#storage.noteUnsent([this.#storage, other].some(hasUnsent));
       [this.#errors.tabs, this.#isConfirmed] = [null, false];
       this.#mergeArea(this.#core, other.entries);
       this.#merged();

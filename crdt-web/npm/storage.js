@@ -114,6 +114,11 @@ class Storage {
     return readArea(this.#name, area);
   }
 
+  /** Notes whether the server may lack edits. */
+  noteUnsent(isUnsent) {
+    this.note("unsent", isUnsent ? "yes" : "");
+  }
+
   get isStored() {
     return this.saved === this.given && this.isIntact;
   }

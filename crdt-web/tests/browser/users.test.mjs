@@ -68,7 +68,7 @@ const keys = (page, makesOld) =>
     const result = (request) => new Promise((resolve) => (request.onsuccess = () => resolve(request.result)));
     const database = await result(indexedDB.open("crdt-web"));
     const store = database.transaction("entries", "readwrite").objectStore("entries");
-    const isNew = ([name, , key]) => name === "#users" || key === "user" || key === "isUnsent";
+    const isNew = ([name, , key]) => name === "#users" || key === "user" || key === "unsent";
     (await result(store.getAllKeys())).filter((key) => makesOld && isNew(key)).forEach((key) => store.delete(key));
     return result(store.getAllKeys()).finally(() => database.close());
   }, makesOld);
