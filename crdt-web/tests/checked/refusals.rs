@@ -300,3 +300,17 @@ fn edits_in_a_refused_container_are_reported_and_never_show_later() {
     world.assert_all(&START.replace('}', r#", "map": {"c": 2}, "text": "k"}"#));
     assert_eq!(world.pages[page].refused.len(), 3);
 }
+
+#[test]
+fn a_host_without_groups_gets_no_undo_of_a_refused_change() {
+    let (mut world, page) = board();
+    world.pages[page].has_old_hosts = true;
+    world.edit_undoably(page, PASTE);
+    world.undo(page);
+    ["bad", "good"].into_iter().for_each(|title| world.edit(page, &|doc| doc.set_at("/title", title)));
+    (0..3).for_each(|_| world.edit(page, &key("/free")));
+    world.connect(page, A);
+    world.run(1);
+    world.assert_all(&START.replace("old", "good").replace('}', r#", "free": "kkk"}"#));
+    assert_eq!(world.pages[page].refused.len(), 2);
+}

@@ -35,6 +35,8 @@ pub(super) struct Page {
     pub(super) link: Option<(usize, PeerId)>,
     /// Whether the messages of the host get lost.
     pub(super) is_deaf: bool,
+    /// Whether its hosts announce no groups, as those of 0.1.2.
+    pub(super) has_old_hosts: bool,
     pub(super) clock_lead_ms: i64,
     pub(super) refused: Vec<Refused>,
     pub(super) rebuilds: usize,
@@ -149,6 +151,7 @@ impl World {
             user,
             link: None,
             is_deaf: false,
+            has_old_hosts: false,
             clock_lead_ms: 0,
             refused,
             rebuilds: 0,
@@ -367,8 +370,12 @@ impl Page {
             is_busy = true;
         }
         while !self.is_deaf
-            && let Some(message) = host.poll_message(link, 16 << 10, now)
+            && let Some(mut message) = host.poll_message(link, 16 << 10, now)
         {
+            if self.has_old_hosts && message.starts_with(&[1, 1, 1]) {
+                // Bit 19 of the features in the hello.
+                message[5] &= !32;
+            }
             self.client.receive(&message, self.clock(now)).unwrap();
             self.received += message.len();
             is_busy = true;
