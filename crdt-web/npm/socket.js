@@ -256,7 +256,7 @@ class Socket {
     const waiting = [...this.#channels].filter((channel) => channel !== first);
     this.#state = welcome.channels ? "channels" : "plain";
     this.#byId.set((first.id = 0), first);
-    if (welcome.channels && welcome.document === first.document) {
+    if (welcome.channels && welcome.document !== undefined && welcome.document === first.document) {
       this.#timers.watch = setTimeout(this.#watch, 1000);
       waiting.forEach((channel) => this.add(channel));
     } else {
@@ -437,7 +437,7 @@ class Socket {
     }
   }
 
-  /** Notices a frozen server. A script cannot send a ping, but every server refuses an invalid greeting at once. */
+  /** Notices a frozen server. A script cannot send a ping, but a server of many documents refuses an invalid greeting at once. */
   #watch = () => {
     const [quiet, { host }] = [this.#quiet, this.#first.url];
     const answerTime = answerTimes.get(host) ?? ANSWER;
