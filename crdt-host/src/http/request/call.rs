@@ -108,7 +108,8 @@ impl FromRequestParts<Arc<App>> for Call {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
         let call = Self::read(parts, app).await.map_err(Problem::into_response)?;
-        match call.detour().await.map_err(Problem::into_response)? {
+        let detour = call.detour().await.map_err(Problem::into_response)?;
+        match detour {
             Some(detour) => Err(detour.answer(&parts.uri, &parts.headers)),
             None => Ok(call),
         }

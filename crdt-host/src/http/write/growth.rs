@@ -35,7 +35,8 @@ pub(crate) async fn admit(
     let Some(mut hold) = Hold::new(&call.app, &call.name) else { return Ok(None) };
     let (user, at) = (&call.caller.0, &call.parameters.at);
     let key_bytes = if has_key { KEY_BYTES } else { 0 };
-    let growth = match effect(call, action).await? {
+    let effect = effect(call, action).await?;
+    let growth = match effect {
         Effect::MayAdd => {
             hold.admit_document(user)?;
             let duplicates = matches!(action, Action::JsonPatch(patch) if patch.duplicates());
