@@ -15,6 +15,7 @@
 //! `{user}` in a pattern stands for the name of the user. `role:NAME` gives a role for the [rules](crate::rules), and
 //! `unlimited` lifts the [limits for each user](crate::http::UserLimits).
 
+mod names;
 mod rights;
 
 use std::collections::HashMap;
@@ -28,6 +29,7 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::file::{Encoding, lossy_text};
+pub use names::Names;
 pub use rights::Right;
 use rights::{FORMS, OPEN_END, Rank};
 pub(crate) use rights::{Rights, segment};

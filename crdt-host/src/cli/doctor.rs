@@ -58,6 +58,7 @@ fn checks(settings: &Settings) -> Vec<Check> {
         check("links", || port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
     ];
     checks.extend(settings.guests().err().map(|error| check("guests", || Err(error))));
+    checks.extend(settings.yjs().err().map(|error| check("yjs", || Err(error))));
     if let Some(file) = &settings.rules {
         checks.push(check("rules", || settings.rules().map(|_| format!("{} is valid", file.display()))));
     }

@@ -7,7 +7,7 @@ use crdt_core::Json;
 use crdt_host::certificates;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
-use crdt_host::http::{self, App, Backups, Guests, Options, Users};
+use crdt_host::http::{self, App, Backups, Guests, Options, Users, YjsOptions};
 use crdt_host::jwt::Verifier;
 use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
@@ -30,6 +30,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let users = settings.users()?;
     let rules = settings.rules()?;
     settings.guests()?;
+    let yjs = settings.yjs()?;
     let jwt = settings.jwt()?;
     settings.check_pages()?;
     let tls = settings.tls()?.map(Arc::new);
@@ -41,7 +42,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     }
     let identity = settings.identity()?;
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
-    let done = runtime.block_on(serve(settings, users, jwt, rules, identity, tls));
+    let done = runtime.block_on(serve(settings, users, jwt, rules, yjs, identity, tls));
     // If a disk hangs, its thread never ends. The program ends without it.
     runtime.shutdown_background();
     done
@@ -52,6 +53,7 @@ async fn serve(
     users: Users,
     jwt: Option<Verifier>,
     rules: Rules,
+    yjs: YjsOptions,
     identity: Identity,
     tls: Option<Arc<Tls>>,
 ) -> Result<(), String> {
@@ -67,7 +69,7 @@ async fn serve(
         convert(&host).await?;
     }
     // The store has locked the data directory, so no earlier host still writes the usage.
-    let app = app(settings, &host, users, metrics).with_rules(rules).with_quotas(settings.quotas()?);
+    let app = app(settings, &host, users, yjs, metrics).with_rules(rules).with_quotas(settings.quotas()?);
     let app = app.with_placement(placement);
     let app = Arc::new(match jwt {
         Some(jwt) => app.with_jwt(jwt),
@@ -135,13 +137,14 @@ async fn convert(host: &Host) -> Result<(), String> {
     Ok(())
 }
 
-fn app(settings: &Settings, host: &Host, users: Users, metrics: Figures) -> App {
+fn app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics: Figures) -> App {
     let mut options = Options::default();
     options.commit = settings.commit;
     options.trusts_proxy = settings.trusts_proxy;
     options.last_requests = LAST_REQUESTS;
     options.guests = settings.guests().unwrap_or(Guests::Checked);
     options.guest_quota = settings.guest_quota.map_or(options.guest_quota, |bytes| bytes as u64);
+    options.yjs = yjs;
     options.config = settings.config.clone();
     options.store_file = Some(settings.store_file());
     options.revoked_file = Some(settings.revoked_file());

@@ -6,10 +6,10 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use crdt_core::Json;
-use crdt_host::access::{Tokens, User};
+use crdt_host::access::{Names, Tokens, User};
 use crdt_host::certificates;
 use crdt_host::file::read_text;
-use crdt_host::http::{Commit, Guests, Limits, Quotas, UserLimits, Users, revoked_in};
+use crdt_host::http::{Commit, Guests, Limits, Quotas, UserLimits, Users, YjsOptions, revoked_in};
 use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
@@ -34,6 +34,9 @@ pub(crate) struct Settings {
     pub(crate) rules: Option<PathBuf>,
     pub(crate) guests: Option<Guests>,
     pub(crate) guest_quota: Option<usize>,
+    pub(crate) yjs: Vec<String>,
+    pub(crate) yjs_keep_removed: Vec<String>,
+    pub(crate) max_yjs_bytes: Option<usize>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
     pub(crate) origins: Vec<String>,
@@ -100,6 +103,9 @@ impl Default for Settings {
             rules: None,
             guests: None,
             guest_quota: None,
+            yjs: Vec::new(),
+            yjs_keep_removed: Vec::new(),
+            max_yjs_bytes: None,
             tls_cert: None,
             tls_key: None,
             origins: Vec::new(),
@@ -250,6 +256,26 @@ impl Settings {
             return Err("--placement needs links between all hosts; leave out --few-links".to_owned());
         }
         self.placement.as_deref().map(PlacementFile::load).transpose()
+    }
+
+    pub(crate) fn yjs(&self) -> Result<YjsOptions, String> {
+        if !cfg!(feature = "yjs") && !self.yjs.is_empty() {
+            return Err("--yjs needs a build with the feature `yjs`".to_owned());
+        }
+        if self.yjs.is_empty() && (!self.yjs_keep_removed.is_empty() || self.max_yjs_bytes.is_some()) {
+            return Err("--yjs-keep-removed and --max-yjs-bytes need --yjs".to_owned());
+        }
+        let half = self.config.max_update_bytes / 2;
+        if self.max_yjs_bytes > Some(half) {
+            return Err(format!(
+                "--max-yjs-bytes is at most {half}, half of --max-update-bytes; raise that on all hosts"
+            ));
+        }
+        Ok(YjsOptions {
+            names: Names::parse("--yjs", &self.yjs)?,
+            keep_removed: Names::parse("--yjs-keep-removed", &self.yjs_keep_removed)?,
+            max_bytes: self.max_yjs_bytes,
+        })
     }
 
     /// Returns the trust in pages. Options that only checks can keep need them.

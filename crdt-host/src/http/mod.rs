@@ -13,6 +13,7 @@
 // - `request`: a request about one document, with its session and its placement
 // - `write`: the path of a change, from its body to its answer
 // - `routes`: the handlers, by path
+// - `yjs`: the protocols of y-websocket and Hocuspocus
 // - `router`: the table of all routes
 // - `server`: connections with HTTP/1.1 and HTTP/2
 
@@ -30,6 +31,8 @@ mod routes;
 mod server;
 mod users;
 mod write;
+#[cfg(feature = "yjs")]
+mod yjs;
 
 pub use app::App;
 pub use auth::caller::Caller;
@@ -37,7 +40,7 @@ pub use auth::origin::parse_origin;
 pub use limits::backups::Backups;
 pub use limits::quotas::{Quotas, UserLimits};
 pub use message::problem::Problem;
-pub use options::{Commit, Guests, Limits, Options};
+pub use options::{Commit, Guests, Limits, Options, YjsOptions};
 pub use router::router;
 pub use routes::admin::revoked_in;
 pub use server::connections::serve;

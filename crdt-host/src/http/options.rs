@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crdt_sync::Config;
 
+use crate::access::Names;
+
 /// The limits of the HTTP interface. Requests beyond them are refused with a text that names the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -65,6 +67,26 @@ pub struct Options {
     pub guests: Guests,
     /// The bytes that the checked pages of one user may have in one document. Default 16 MiB.
     pub guest_quota: u64,
+    /// The Yjs documents. Default none.
+    #[doc(hidden)]
+    pub yjs: YjsOptions,
+}
+
+/// The options `--yjs`, `--yjs-keep-removed` and `--max-yjs-bytes`.
+#[derive(Clone, Debug, Default)]
+#[doc(hidden)]
+pub struct YjsOptions {
+    pub names: Names,
+    pub keep_removed: Names,
+    pub max_bytes: Option<usize>,
+}
+
+#[cfg(feature = "yjs")]
+impl Options {
+    /// A whole Yjs document must fit into one update, in base64.
+    pub(crate) fn max_yjs_bytes(&self) -> usize {
+        self.yjs.max_bytes.unwrap_or(8 << 20).min(self.config.max_update_bytes / 2)
+    }
 }
 
 impl Default for Options {
@@ -78,6 +100,7 @@ impl Default for Options {
             revoked_file: None,
             guests: Guests::Open,
             guest_quota: 16 << 20,
+            yjs: YjsOptions::default(),
         }
     }
 }

@@ -16,13 +16,15 @@ use crate::figures::Figures;
 const REQUESTS: &str = "crdt_host_http_requests_total";
 const DURATION: &str = "crdt_host_http_request_duration_seconds";
 /// The values of the label `route`. All other paths count as `files`.
-const ROUTES: [&str; 12] = [
+const ROUTES: [&str; 14] = [
     "documents",
     "batch",
     "changes",
     "events",
     "query",
     "replicas",
+    "yjs",
+    "hocuspocus",
     "ready",
     "live",
     "status",

@@ -22,7 +22,7 @@ pub fn router(app: Arc<App>) -> Router {
     // The answer to a change is too short for compression.
     let read = get(document::read).route_layer(from_fn(compression::compress));
     let document = read.put(change).patch(change).post(change).delete(change);
-    Router::new()
+    let routes = Router::new()
         .route("/ready", get(monitoring::ready))
         .route("/live", get(monitoring::live))
         .route("/status", get(monitoring::status))
@@ -52,7 +52,10 @@ pub fn router(app: Arc<App>) -> Router {
         .route_layer(from_fn(compression::compress))
         .route("/documents/{*name}", document)
         .route("/", get(files::send))
-        .route("/{*file}", get(files::send))
+        .route("/{*file}", get(files::send));
+    #[cfg(feature = "yjs")]
+    let routes = routes.merge(super::yjs::routes::router(&app));
+    routes
         .method_not_allowed_fallback(description::no_method)
         .layer(from_fn_with_state(app.clone(), attend))
         .with_state(app)

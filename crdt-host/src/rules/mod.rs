@@ -89,6 +89,12 @@ impl Rules {
         Some(self.of(document)?.kinds.clone())
     }
 
+    /// Returns the `maxBytes` of a document, or the highest number.
+    #[cfg(feature = "yjs")]
+    pub(crate) fn max_bytes(&self, document: &str) -> usize {
+        self.of(document).and_then(|rules| usize::try_from(rules.max_bytes?).ok()).unwrap_or(usize::MAX)
+    }
+
     fn of(&self, document: &str) -> Option<Arc<DocumentRules>> {
         let all = self.documents.read().unwrap_or_else(PoisonError::into_inner);
         let matching = all.iter().filter_map(|rules| Some((rules.names.rank(document)?, rules)));

@@ -44,8 +44,7 @@ impl FromRequestParts<Arc<App>> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
-        let token = bearer(&parts.headers).or_else(|| in_query(&parts.uri));
-        let user = app.authenticate(token).await.map_err(|rejection| match rejection {
+        let user = app.authenticate(token_of(parts)).await.map_err(|rejection| match rejection {
             Some(rejection @ Rejection::NoKeys) => {
                 Problem::new(StatusCode::SERVICE_UNAVAILABLE, rejection.to_string())
             }
@@ -62,6 +61,10 @@ impl FromRequestParts<Arc<App>> for Caller {
             format!("you may send {} requests per second (--max-rate); try again later", app.limits.rate);
         Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, text))
     }
+}
+
+pub(crate) fn token_of(parts: &Parts) -> Option<&str> {
+    bearer(&parts.headers).or_else(|| in_query(&parts.uri))
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {

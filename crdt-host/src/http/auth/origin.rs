@@ -51,10 +51,16 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
         Err(text) => return forbidden(app, &mut parts, text).await,
     };
     // A page would take the HTTP error for an outage, and wait.
-    if parts.uri.path().strip_prefix("/replicas/").is_none_or(str::is_empty)
+    if !is_for_sockets(app, parts.uri.path())
         && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await
     {
-        return refuse(upgrade, Refusal::new(4400, "the address of a document ends with /replicas/NAME"));
+        return refuse(
+            upgrade,
+            Refusal::new(
+                4400,
+                "the address of a document ends with /replicas/NAME, or on a host with --yjs, with /yjs/NAME or /hocuspocus",
+            ),
+        );
     }
     let request = Request::from_parts(parts, body);
     let Some(origin) = allowed else { return next.run(request).await };
@@ -64,13 +70,19 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
     response
 }
 
+fn is_for_sockets(app: &App, path: &str) -> bool {
+    let has_name = |start: &str| path.strip_prefix(start).is_some_and(|name| !name.is_empty());
+    has_name("/replicas/")
+        || (has_name("/yjs/") || path == "/hocuspocus") && !app.options.yjs.names.is_empty()
+}
+
 /// Answers a refused request. A page cannot read the answer to a refused WebSocket, so it gets the reason in a close frame.
 async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Response {
     if parts.headers.contains_key(header::ORIGIN) {
         if app.refused_sites.admits(&Arc::from(""), Instant::now()) {
             tracing::warn!(origin = ?text(parts, "origin"), reason, "page refused");
         }
-        if parts.uri.path().starts_with("/replicas/")
+        if is_for_sockets(app, parts.uri.path())
             && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(parts, &()).await
         {
             return refuse(upgrade, Refusal::new(4403, reason));

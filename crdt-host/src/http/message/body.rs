@@ -25,25 +25,37 @@ const PARSER_DEPTH: usize = 128;
 /// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that. `share` gets its size.
 pub(crate) async fn decoded(request: Request<Body>, most: usize, share: &Share) -> Result<Bytes, Problem> {
     media::json_type(request.method(), request.headers())?;
-    let is_gzip = media::is_gzip(request.headers())?;
     let too_large = |form: &str| {
         let text = format!("a request has up to {most} bytes{form}; `--max-request` raises that");
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     };
+    let bytes = unpacked(request, most, share, too_large).await?;
+    let plain = heavy::run(bytes.len() > heavy::BYTES << 4, || media::utf8(bytes))?;
+    if plain.len() > most {
+        return Err(too_large(" as UTF-8"));
+    }
+    share.resize(plain.len()).await?;
+    Ok(plain)
+}
+
+/// Returns the body without compression. If it exceeds `most` bytes, `too_large` gets the words for its form.
+pub(crate) async fn unpacked(
+    request: Request<Body>,
+    most: usize,
+    share: &Share,
+    too_large: impl Fn(&str) -> Problem,
+) -> Result<Bytes, Problem> {
+    let is_gzip = media::is_gzip(request.headers())?;
     let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time");
     let bytes = timeout(BODY, receive(request.into_body(), most, share)).await.map_err(late)??;
     let bytes = bytes.ok_or_else(|| too_large(""))?;
-    if is_gzip {
-        share.resize(bytes.len().saturating_mul(DEFLATE).min(most).saturating_mul(3)).await?;
+    if !is_gzip {
+        return Ok(bytes);
     }
-    let fitting = |bytes: Bytes, form| if bytes.len() > most { Err(too_large(form)) } else { Ok(bytes) };
-    let plain =
-        heavy::run(bytes.len() > if is_gzip { heavy::BYTES >> 6 } else { heavy::BYTES << 4 }, || {
-            let bytes = if is_gzip { media::gunzip(&bytes, most.saturating_add(1))? } else { bytes };
-            fitting(media::utf8(fitting(bytes, " after unpacking")?)?, " as UTF-8")
-        })?;
-    share.resize(plain.len()).await?;
-    Ok(plain)
+    share.resize(bytes.len().saturating_mul(DEFLATE).min(most).saturating_mul(3)).await?;
+    let bytes =
+        heavy::run(bytes.len() > heavy::BYTES >> 6, || media::gunzip(&bytes, most.saturating_add(1)))?;
+    if bytes.len() > most { Err(too_large(" after unpacking")) } else { Ok(bytes) }
 }
 
 /// Returns the bytes of a body, or `None` if it has more than `most`. Only bytes that have arrived count for `share`, so a

@@ -19,17 +19,17 @@ use crate::http::accounting::Hold;
 use crate::http::app::App;
 use crate::http::auth::page_checks;
 use crate::http::limits::connection::Allowance;
-use crate::http::limits::followers::{NoPlace, SocketPlaces};
+use crate::http::limits::followers::{NoPlace, Permit, SocketPlaces};
 use crate::http::message::problem::Problem;
 use crate::http::request::session::After;
 use crate::http::users::Users;
 use crate::jwt::Rejection;
 
 /// The bytes that a socket may send before its token is accepted.
-const GREETING_BYTES: usize = 24 << 10;
+pub(crate) const GREETING_BYTES: usize = 24 << 10;
 
 /// A further document on a socket counts as this share of a request.
-const FURTHER_DOCUMENT: f64 = 0.1;
+pub(crate) const FURTHER_DOCUMENT: f64 = 0.1;
 
 /// The parameters of the address.
 #[derive(serde::Deserialize)]
@@ -102,26 +102,10 @@ async fn admit(
     share: f64,
 ) -> Result<Admitted<Json>, Refusal> {
     let app = socket.app.clone();
-    let user = app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
-        Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
-        Some(rejection) => Refusal::new(4401, rejection.to_string()),
-        None => Refusal::new(4401, "the token is not valid"),
-    })?;
-    if !app.rates.admits_share(&user.name, share, Instant::now()) {
-        return Err(Refusal::new(
-            close_code::AGAIN,
-            format!("you may send {} requests per second (--max-rate)", app.limits.rate),
-        ));
-    }
-    let right = user.right(&name);
-    if right >= Right::Read {
-        app.route(&name).await?;
-    }
-    let most = app.quotas.sockets(&user, app.limits.followers);
-    let permit = socket.places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
-        NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),
-        NoPlace::User(text) => Refusal::new(4429, text),
-    })?;
+    let (user, permit) = take_place(&app, &socket.places, &name, token, share).await?;
+    // Only the host writes the parts of a Yjs document.
+    let right =
+        user.right(&name).min(if app.options.yjs.names.has(&name) { Right::Read } else { Right::Write });
     if let Some(after) = after.filter(|_| right >= Right::Read) {
         let after = After::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
@@ -156,8 +140,38 @@ async fn admit(
     Ok(if matches!(socket.app.users, Users::Local(_)) { admitted } else { admitted.named() })
 }
 
+/// Checks the token, the rate and the placement for one document of a socket, and takes its place among the followers.
+pub(crate) async fn take_place(
+    app: &App,
+    places: &SocketPlaces,
+    name: &str,
+    token: &str,
+    share: f64,
+) -> Result<(Arc<User>, Arc<Permit>), Refusal> {
+    let user = app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
+        Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
+        Some(rejection) => Refusal::new(4401, rejection.to_string()),
+        None => Refusal::new(4401, "the token is not valid"),
+    })?;
+    if !app.rates.admits_share(&user.name, share, Instant::now()) {
+        return Err(Refusal::new(
+            close_code::AGAIN,
+            format!("you may send {} requests per second (--max-rate)", app.limits.rate),
+        ));
+    }
+    if user.right(name) >= Right::Read {
+        app.route(name).await?;
+    }
+    let most = app.quotas.sockets(&user, app.limits.followers);
+    let permit = places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
+        NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),
+        NoPlace::User(text) => Refusal::new(4429, text),
+    })?;
+    Ok((user, permit))
+}
+
 /// Counts a document that the page can create for its user.
-fn hold(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
+pub(crate) fn hold(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
     check_name(name).map_err(|error| Refusal::new(4400, error.to_string()))?;
     let Some(hold) = Hold::new(app, name) else { return Ok(None) };
     hold.admit_document(user).map_err(|exceeded| Refusal::new(4429, exceeded.to_string()))?;

@@ -83,6 +83,24 @@ pub(crate) fn check_headers(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
+/// Refuses a change of the parts of a Yjs document. A deletion with `crdt-seen` could remove only some of them.
+fn check_yjs(
+    Call { app, name, parameters, .. }: &Call,
+    action: &Action,
+    has_seen: bool,
+) -> Result<(), Problem> {
+    let keeps_parts = match action {
+        Action::Remove => !has_seen,
+        Action::Operations(all) => all.is_empty() && parameters.expires.is_some(),
+        _ => false,
+    };
+    if keeps_parts && parameters.at.is_empty() || !app.options.yjs.names.has(name) {
+        return Ok(());
+    }
+    let text = "nothing was written: this is a Yjs document; POST an update to /yjs/NAME, or delete all of it without crdt-seen";
+    Err(Problem::new(StatusCode::CONFLICT, text))
+}
+
 fn invalid(text: String) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, text)
 }
@@ -156,6 +174,7 @@ impl Head {
             share.resize(share.bytes().saturating_add(needed)).await?;
         }
         let action = heavy::run(is_large, || form.parse(&text, at, call.app.limits.request_bytes))?;
+        check_yjs(&call, &action, seen.is_some())?;
         let once = key.map(|key| heavy::run(is_large, || key.once(&call, &method, body)));
         let admitted = growth::admit(&call, &action, body.len(), once.is_some(), seen.as_ref()).await;
         call.hold = match (admitted, &once) {

@@ -25,7 +25,7 @@ mod apply;
 pub(super) mod change;
 mod deletion;
 mod edit_error;
-mod expiry;
+pub(super) mod expiry;
 mod growth;
 pub(super) mod idempotency;
 mod json_patch;

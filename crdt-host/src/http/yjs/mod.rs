@@ -1,0 +1,29 @@
+//! The protocols of y-websocket and Hocuspocus. `docs/browser/yjs.md` is the guide.
+//!
+//! A Yjs document is an ordinary object of *parts*: updates in base64, under random keys. So stores, backups, placement and older
+//! hosts know nothing of Yjs. A client is no guest, because the host writes each part as its own update.
+
+// The layers. Each one uses only those above it.
+// - `update`: checks, cuts and joins updates
+// - `messages`: the bytes of both protocols
+// - `figures`: metrics
+// - `outbox`: the messages that wait for one socket
+// - `audience`: the clients of a document, and their awareness
+// - `parts`: the stored parts of a document, their union and their merges
+// - `room`: one document in memory, with its confirmations and timers
+// - `rooms`: all rooms of a host
+// - `session`: one document on one socket
+// - `socket`: a WebSocket of either protocol
+// - `routes`: the handlers
+
+mod audience;
+mod figures;
+mod messages;
+mod outbox;
+mod parts;
+mod room;
+mod rooms;
+pub(crate) mod routes;
+mod session;
+mod socket;
+mod update;

@@ -1,0 +1,68 @@
+//! The messages that wait for one socket.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::ws::close_code;
+use crdt_web::server::Refusal;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+/// About the memory of a waiting message without its body.
+const OVERHEAD: usize = 128;
+
+pub(super) enum Event {
+    /// A message, and its room in the outbox.
+    Send(Bytes, OwnedSemaphorePermit),
+    End(Refusal),
+}
+
+/// Gets each event with the address of its document.
+pub(super) type Events = mpsc::UnboundedReceiver<(Bytes, Event)>;
+
+/// The way to one document of a socket. It never waits, so a slow client delays no other one.
+#[derive(Clone)]
+pub(super) struct Outbox {
+    /// The bytes before each message. They are empty for y-websocket.
+    pub(super) address: Bytes,
+    events: mpsc::UnboundedSender<(Bytes, Event)>,
+    room: Arc<Semaphore>,
+}
+
+impl Outbox {
+    /// Returns an outbox that ends its socket if more than `bytes` wait.
+    pub(super) fn new(bytes: usize) -> (Self, Events) {
+        let (events, receiver) = mpsc::unbounded_channel();
+        let room = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
+        (Self { address: Bytes::new(), events, room }, receiver)
+    }
+
+    pub(super) fn to(&self, address: &[u8]) -> Self {
+        Self { address: Bytes::copy_from_slice(address), ..self.clone() }
+    }
+
+    pub(super) fn send(&self, message: Bytes) {
+        if let Some(event) = self.reserve(message) {
+            self.post(event);
+        }
+    }
+
+    /// Takes the room for a message that is [posted](Self::post) later.
+    pub(super) fn reserve(&self, message: Bytes) -> Option<Event> {
+        let bytes = u32::try_from(message.len() + OVERHEAD).unwrap_or(u32::MAX);
+        let permit = self.room.clone().try_acquire_many_owned(bytes);
+        if permit.is_err() && !self.room.is_closed() {
+            self.room.close();
+            self.post(Event::End(Refusal::new(close_code::AGAIN, "too many messages wait for this socket")));
+        }
+        Some(Event::Send(message, permit.ok()?))
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.events.is_closed()
+    }
+
+    pub(super) fn post(&self, event: Event) {
+        // The socket may be gone.
+        let _ = self.events.send((self.address.clone(), event));
+    }
+}

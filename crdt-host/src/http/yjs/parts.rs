@@ -1,0 +1,253 @@
+//! The stored parts of one document, their union, and their merges.
+//!
+//! A merge is one update that adds the union of some parts and removes exactly their keys. Nothing else removes a part. So
+//! hosts need no agreement: concurrent merges cause duplicates, but no loss.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use crdt_core::json::Value;
+use crdt_core::{Json, JsonEntry};
+use crdt_sync::{Node, Watch};
+use ring::rand::{SecureRandom, SystemRandom};
+
+use super::messages::MAX_RANGES;
+use super::update::bytes::Error;
+use super::update::encode::Removed;
+use super::update::ranges::{Ranges, Vector};
+use crate::http::limits::heavy;
+use crate::http::message::problem::Problem;
+
+/// A document may have this many parts, and this many bytes above one and a half times its size.
+const SPARE_PARTS: usize = 32;
+const SPARE_BYTES: usize = 16 << 10;
+/// The bytes of an update beside the base64 of its part, and for each key that it removes.
+const UPDATE_OVERHEAD: usize = 256;
+const KEY_OVERHEAD: usize = 32;
+
+pub(super) struct Parts {
+    node: Node<Json>,
+    watch: Watch<Json>,
+    removed: Removed,
+    /// The bytes of each valid part.
+    sizes: BTreeMap<String, usize>,
+    union: Ranges,
+    /// The bytes of the union at its last measurement, plus those of all news since.
+    estimate: usize,
+}
+
+impl Parts {
+    /// The first [`refresh`](Self::refresh) loads the parts.
+    pub(super) fn new(node: Node<Json>, removed: Removed) -> Self {
+        Self {
+            watch: node.watch(),
+            node,
+            removed,
+            sizes: BTreeMap::new(),
+            union: Ranges::default(),
+            estimate: 0,
+        }
+    }
+
+    /// Reads the parts that have arrived from the store or from peers, in the order of their keys. `tell` gets their news.
+    /// Returns whether there were any parts.
+    pub(super) fn refresh(&mut self, mut tell: impl FnMut(&[u8])) -> Result<bool, Problem> {
+        let had_parts = !self.is_empty();
+        let mut arrived = BTreeMap::new();
+        let read = self.watch.try_next(|doc, changes| {
+            for key in
+                changes.keys(|_, entry| if let JsonEntry::Map((key, _)) = entry { Some(key) } else { None })
+            {
+                match doc.get(key) {
+                    Some(_) if self.sizes.contains_key(key) => {}
+                    Some(part) => drop(arrived.insert(key.clone(), part.value())),
+                    None => drop(self.sizes.remove(key)),
+                }
+            }
+        });
+        // Beside a member of 0.1.1, a deletion only empties the document.
+        if self.node.is_deleted() || had_parts && self.is_empty() && arrived.is_empty() {
+            return Err(deleted());
+        }
+        read?;
+        let has_arrived = !arrived.is_empty();
+        let bytes: usize = arrived.values().map(|part| base64_of(part).len()).sum();
+        heavy::run(bytes > heavy::BYTES, || {
+            for (key, value) in arrived {
+                let Some((part, size)) = decode(&value) else {
+                    tracing::warn!(document = ?self.node.document(), ?key, "a value of a Yjs document is no update");
+                    continue;
+                };
+                self.sizes.insert(key, size);
+                let news = self.union.news(&part);
+                if news.len() > 0 {
+                    let update = news.encode(self.removed);
+                    tell(&update);
+                    self.estimate += update.len();
+                    self.union.add(news);
+                }
+            }
+        });
+        Ok(has_arrived)
+    }
+
+    /// Stores the new part of an update, and returns it. The document may grow to `most` bytes. A client repeats all removals at
+    /// each connection, which must write nothing. With `creates`, even an empty update makes the first part.
+    pub(super) fn write(
+        &mut self,
+        update: &Ranges,
+        most: usize,
+        creates: bool,
+    ) -> Result<Option<Vec<u8>>, Problem> {
+        let news = self.union.news(update);
+        if news.len() == 0 && !(creates && self.is_empty()) {
+            return Ok(None);
+        }
+        let part = news.encode(self.removed);
+        let mut estimate = self.estimate + part.len();
+        let may_exceed = estimate > most || self.union.len() + news.len() > MAX_RANGES;
+        if may_exceed && !news.only_removes_from(&self.union) {
+            estimate = heavy::run(true, || self.measure_with(news.clone(), most))?;
+        }
+        self.store(&part, &[])?;
+        self.estimate = estimate;
+        self.union.add(news);
+        Ok(Some(part))
+    }
+
+    /// Merges parts if they are too many or too large. Returns the size of the new part, which fits into `update_bytes`.
+    pub(super) fn merge(&mut self, update_bytes: usize) -> Result<Option<usize>, Problem> {
+        if self.sizes.len() <= SPARE_PARTS && self.sizes.values().sum::<usize>() <= SPARE_BYTES {
+            return Ok(None);
+        }
+        // The watch does not report a part that has come and gone since its last look.
+        self.node.read(|doc| self.sizes.retain(|key, _| doc.get(key).is_some()))?;
+        let whole = self.union.encode(self.removed);
+        self.estimate = whole.len();
+        let mut keys = choose(&self.sizes, whole.len());
+        if keys.len() == self.sizes.len() {
+            // This frees the removed content.
+            self.union = Ranges::read(&whole, usize::MAX)?;
+        }
+        while !keys.is_empty() {
+            let Some(part) = self.union_of(keys.clone())? else { break };
+            if keys.len() == 1 && part.len() >= self.sizes[&keys[0]] {
+                break;
+            }
+            if part.len().div_ceil(3) * 4 + UPDATE_OVERHEAD + KEY_OVERHEAD * keys.len() <= update_bytes {
+                return self.store(&part, &keys).map(|()| Some(part.len()));
+            }
+            keys.truncate(keys.len() - keys.len().div_ceil(8));
+        }
+        Ok(None)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.sizes.is_empty()
+    }
+
+    /// Returns whether a pass over the document takes about a millisecond or more.
+    pub(super) fn is_large(&self) -> bool {
+        self.estimate > 16 * heavy::BYTES || self.union.len() > heavy::ENTRIES / 4
+    }
+
+    pub(super) fn estimate(&self) -> usize {
+        self.estimate
+    }
+
+    pub(super) fn union(&self) -> &Ranges {
+        &self.union
+    }
+
+    pub(super) fn difference(&self, known: &Vector) -> Vec<u8> {
+        heavy::run(self.is_large(), || self.union.difference(known, self.removed))
+    }
+
+    /// Returns the stored bytes that an update would add. A removal is free.
+    pub(super) fn growth(&self, update: &Ranges) -> usize {
+        let news = self.union.news(update);
+        if news.only_removes_from(&self.union) { 0 } else { news.encode(self.removed).len().div_ceil(3) * 4 }
+    }
+
+    fn measure_with(&self, news: Ranges, most: usize) -> Result<usize, Problem> {
+        let mut union = self.union.clone();
+        union.add(news);
+        let size = union.encode(self.removed).len();
+        match size > most {
+            true => Err(too_large(most)),
+            false if union.len() > MAX_RANGES => Err(Error::TooManyRanges.into()),
+            false => Ok(size),
+        }
+    }
+
+    /// Returns `None` if another host has merged one of the parts meanwhile.
+    fn union_of(&self, mut keys: Vec<String>) -> Result<Option<Vec<u8>>, Problem> {
+        keys.sort_unstable();
+        let mut union = Ranges::default();
+        for key in keys {
+            let value = self.node.read(|doc| doc.get(&key).map(Json::value))?;
+            let Some((part, _)) = value.as_ref().and_then(decode) else { return Ok(None) };
+            union.add(union.news(&part));
+        }
+        Ok(Some(union.encode(self.removed)))
+    }
+
+    fn store(&mut self, part: &[u8], replaced: &[String]) -> Result<(), Problem> {
+        let key = URL_SAFE_NO_PAD.encode(random::<9>());
+        let written = self.node.try_update(|json| {
+            for key in replaced {
+                json.remove(key);
+            }
+            Ok::<_, Problem>(json.entry(&key)?.set(STANDARD.encode(part))?)
+        });
+        written.map_err(|error| if self.node.is_deleted() { deleted() } else { error.into() })?;
+        self.sizes.insert(key, part.len());
+        Ok(())
+    }
+}
+
+/// Returns the keys for a merge, the smallest part first. A part stays while it is twice as large as all smaller ones, so each
+/// byte is written again only a few times.
+fn choose(sizes: &BTreeMap<String, usize>, whole: usize) -> Vec<String> {
+    let mut parts: Vec<_> = sizes.iter().map(|(key, size)| (*size, key)).collect();
+    parts.sort_unstable();
+    let mut sum: usize = sizes.values().sum();
+    if sum <= whole + whole / 2 + SPARE_BYTES {
+        if parts.len() <= SPARE_PARTS {
+            return Vec::new();
+        }
+        while let Some((size, _)) = parts.pop_if(|(size, _)| *size > 2 * (sum - *size)) {
+            sum -= size;
+        }
+    }
+    parts.into_iter().map(|(_, key)| key.clone()).collect()
+}
+
+fn base64_of(value: &Value) -> &str {
+    if let Value::String(text) = value { text } else { "" }
+}
+
+/// Returns a part with its size. A stored part is never refused for its size (I13).
+fn decode(value: &Value) -> Option<(Ranges, usize)> {
+    let bytes = STANDARD.decode(base64_of(value)).ok()?;
+    Some((Ranges::read(&bytes, usize::MAX).ok()?, bytes.len()))
+}
+
+pub(super) fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).expect("the operating system has random numbers");
+    bytes
+}
+
+pub(super) fn deleted() -> Problem {
+    Problem::new(StatusCode::GONE, "the document was deleted")
+}
+
+pub(super) fn too_large(most: usize) -> Problem {
+    let text = format!(
+        "nothing was written: this Yjs document has up to {most} bytes (--max-yjs-bytes, or maxBytes of a rule)"
+    );
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+}

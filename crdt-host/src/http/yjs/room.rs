@@ -1,0 +1,245 @@
+//! One document in memory, with its confirmations and its timer for merges.
+
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use crdt_core::Json;
+use crdt_sync::{Node, WaitError};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::audience::{Audience, Seat};
+use super::figures::Figures;
+use super::messages::{self, MAX_RANGES};
+use super::outbox::{Event, Outbox};
+use super::parts::{Parts, deleted, random};
+use super::update::encode::Removed;
+use super::update::ranges::{Ranges, Vector};
+use crate::access::User;
+use crate::http::accounting::Hold;
+use crate::http::app::App;
+use crate::http::limits::heavy;
+use crate::http::limits::memory::Share;
+use crate::http::limits::quotas::{Exceeded, Growth, lock};
+use crate::http::message::problem::Problem;
+
+/// The wait for a merge has a fixed and a random share. So hosts rarely repeat each other's work.
+const MERGE_WAIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
+/// Each merge without a write of an own client doubles the random share, this many times.
+const MAX_DOUBLINGS: u32 = 5;
+/// The time that one attempt waits for the store.
+const STORE_WAIT: Duration = Duration::from_secs(10);
+/// The pause after the presence of other hosts, and that of a socket above a rate.
+pub(super) const PAUSE: Duration = Duration::from_millis(30);
+/// The memory for an update while it is written: for each byte, and for each run or interval, which takes two bytes or more.
+const MEMORY: (usize, usize) = (12, 400);
+
+pub(super) struct Room {
+    pub(super) app: Arc<App>,
+    pub(super) node: Node<Json>,
+    pub(super) figures: Figures,
+    /// Whether the room has stopped following its node.
+    pub(super) has_ended: AtomicBool,
+    parts: tokio::sync::Mutex<Parts>,
+    audience: Mutex<Audience>,
+    unconfirmed: Mutex<Vec<(Outbox, Event)>>,
+    /// The signals for a new confirmation, for a new part, and for one of an own client.
+    confirmation: Notify,
+    part: Notify,
+    own_part: Notify,
+}
+
+impl Room {
+    pub(super) fn new(app: Arc<App>, node: Node<Json>, figures: Figures) -> Self {
+        let removed =
+            if app.options.yjs.keep_removed.has(node.document()) { Removed::Kept } else { Removed::Dropped };
+        let parts = tokio::sync::Mutex::new(Parts::new(node.clone(), removed));
+        let (has_ended, audience, unconfirmed, confirmation, part, own_part) = Default::default();
+        Self { app, node, figures, has_ended, parts, audience, unconfirmed, confirmation, part, own_part }
+    }
+
+    pub(super) fn audience(&self) -> MutexGuard<'_, Audience> {
+        lock(&self.audience)
+    }
+
+    /// Returns the parts, with all that the node has now.
+    pub(super) async fn parts(&self) -> Result<tokio::sync::MutexGuard<'_, Parts>, Problem> {
+        let mut parts = self.parts.lock().await;
+        if self.has_ended.load(Ordering::SeqCst) {
+            return Err(deleted());
+        }
+        let refreshed = parts.refresh(|news| self.audience().tell(&messages::update(news), None));
+        if refreshed.inspect_err(|_| self.has_ended.store(true, Ordering::SeqCst))? {
+            self.part.notify_one();
+        }
+        Ok(parts)
+    }
+
+    /// Returns the update for a client with this vector, and the vector of the room. `share` gets the memory to send it.
+    pub(super) async fn difference(
+        &self,
+        known: &Vector,
+        share: &Share,
+    ) -> Result<(Vec<u8>, Vector), Problem> {
+        let estimate = self.parts().await?.estimate();
+        share.resize(2 * estimate).await?;
+        let parts = self.parts().await?;
+        let difference = parts.difference(known);
+        share.shrink_to(2 * difference.len());
+        Ok((difference, heavy::run(parts.is_large(), || parts.union().vector())))
+    }
+
+    /// Stores the news of an update, and sends it to all other clients. `seat` is `None` for a request.
+    pub(super) async fn write(
+        &self,
+        user: &User,
+        update: &Update,
+        seat: Option<Seat>,
+    ) -> Result<(), Problem> {
+        let (app, name) = (&self.app, self.node.document());
+        if app.documents.host().is_refused() {
+            let text = "nothing was written: the other hosts refuse the store of this one; use another host";
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        }
+        let _hold = self.charge(user, update, seat.is_some()).await?;
+        let most = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
+        let mut parts = self.parts().await?;
+        if seat.is_some() && is_closed(app, name) {
+            return Err(deleted());
+        }
+        let is_heavy = update.is_large || parts.is_large();
+        if let Some(part) = heavy::run(is_heavy, || parts.write(&update.ranges, most, seat.is_none()))? {
+            self.figures.part_bytes.increment(part.len() as u64);
+            self.audience().tell(&messages::update(&part), seat);
+            self.part.notify_one();
+            self.own_part.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Sends a message when the store has all that the room has now. Confirmations keep their order.
+    pub(super) fn confirm(&self, outbox: &Outbox, message: Bytes) {
+        lock(&self.unconfirmed).extend(outbox.reserve(message).map(|event| (outbox.clone(), event)));
+        self.confirmation.notify_one();
+    }
+
+    /// Follows the node until it ends. All rooms of a host have the same `epoch`.
+    pub(super) async fn run(&self, epoch: Instant) -> Problem {
+        let Err(end) = tokio::select! {
+            end = self.follow_parts() => end,
+            end = self.follow_presence() => end,
+            end = self.send_confirmations(epoch) => end,
+            end = self.merge_parts() => end,
+        };
+        if self.node.is_deleted() { deleted() } else { end }
+    }
+
+    /// Counts an update for the quotas of its user. A socket `waits` for the rate, because its client repeats nothing.
+    async fn charge(&self, user: &User, update: &Update, waits: bool) -> Result<Option<Hold>, Problem> {
+        let Some(mut hold) = Hold::new(&self.app, self.node.document()) else { return Ok(None) };
+        hold.admit_document(user)?;
+        let parts = self.parts().await?;
+        let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
+        drop(parts);
+        loop {
+            match hold.admit_request(user, Growth { bytes, deferred: 0 }, None).await {
+                Err(Exceeded::Changes(_)) if waits => sleep(PAUSE).await,
+                admitted => return Ok(admitted.map(|()| Some(hold))?),
+            }
+        }
+    }
+
+    async fn follow_parts(&self) -> Result<Infallible, Problem> {
+        let mut subscription = self.node.subscribe();
+        loop {
+            drop(self.parts().await?);
+            if !subscription.changed().await {
+                return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the document has left this host"));
+            }
+        }
+    }
+
+    async fn follow_presence(&self) -> Result<Infallible, Problem> {
+        let others = self.node.presence("");
+        loop {
+            for change in others.changes().await {
+                self.audience().follow(&change);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn send_confirmations(&self, epoch: Instant) -> Result<Infallible, Problem> {
+        loop {
+            self.confirmation.notified().await;
+            // All rooms ask the store at the same full second, so that they share one commit.
+            sleep_until(epoch + Duration::from_secs(epoch.elapsed().as_secs() + 1)).await;
+            let count = lock(&self.unconfirmed).len();
+            if count == 0 {
+                continue;
+            }
+            if let Ok(()) | Err(WaitError::Volatile) =
+                self.node.durable(&self.node.token()?, STORE_WAIT).await
+            {
+                lock(&self.unconfirmed).drain(..count).for_each(|(outbox, event)| outbox.post(event));
+            } else {
+                lock(&self.unconfirmed).retain(|(outbox, _)| outbox.is_open());
+                self.confirmation.notify_one();
+            }
+        }
+    }
+
+    async fn merge_parts(&self) -> Result<Infallible, Problem> {
+        let wait =
+            |doublings: u32| MERGE_WAIT.0 + MERGE_WAIT.1 * (u32::from(random::<1>()[0]) << doublings) / 256;
+        let mut doublings = 0;
+        loop {
+            self.part.notified().await;
+            let end = Instant::now() + wait(doublings);
+            if tokio::time::timeout_at(end, self.own_part.notified()).await.is_ok() {
+                sleep_until(if doublings == 0 { end } else { end.min(Instant::now() + wait(0)) }).await;
+                doublings = 0;
+            }
+            let mut parts = self.parts().await?;
+            if !self.app.documents.host().holds(self.node.document()) {
+                continue;
+            }
+            if let Some(bytes) =
+                heavy::run(parts.is_large(), || parts.merge(self.app.options.config.max_update_bytes))?
+            {
+                self.figures.merges.increment(1);
+                self.figures.merged_bytes.increment(bytes as u64);
+                doublings = MAX_DOUBLINGS.min(doublings + 1);
+            }
+        }
+    }
+}
+
+/// A valid update of a client.
+pub(super) struct Update {
+    pub(super) ranges: Ranges,
+    pub(super) is_large: bool,
+}
+
+impl Update {
+    /// `share` gets the memory to write it.
+    pub(super) async fn read(bytes: &[u8], share: &Share) -> Result<Self, Problem> {
+        let memory = |ranges: usize| MEMORY.0 * bytes.len() + MEMORY.1 * ranges;
+        share.resize(memory(MAX_RANGES.min(bytes.len() / 2))).await?;
+        let is_large = bytes.len() > heavy::BYTES;
+        let ranges = heavy::run(is_large, || Ranges::read(bytes, MAX_RANGES))?;
+        share.shrink_to(memory(ranges.len()));
+        Ok(Self { ranges, is_large })
+    }
+}
+
+/// Returns whether a name is closed to sockets. A browser with a local copy would bring its deleted document back.
+pub(super) fn is_closed(app: &App, name: &str) -> bool {
+    let host = app.documents.host();
+    let has_expired = || host.expires_at(name).is_some_and(|deadline| deadline.elapsed().is_ok());
+    !host.is_listed(name) && (host.deletion_mark(name).has_deletion() || has_expired())
+}

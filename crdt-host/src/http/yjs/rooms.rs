@@ -1,0 +1,97 @@
+//! All rooms of a host.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::extract::ws::close_code;
+use crdt_web::server::Refusal;
+use tokio::time::{Instant, sleep};
+
+use super::figures::Figures;
+use super::room::Room;
+use crate::http::app::App;
+use crate::http::limits::quotas::lock;
+use crate::http::message::problem::Problem;
+
+/// A room ends this long after its last use, so that its last merge can run.
+const LINGER: Duration = Duration::from_secs(30);
+const LOOK: Duration = Duration::from_secs(2);
+
+pub(super) struct Rooms {
+    pub(super) app: Arc<App>,
+    pub(super) figures: Figures,
+    /// Each room with its last use.
+    open: Mutex<HashMap<String, (Arc<Room>, Instant)>>,
+    epoch: Instant,
+}
+
+impl Rooms {
+    pub(super) fn new(app: Arc<App>) -> Self {
+        Self { figures: Figures::new(&app), app, open: Mutex::default(), epoch: Instant::now() }
+    }
+
+    /// Returns the room of a name. Only its first part creates a document.
+    pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Arc<Room>, Problem> {
+        let node = self.app.documents.open_draft(name).await?;
+        let mut open = lock(&self.open);
+        let is_running = |room: &Arc<Room>| !room.node.is_deleted() && !room.has_ended.load(Ordering::SeqCst);
+        let room = open.remove(name).map(|(room, _)| room).filter(is_running).unwrap_or_else(|| {
+            let room = Arc::new(Room::new(self.app.clone(), node, self.figures.clone()));
+            tokio::spawn(self.clone().keep(room.clone()));
+            room
+        });
+        open.insert(name.to_owned(), (room.clone(), Instant::now()));
+        Ok(room)
+    }
+
+    async fn keep(self: Arc<Self>, room: Arc<Room>) {
+        self.figures.rooms.increment(1);
+        let unused = async {
+            while !self.remove_if_unused(&room) {
+                sleep(LOOK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.app.stopped() => {}
+            end = room.run(self.epoch) => {
+                room.has_ended.store(true, Ordering::SeqCst);
+                room.audience().dismiss(&refusal(end));
+            }
+            () = unused => {}
+        }
+        let mut open = lock(&self.open);
+        if open.get(room.node.document()).is_some_and(|(listed, _)| Arc::ptr_eq(listed, &room)) {
+            open.remove(room.node.document());
+        }
+        self.figures.rooms.decrement(1);
+    }
+
+    /// A room without a document ends at once, because it takes a place below the limit of documents.
+    fn remove_if_unused(&self, room: &Arc<Room>) -> bool {
+        let (name, host) = (room.node.document(), self.app.documents.host());
+        let lingers = host.is_listed(name) && host.holds(name);
+        let mut open = lock(&self.open);
+        let Some((_, used)) = open.get_mut(name).filter(|(listed, _)| Arc::ptr_eq(listed, room)) else {
+            return false;
+        };
+        // The table and the task have one reference each.
+        if Arc::strong_count(room) > 2 {
+            *used = Instant::now();
+            return false;
+        }
+        (!lingers || used.elapsed() >= LINGER) && open.remove(name).is_some()
+    }
+}
+
+/// Returns the code of a socket for the status of a request. After a code below 4400, the client should connect again.
+pub(super) fn refusal(Problem { status, text }: Problem) -> Refusal {
+    let code = match status.as_u16() {
+        403 | 507 => 4429,
+        429 | 500.. => close_code::AGAIN,
+        status => 4000 + status,
+    };
+    Refusal::new(code, text)
+}

@@ -1,0 +1,150 @@
+//! The routes for Yjs. They exist only with `--yjs`.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, Path, Request, WebSocketUpgrade};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
+use crdt_web::server::{Refusal, refuse};
+use tokio::time::Instant;
+
+use super::parts::too_large;
+use super::room::Update;
+use super::rooms::Rooms;
+use super::session::wait_for_document;
+use super::socket::{self, Target};
+use super::update::ranges::Vector;
+use crate::access::Right;
+use crate::http::app::App;
+use crate::http::auth::caller::token_of;
+use crate::http::message::problem::Problem;
+use crate::http::message::{body, download};
+use crate::http::request::call::Call;
+use crate::http::request::seen::SEEN;
+use crate::http::request::session::{After, with_token};
+use crate::http::write::acknowledgement::{Applied, Pending};
+use crate::http::write::change::KINDS;
+use crate::http::write::expiry;
+
+pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
+    if app.options.yjs.names.is_empty() {
+        return Router::new();
+    }
+    Router::new()
+        .route("/yjs/{*name}", get(attach_or_read).post(write))
+        .route("/hocuspocus", get(attach_many))
+        .route_layer(Extension(Arc::new(Rooms::new(app.clone()))))
+}
+
+async fn attach_many(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Parts) -> Result<Response, Problem> {
+    let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
+    let upgrade = upgrade.map_err(|error| {
+        Problem::new(error.status(), "this path needs a WebSocket, and a proxy must pass it on")
+    })?;
+    Ok(socket::serve(upgrade, rooms, target(None, &parts)))
+}
+
+async fn attach_or_read(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Parts) -> Response {
+    if let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await {
+        return match Path::<String>::from_request_parts(&mut parts, &()).await {
+            Ok(Path(name)) => socket::serve(upgrade, rooms, target(Some(name), &parts)),
+            Err(error) => refuse(upgrade, Refusal::new(4400, error.body_text())),
+        };
+    }
+    match Call::from_request_parts(&mut parts, &rooms.app).await {
+        Ok(call) => read(&rooms, &call, &parts.headers).await.into_response(),
+        Err(refusal) => refusal,
+    }
+}
+
+/// Editors add parameters of their own to the address, so those are no error.
+fn target(name: Option<String>, parts: &Parts) -> Target {
+    Target {
+        name,
+        token: token_of(parts).unwrap_or_default().to_owned(),
+        allowance: parts.extensions.get().cloned(),
+    }
+}
+
+/// Returns the document as one update.
+async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Response, Problem> {
+    let Call { app, name, caller, .. } = call;
+    check(call, Right::Read, headers)?;
+    call.wait_for_session().await?;
+    if !app.documents.host().is_listed(name) {
+        // A back end creates default content after a 404.
+        wait_for_document(app, name).await?;
+    }
+    if !app.documents.host().is_listed(name) {
+        return Err(Problem::absent());
+    }
+    let (room, share) = (rooms.open(name).await?, app.memory.share(&caller.0.name));
+    let found = room.difference(&Vector::new(), &share).await;
+    let (update, _) = found
+        .map_err(|problem| if problem.status == StatusCode::GONE { Problem::absent() } else { problem })?;
+    let session = After::now(app, name, Some(room.node.clone())).await.encode(name);
+    let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, "no-store")];
+    Ok(download::with_share(with_token((headers, update).into_response(), &session), share))
+}
+
+/// Merges the update in the body. A repeat changes nothing, so it needs no idempotency key.
+async fn write(
+    Extension(rooms): Extension<Arc<Rooms>>,
+    call: Call,
+    request: Request,
+) -> Result<Response, Problem> {
+    let Call { app, name, caller, .. } = &call;
+    check(&call, Right::Write, request.headers())?;
+    if app.rules.check_deletion(name, &caller.0).is_err() {
+        let text = r#"nothing was written: the rules must give the writer of a Yjs document the path """#;
+        return Err(Problem::new(StatusCode::FORBIDDEN, text));
+    }
+    let (most, share) = (app.options.max_yjs_bytes(), app.memory.share(&caller.0.name));
+    let bytes = body::unpacked(request, most, &share, |_| too_large(most)).await?;
+    let update = Update::read(&bytes, &share).await?;
+    if call.parameters.expires.is_some() {
+        wait_for_document(app, name).await?;
+    }
+    expiry::check_expiry(&call)?;
+    call.wait_for_session().await?;
+    let node = loop {
+        let room = rooms.open(name).await?;
+        match room.write(&caller.0, &update, None).await {
+            // The update goes to the next document of the name.
+            Err(problem) if problem.status == StatusCode::GONE => {}
+            written => break written.map(|()| room.node.clone())?,
+        }
+    };
+    drop((bytes, update, share));
+    let (token, has_tombstone) = (node.token()?, expiry::set_expiry(&call, &node).await?);
+    let applied = Applied { update: Some((node, token)), has_tombstone, ..Applied::default() };
+    Ok(Pending { call, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
+}
+
+/// Checks the right, and refuses the parameters and headers that only JSON can have.
+fn check(
+    Call { app, name, caller, parameters, .. }: &Call,
+    right: Right,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
+    if !app.options.yjs.names.has(name) {
+        return Err(Problem::absent());
+    }
+    caller.check(name, right)?;
+    let of_json = [
+        ("at", !parameters.at.is_empty()),
+        ("return", parameters.returned.is_some()),
+        ("changes", parameters.changes),
+    ];
+    let conditions = ["if-match", "if-none-match", "if-unmodified-since", SEEN, KINDS]
+        .map(|name| (name, headers.contains_key(name)));
+    match of_json.into_iter().chain(conditions).find(|(_, is_given)| *is_given) {
+        Some((name, _)) => {
+            Err(Problem::new(StatusCode::BAD_REQUEST, format!("a Yjs document cannot have `{name}`")))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,245 @@
+//! A WebSocket of either protocol.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
+use axum::response::Response;
+use crdt_web::server::Refusal;
+use futures_util::SinkExt;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+
+use super::messages::{self, Incoming};
+use super::outbox::{Event, Events, Outbox};
+use super::rooms::{Rooms, refusal};
+use super::session::Session;
+use super::update::bytes::{Error, Reader};
+use crate::http::limits::connection::Allowance;
+use crate::http::limits::followers::SocketPlaces;
+use crate::http::limits::heavy;
+use crate::http::limits::memory::Share;
+use crate::http::routes::replica::GREETING_BYTES;
+
+const TICK: Duration = Duration::from_secs(5);
+/// Clients ignore pings, and close a socket after 30 seconds without a message.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// After these silences of the client, it gets a ping, and counts as gone.
+const PING: Duration = Duration::from_secs(20);
+const SILENCE: Duration = Duration::from_secs(60);
+/// The time that a socket may have no document.
+const ADMISSION: Duration = Duration::from_secs(30);
+const FAREWELL: Duration = Duration::from_secs(2);
+/// The documents of one socket, with the refused ones, and the bytes of a name with its session id.
+const MAX_DOCUMENTS: usize = 16_384;
+const MAX_ADDRESS: usize = 512;
+/// The bytes of the reason in a close frame.
+const MAX_REASON: usize = 123;
+const BUFFER: usize = 1 << 10;
+
+/// The end of a socket has a reason, unless the client is gone.
+type End = Option<Refusal>;
+
+/// The address of a socket.
+pub(super) struct Target {
+    /// The document of y-websocket. Hocuspocus names one in each message.
+    pub(super) name: Option<String>,
+    pub(super) token: String,
+    pub(super) allowance: Option<Allowance>,
+}
+
+struct Socket {
+    stream: WebSocket,
+    rooms: Arc<Rooms>,
+    target: Target,
+    places: SocketPlaces,
+    outbox: Outbox,
+    events: Events,
+    /// By their addresses. A refused document has `None` until its next token.
+    sessions: HashMap<Bytes, Option<Session>>,
+    sent_at: Instant,
+    /// The ticks since the last message of the client. A long download counts as one.
+    silence: Duration,
+    /// The last time at which it had a document.
+    used_at: Instant,
+}
+
+pub(super) fn serve(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, target: Target) -> Response {
+    if let Some(allowance) = &target.allowance {
+        allowance.limit(GREETING_BYTES);
+    }
+    let most = rooms.app.options.max_yjs_bytes().saturating_add(1 << 20);
+    let upgrade = upgrade.read_buffer_size(BUFFER).max_message_size(most).max_frame_size(most);
+    upgrade.on_upgrade(async move |stream| {
+        // Concurrent writes on several hosts can leave a document above its limit.
+        let (outbox, events) =
+            Outbox::new(rooms.app.options.config.max_update_bytes.saturating_mul(4).max(most));
+        let (places, sessions, silence) = Default::default();
+        let [sent_at, used_at] = [Instant::now(); 2];
+        let mut socket =
+            Socket { stream, rooms, target, places, outbox, events, sessions, sent_at, silence, used_at };
+        let Err(end) = socket.run().await;
+        socket.sessions.clear();
+        if let Some(refusal) = end {
+            socket.rooms.figures.refusals.increment(u64::from(refusal.code != close_code::RESTART));
+            // The client may be gone.
+            let _ = timeout(FAREWELL, close(socket.stream, refusal)).await;
+        }
+    })
+}
+
+impl Socket {
+    async fn run(&mut self) -> Result<Infallible, End> {
+        if let Some(name) = self.target.name.clone() {
+            self.admit(&[], &name, "").await?;
+        }
+        let app = self.rooms.app.clone();
+        let mut stopped = pin!(app.stopped());
+        let mut ticks = interval_at(Instant::now() + TICK, TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let mut share = None;
+            tokio::select! {
+                message = self.stream.recv() => share = self.receive(message.ok_or(None)?).await?,
+                Some((address, event)) = self.events.recv() => self.deliver(address, event).await?,
+                _ = ticks.tick() => self.tick().await?,
+                () = &mut stopped => return Err(Some(Refusal::new(close_code::RESTART, "the host stops"))),
+            }
+            // The answers to one message leave before the next one is read, so they cannot pile up.
+            for _ in 0..self.events.len() {
+                let Ok((address, event)) = self.events.try_recv() else { break };
+                self.deliver(address, event).await?;
+            }
+            self.stream.flush().await.map_err(|_| None)?;
+            drop(share);
+        }
+    }
+
+    async fn receive(&mut self, message: Result<Message, axum::Error>) -> Result<Option<Share>, End> {
+        self.silence = Duration::ZERO;
+        let bytes = match message.map_err(unreadable)? {
+            Message::Binary(bytes) => bytes,
+            Message::Text(_) => return Err(Some(invalid(Error::Invalid("a message is text")))),
+            _ => return Ok(None),
+        };
+        let mut from = Reader(&bytes);
+        let name = if self.target.name.is_some() { "" } else { from.string().map_err(invalid)? };
+        let address = &bytes[..bytes.len() - from.0.len()];
+        if address.len() > MAX_ADDRESS || self.sessions.len() > MAX_DOCUMENTS {
+            return Err(Some(Refusal::new(4400, "a name is too long, or the socket has too many documents")));
+        }
+        // A zero byte begins the id of a session.
+        match self.handle(address, name.split('\0').next().unwrap_or(name), from).await {
+            Ok(share) => Ok(share),
+            Err(refusal) => self.refuse(address, refusal).map(|()| None),
+        }
+    }
+
+    async fn handle(
+        &mut self,
+        address: &[u8],
+        name: &str,
+        body: Reader<'_>,
+    ) -> Result<Option<Share>, Refusal> {
+        let message = heavy::run(body.0.len() > heavy::BYTES, || Incoming::read(body)).map_err(invalid)?;
+        match message {
+            _ if address.is_empty() => {}
+            Incoming::Token(token) => {
+                let may_write = self.admit(address, name, token).await?;
+                self.outbox.to(address).send(messages::admitted(may_write));
+            }
+            // Version 2 sends no token if it has none.
+            Incoming::Vector(_) if !self.sessions.contains_key(address) => {
+                _ = self.admit(address, name, "").await?
+            }
+            Incoming::Leave => drop(self.sessions.remove(address)),
+            _ => {}
+        }
+        let Some(Some(session)) = self.sessions.get(address) else { return Ok(None) };
+        session.handle(message).await.map(Some)
+    }
+
+    /// Returns whether the client may write. Without a token, that of the socket's address counts.
+    async fn admit(&mut self, address: &[u8], name: &str, token: &str) -> Result<bool, Refusal> {
+        let token = if token.is_empty() { &self.target.token } else { token };
+        // This future is large, and each socket would keep its room.
+        let session =
+            Box::pin(Session::admit(&self.rooms, &self.places, (name, token), self.outbox.to(address)))
+                .await?;
+        self.target.allowance.iter().for_each(Allowance::lift);
+        let may_write = session.may_write;
+        self.sessions.insert(session.outbox.address.clone(), Some(session));
+        Ok(may_write)
+    }
+
+    /// Ends one document of Hocuspocus, or else the socket.
+    fn refuse(&mut self, address: &[u8], refusal: Refusal) -> Result<(), End> {
+        if address.is_empty() || refusal.code < 4400 {
+            return Err(Some(refusal));
+        }
+        self.rooms.figures.refusals.increment(1);
+        let outbox = self.outbox.to(address);
+        outbox.send(messages::refused(&refusal));
+        self.sessions.insert(outbox.address, None);
+        Ok(())
+    }
+
+    async fn deliver(&mut self, address: Bytes, event: Event) -> Result<(), End> {
+        match event {
+            Event::End(refusal) => self.refuse(&address, refusal),
+            Event::Send(body, _room) => {
+                let message = if address.is_empty() { body } else { [address, body].concat().into() };
+                self.stream.feed(Message::Binary(message)).await.map_err(|_| None)?;
+                self.sent_at = Instant::now();
+                Ok(())
+            }
+        }
+    }
+
+    async fn tick(&mut self) -> Result<(), End> {
+        let any = self.sessions.values().flatten().next();
+        if let Some(session) = any {
+            self.used_at = Instant::now();
+            if self.sent_at.elapsed() + TICK > KEEP_ALIVE {
+                session.outbox.send(messages::awareness(&[]));
+            }
+        }
+        if self.used_at.elapsed() >= ADMISSION {
+            return Err(Some(Refusal::new(4408, "the socket has had no document for 30 seconds")));
+        }
+        self.silence += TICK;
+        if self.silence >= SILENCE {
+            return Err(None);
+        }
+        if self.silence >= PING {
+            self.stream.feed(Message::Ping(Bytes::new())).await.map_err(|_| None)?;
+        }
+        Ok(())
+    }
+}
+
+fn invalid(error: Error) -> Refusal {
+    refusal(error.into())
+}
+
+fn unreadable(error: axum::Error) -> End {
+    let is_large = matches!(error.into_inner().downcast_ref(), Some(tungstenite::Error::Capacity(_)));
+    is_large
+        .then(|| Refusal::new(close_code::SIZE, "nothing was written: the message exceeds --max-yjs-bytes"))
+}
+
+async fn close(mut stream: WebSocket, Refusal { code, mut reason }: Refusal) {
+    while reason.len() > MAX_REASON {
+        reason.pop();
+    }
+    // Unread data would reset the connection, and the client could lose the code.
+    if stream.send(Message::Close(Some(CloseFrame { code, reason: reason.into() }))).await.is_ok() {
+        while let Some(Ok(_)) = stream.recv().await {}
+        if code == close_code::SIZE {
+            sleep(FAREWELL).await;
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Updates of Yjs in its encoding 1, as ranges of clocks. The host checks, cuts and joins them, and never orders characters.
+//!
+//! An update has *runs* and *removals*. A run covers consecutive clocks of one client, and names its neighbours or its parent.
+//!
+//! | part | bytes |
+//! |---|---|
+//! | runs | a count of clients; for each a count of runs, its number, its first clock, and the runs |
+//! | removals | a count of clients; for each its number, a count, and pairs of clock and length |
+//!
+//! The fuzz target `yjs` compiles this folder too, so it uses nothing else of the host.
+
+// The layers. Each one uses only those above it.
+// - `bytes`: numbers, strings and values
+// - `run`: one run, with its cuts and joins
+// - `ranges`: the union of updates
+// - `encode`: a union as one update, without removed content
+
+pub(crate) mod bytes;
+pub(crate) mod encode;
+pub(crate) mod ranges;
+mod run;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,170 @@
+//! The union of updates.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::bytes::{Error, Reader, Result};
+use super::run::{Cutter, GAP, GONE, Id, REMOVED, Run};
+
+/// For each client, the end of the clocks that continue from 0.
+pub(crate) type Vector = BTreeMap<u64, u64>;
+
+/// Runs and removals, by their first ids. Gaps are allowed. If two runs claim a clock, the first one stays.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ranges {
+    pub(super) runs: BTreeMap<Id, Run>,
+    /// The lengths of intervals that do not touch. They include the runs without content.
+    pub(super) removed: BTreeMap<Id, u64>,
+}
+
+/// A run, or the length of an interval.
+pub(super) trait Span {
+    fn clocks(&self) -> u64;
+}
+
+impl Span for Run {
+    fn clocks(&self) -> u64 {
+        self.len
+    }
+}
+
+impl Span for u64 {
+    fn clocks(&self) -> u64 {
+        *self
+    }
+}
+
+impl Ranges {
+    /// Reads an update with at most `most` runs and intervals.
+    pub(crate) fn read(bytes: &[u8], most: usize) -> Result<Self> {
+        let mut from = Reader(bytes);
+        let mut ranges = Self::default();
+        let mut clients = HashSet::new();
+        let check = |ranges: &Self| if ranges.len() > most { Err(Error::TooManyRanges) } else { Ok(()) };
+        for _ in 0..from.count()? {
+            let runs = from.count()?;
+            let mut id = Id { client: from.number()?, clock: from.number()? };
+            if !clients.insert(id.client) {
+                return Err(Error::Invalid("a client is listed twice"));
+            }
+            for _ in 0..runs {
+                let run = Run::read(&mut from, id)?;
+                let end = id.end(run.len)?;
+                if matches!(run.kind, GONE | REMOVED) {
+                    ranges.remove(id, end);
+                }
+                if run.kind != GAP {
+                    ranges.insert(id, run);
+                }
+                id.clock = end;
+                check(&ranges)?;
+            }
+        }
+        for _ in 0..from.count()? {
+            let client = from.number()?;
+            for _ in 0..from.count()? {
+                let id = Id { client, clock: from.number()? };
+                ranges.remove(id, id.end(from.number()?)?);
+                check(&ranges)?;
+            }
+        }
+        from.finish().map(|()| ranges)
+    }
+
+    /// Adds a result of [`news`](Self::news).
+    pub(crate) fn add(&mut self, news: Self) {
+        for (id, run) in news.runs {
+            self.insert(id, run);
+        }
+        for (id, len) in news.removed {
+            self.remove(id, id.clock + len);
+        }
+    }
+
+    /// Returns the part of another union that this one lacks.
+    pub(crate) fn news(&self, other: &Self) -> Self {
+        let mut news = Self::default();
+        for (id, run) in &other.runs {
+            let mut cutter = Cutter::new(*id, run);
+            for (start, end, is_known) in pieces(&self.runs, *id, run.len) {
+                let piece = cutter.cut(end);
+                if !is_known {
+                    news.runs.insert(start, piece);
+                }
+            }
+        }
+        for (id, len) in &other.removed {
+            let unknown = pieces(&self.removed, *id, *len).filter(|(.., is_known)| !is_known);
+            news.removed.extend(unknown.map(|(start, end, _)| (start, end - start.clock)));
+        }
+        news
+    }
+
+    /// Returns the number of runs and intervals.
+    pub(crate) fn len(&self) -> usize {
+        self.runs.len() + self.removed.len()
+    }
+
+    pub(crate) fn has_runs(&self) -> bool {
+        !self.runs.is_empty()
+    }
+
+    /// Returns whether this does nothing but remove runs of a document. Other removals could grow without a limit.
+    pub(crate) fn only_removes_from(&self, document: &Self) -> bool {
+        !self.has_runs() && self.removed.keys().all(|id| covering(&document.runs, *id).is_some())
+    }
+
+    pub(crate) fn vector(&self) -> Vector {
+        let mut vector = Vector::new();
+        for (id, run) in &self.runs {
+            if vector.get(&id.client).copied().unwrap_or(0) == id.clock {
+                vector.insert(id.client, id.clock + run.len);
+            }
+        }
+        vector
+    }
+
+    fn insert(&mut self, id: Id, run: Run) {
+        let separate = match self.runs.range_mut(id.at(0)..id).next_back() {
+            Some((start, last)) if start.clock + last.len == id.clock => last.join(id, run),
+            _ => Some(run),
+        };
+        self.runs.extend(separate.map(|run| (id, run)));
+    }
+
+    fn remove(&mut self, mut start: Id, mut end: u64) {
+        if start.clock == end {
+            return;
+        }
+        while let Some((&other, &len)) = self.removed.range(start.at(0)..=start.at(end)).next_back()
+            && other.clock + len >= start.clock
+        {
+            (start, end) = (start.min(other), end.max(other.clock + len));
+            self.removed.remove(&other);
+        }
+        self.removed.insert(start, end - start.clock);
+    }
+}
+
+/// Returns the span that has an id, with its first id.
+pub(super) fn covering<S: Span>(spans: &BTreeMap<Id, S>, id: Id) -> Option<(Id, &S)> {
+    let (start, span) = spans.range(id.at(0)..=id).next_back()?;
+    (start.clock + span.clocks() > id.clock).then_some((*start, span))
+}
+
+/// Divides a range at the borders of spans. Returns the start and end of each piece, and whether a span covers it.
+pub(super) fn pieces<S: Span>(
+    spans: &BTreeMap<Id, S>,
+    mut at: Id,
+    len: u64,
+) -> impl Iterator<Item = (Id, u64, bool)> {
+    let end = at.clock + len;
+    std::iter::from_fn(move || {
+        let start = Some(at).filter(|at| at.clock < end)?;
+        let cover = covering(spans, start);
+        at.clock = match cover {
+            Some((id, span)) => end.min(id.clock + span.clocks()),
+            None => spans.range(start..start.at(end)).next().map_or(end, |(id, _)| id.clock),
+        };
+        Some((start, at.clock, cover.is_some()))
+    })
+}
