@@ -1,0 +1,124 @@
+// Starts the program `$CRDT_HOST` for a test. Everything ends with the test `t`.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { load } from "./edits.mjs";
+
+export const NAME = "pages/7";
+/** Only a failing test waits this long. */
+export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 180_000);
+
+/** Repeats `check` until it throws no error. */
+export async function eventually(check) {
+  const end = performance.now() + PATIENCE_MS;
+  for (let pause = 20; ; pause = Math.min(pause * 1.3, 500)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (performance.now() > end) {
+        throw error;
+      }
+    }
+    await sleep(pause);
+  }
+}
+
+export const until = (holds) => eventually(async () => assert.ok(await holds(), `this did not become true: ${holds}`));
+export const becomes = (read, expected) => eventually(async () => assert.deepEqual(await read(), expected));
+export const command = (...args) => execFileSync(process.env.CRDT_HOST, args, { stdio: "pipe", encoding: "utf8" }).trim();
+
+/** `run.sh` removes these folders. */
+export const newFolder = () => mkdtempSync(join(tmpdir(), "yjs-"));
+
+export function fileWith(content) {
+  const file = join(newFolder(), "file");
+  writeFileSync(file, content);
+  return file;
+}
+
+/**
+ * Returns a port that stays free through a restart. It is below the ports of outgoing sockets, and a listener on the
+ * next port keeps other tests away.
+ */
+export async function reservePort() {
+  const listen = (port) => {
+    const server = createServer().unref().listen(port, "127.0.0.1");
+    return once(server, "listening").then(() => server, () => null);
+  };
+  for (;;) {
+    const port = 12_000 + 2 * Math.floor(Math.random() * 4000);
+    const probe = (await listen(port + 1)) && (await listen(port));
+    if (probe) {
+      await once(probe.close(), "close");
+      return port;
+    }
+  }
+}
+
+/** Starts a host whose names below `pages/` are Yjs documents. Each key of `options` is an option of the program. */
+export async function startHost(t, options = {}, { port, probe = "/ready" } = {}) {
+  const address = `127.0.0.1:${port ?? (await reservePort())}`;
+  const all = { data: newFolder(), http: address, listen: address, yjs: "pages/", "commit-interval": 0.1, "max-rate": 100_000, ...options };
+  const args = Object.entries(all).flatMap(([key, values]) => [values].flat().flatMap((value) => (value === true ? [`--${key}`] : [`--${key}`, `${value}`])));
+  let child;
+  let log = "";
+  const host = {
+    address,
+    async start() {
+      child = spawn(process.env.CRDT_HOST, args, { stdio: ["ignore", "ignore", "pipe"] });
+      child.stderr.on("data", (text) => (log += text));
+      await until(async () => child.exitCode !== null || (await host.ask("GET", probe)).status === 200);
+      assert.equal(child.exitCode, null, log);
+    },
+    async stop(signal = "SIGKILL") {
+      if (child.kill(signal)) {
+        await once(child, "exit");
+      }
+    },
+    reload: () => child.kill("SIGHUP"),
+    async ask(method, path, { body, token = host.token } = {}) {
+      const type = body instanceof Uint8Array ? "application/octet-stream" : "application/json";
+      // A kept connection could belong to a killed host.
+      const headers = { connection: "close", "content-type": type, ...(token && { authorization: `Bearer ${token}` }) };
+      const answer = await fetch(`http://${address}${path}`, { method, body, headers, redirect: "manual" });
+      return { status: answer.status, headers: answer.headers, body: Buffer.from(await answer.arrayBuffer()) };
+    },
+    /** Returns the body of an answer that must succeed. */
+    async must(...request) {
+      const { status, body } = await host.ask(...request);
+      assert.ok(status < 300, `${request[0]} ${request[1]} gave ${status}: ${body}`);
+      return body;
+    },
+    status: async (...request) => (await host.ask(...request)).status,
+    post: (body, name = NAME) => host.must("POST", `/yjs/${name}`, { body }),
+    download: async (name = NAME) => new Uint8Array(await host.must("GET", `/yjs/${name}`)),
+    text: async (name) => load([await host.download(name)]).getText("text").toString(),
+    object: async (name = NAME) => JSON.parse(await host.must("GET", `/documents/${name}`)),
+    parts: async (name) => Object.values(await host.object(name)).map((part) => new Uint8Array(Buffer.from(part, "base64"))),
+    metric: async (name) => Number(`${await host.must("GET", "/metrics")}`.match(`\ncrdt_host_yjs_${name}\\b\\S* (\\S+)`)[1]),
+    cut: () => host.must("POST", "/admin/cut"),
+    heal: () => host.must("POST", "/admin/heal"),
+  };
+  t.after(async () => {
+    await host.stop();
+    assert.doesNotMatch(log, /panicked/);
+  });
+  await host.start();
+  return host;
+}
+
+/** Starts linked hosts. `optionsOf` gets the name of one host and the addresses of all. */
+export async function startCluster(t, names, optionsOf = () => ({})) {
+  const certs = newFolder();
+  command("certs", "--dir", certs, ...names);
+  const ports = await Promise.all(names.map(reservePort));
+  const addresses = ports.map((port) => `127.0.0.1:${port}`);
+  const start = (name, at) => startHost(t, { certs, name, peer: addresses.toSpliced(at, 1), ...optionsOf(name, addresses) }, { port: ports[at] });
+  return Promise.all(names.map(start));
+}
