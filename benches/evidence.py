@@ -18,7 +18,8 @@ ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "benches/RESULTS.md"
 HOST = "target/release-lto/crdt-host"
 BUILD_HOST = "cargo build --profile release-lto --locked -p crdt-host"
-BUILD_PAGES = ["bash crdt-web/build.sh", "npm install --prefix benches/web --no-audit --no-fund"]
+INSTALL_WEB = "npm install --prefix benches/web --no-audit --no-fund"
+BUILD_PAGES = ["bash crdt-web/build.sh", INSTALL_WEB]
 TOOLS = ROOT / "target/evidence"
 ENGINES = "benches/engines/target/release/crdt-engines"
 # iroh looks for a default route at its start. With loopback alone, it cannot reach any other machine.
@@ -52,6 +53,8 @@ PARTS = {
     "engines": Part(["cargo build --release --locked --manifest-path benches/engines/Cargo.toml"], ENGINES),
     "redis": Part([BUILD_HOST], f"cargo run --release --locked -p crdt-bench-servers -- --host {HOST}", REDIS),
     "pages": Part([BUILD_HOST, *BUILD_PAGES], f"node benches/web/servers.mjs --host {HOST}", NODE),
+    "yjs": Part([BUILD_HOST, INSTALL_WEB], f"node benches/web/servers.mjs --yjs --host {HOST}", NODE),
+    "yjs-bytes": Part([BUILD_HOST, INSTALL_WEB], f"node benches/web/yjs-bytes.mjs --host {HOST}", NODE),
     "records": Part(BUILD_PAGES, "node benches/web/records.mjs", NODE),
     "live": Part([BUILD_HOST, *BUILD_PAGES], f"node benches/web/live.mjs --host {HOST}", NODE),
     "paper": Part([], "cargo run --release --locked -p crdt-models --bin transmission --", has_quick=False),
@@ -93,7 +96,7 @@ def table(rows: list[Row], published: dict[str, str] | None) -> str:
     for row in rows:
         values = [("> " if name in row.lower_bounds else "") + number(row.rivals[name]) for name in rivals]
         advantage = f"**{number(row.advantage)} ×**" if row.advantage < 1 else f"{number(row.advantage)} ×"
-        aim = "" if row.aim is None else f"{row.aim:g} ×, {'met' if row.advantage >= row.aim else '**missed**'}"
+        aim = "" if row.aim is None else f"{row.aim:.3g} ×, {'met' if row.advantage >= row.aim else '**missed**'}"
         line = [row.row, row.unit, number(row.ours), *values, advantage]
         lines.append(line if published is None else [*line, aim, published.get(row.row, "")])
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
@@ -174,20 +177,23 @@ def provide(tool: Tool) -> None:
         sys.exit(f"evidence: install {tool.name}, or name only the other parts")
 
 
-def measure(part: Part, is_quick: bool) -> list[Row]:
+def measure(part: Part, is_quick: bool, host: Path | None) -> list[Row]:
     for command in part.builds:
-        run(command.split())
+        if host is None or command != BUILD_HOST:
+            run(command.split())
+    words = [str(host.resolve()) if host and word == HOST else word for word in part.command.split()]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "rows.json"
         prefix = LOOPBACK_ONLY if part.command == ENGINES and works([*LOOPBACK_ONLY, "true"]) else []
         size = ["--quick"] if is_quick and part.has_quick else []
-        run([*prefix, *part.command.split(), "--json", str(file), *size])
+        run([*prefix, *words, "--json", str(file), *size])
         return [Row(**row) for row in json.loads(file.read_text(encoding="utf-8"))]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; default all")
+    parser.add_argument("--host", type=Path, metavar="PROGRAM", help="measure this crdt-host instead of building one")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="smaller and shorter runs, with other ratios")
     mode.add_argument("--write", action="store_true", help="replace the tables and plots of the page")
@@ -203,7 +209,7 @@ def main() -> None:
         if tool := PARTS[name].tool:
             provide(tool)
     for name in names:
-        rows = measure(PARTS[name], options.quick)
+        rows = measure(PARTS[name], options.quick, options.host)
         print(f"\n## {name}\n\n{table(rows, published(name))}", flush=True)
         if options.write:
             publish(name, rows)

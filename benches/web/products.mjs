@@ -2,7 +2,6 @@
 
 import { fileURLToPath } from "node:url";
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
-import { open } from "crdt-web";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 
@@ -17,7 +16,7 @@ import * as Y from "yjs";
  *
  * @typedef {object} Product
  * @property {(place: { program: string, port: number, folder: string }) => string[]} command The server prints a line when it is ready.
- * @property {(port: number, document: string, Socket: any) => Promise<Page>} open Ends when the page has the state of the server.
+ * @property {(url: string, document: string, Socket: any) => Promise<Page>} open Ends when the page has the state of the server.
  */
 
 /** @type {(name: string) => Product["command"]} */
@@ -54,8 +53,10 @@ function yjsPage(doc, awareness, close) {
 export const products = {
   "crdt-host": {
     command: ({ program, port, folder }) => [program, "--data", folder, "--http", `127.0.0.1:${port}`],
-    async open(port, document, Socket) {
-      const doc = await open(`ws://127.0.0.1:${port}/replicas/${document}`, { WebSocket: Socket });
+    async open(url, document, Socket) {
+      // The comparisons with Yjs clients run without a build of this package.
+      const { open } = await import("crdt-web");
+      const doc = await open(`${url}/replicas/${document}`, { WebSocket: Socket });
       return {
         splice: (at, removed, inserted) => doc.splice("/body", at, removed, inserted),
         text: () => doc.get("/body") ?? "",
@@ -74,9 +75,9 @@ export const products = {
   },
   Hocuspocus: {
     command: yjsServer("Hocuspocus"),
-    async open(port, name, Socket) {
+    async open(url, name, Socket) {
       const document = new Y.Doc();
-      const websocketProvider = new HocuspocusProviderWebsocket({ url: `ws://127.0.0.1:${port}`, WebSocketPolyfill: Socket });
+      const websocketProvider = new HocuspocusProviderWebsocket({ url, WebSocketPolyfill: Socket });
       const provider = new HocuspocusProvider({ websocketProvider, name, document });
       provider.attach();
       await new Promise((resolve) => provider.on("synced", resolve));
@@ -85,12 +86,24 @@ export const products = {
   },
   "y-websocket": {
     command: yjsServer("y-websocket"),
-    async open(port, name, Socket) {
+    async open(url, name, Socket) {
       const doc = new Y.Doc();
       // Pages of one process would otherwise exchange their updates without the server.
-      const provider = new WebsocketProvider(`ws://127.0.0.1:${port}`, name, doc, { WebSocketPolyfill: Socket, disableBc: true });
+      const provider = new WebsocketProvider(url, name, doc, { WebSocketPolyfill: Socket, disableBc: true });
       await new Promise((resolve) => provider.once("sync", resolve));
       return yjsPage(doc, provider.awareness, () => provider.destroy());
     },
   },
+};
+
+/** @type {(rival: string, route: string) => Product} */
+const hostInPlaceOf = (rival, route) => ({
+  command: (place) => [...products["crdt-host"].command(place), "--yjs", "*"],
+  open: (url, document, Socket) => products[rival].open(url + route, document, Socket),
+});
+
+/** `crdt-host` with the clients of each rival. */
+export const yjsHosts = {
+  "Hocuspocus clients": hostInPlaceOf("Hocuspocus", "/hocuspocus"),
+  "y-websocket clients": hostInPlaceOf("y-websocket", "/yjs"),
 };

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import WebSocket from "ws";
-import { products } from "./products.mjs";
+import { products, yjsHosts } from "./products.mjs";
 import { report } from "./report.mjs";
 
 /**
@@ -30,16 +30,20 @@ const [PEOPLE, PARAGRAPH, KEYS, KEY_MS, JOIN_MS] = [10, 1000, 10, 200, 5];
 const COMMIT_MS = 3000;
 const TICKS = Number(execFileSync("getconf", ["CLK_TCK"]));
 const documents = plan();
+const { "crdt-host": host, ...rivals } = products;
+const hosts = options.yjs ? yjsHosts : { "crdt-host": host };
+/** @type {Record<string, Product>} */
+const servers = Object.assign({}, hosts, options.ours ? {} : rivals);
 
 function readOptions() {
   try {
     const [string, boolean] = /** @type {const} */ ([{ type: "string" }, { type: "boolean" }]);
-    const { values } = parseArgs({ options: { host: string, json: string, quick: boolean, ours: boolean } });
+    const { values } = parseArgs({ options: { host: string, json: string, quick: boolean, ours: boolean, yjs: boolean } });
     assert.ok(values.host, "the option --host is missing");
     assert.ok(process.getBuiltinModule?.("node:sqlite"), "the rivals need Node.js 22.13 or newer");
     return { ...values, host: values.host };
   } catch (error) {
-    console.error(`${/** @type {Error} */ (error).message}\nusage: node servers.mjs --host PROGRAM [--quick] [--ours] [--json FILE]`);
+    console.error(`${/** @type {Error} */ (error).message}\nusage: node servers.mjs --host PROGRAM [--yjs] [--quick] [--ours] [--json FILE]`);
     process.exit(2);
   }
 }
@@ -98,7 +102,7 @@ async function start(/** @type {Product} */ product, /** @type {string} */ folde
           this.on("error", () => {});
         }
       }
-      return product.open(port, `note-${document}`, Socket);
+      return product.open(`ws://127.0.0.1:${port}`, `note-${document}`, Socket);
     },
     /** Returns the figures of the process so far. */
     usage() {
@@ -164,7 +168,7 @@ function type(people, pages, delays) {
 async function prepare(/** @type {string} */ name) {
   const folder = mkdtempSync(join(tmpdir(), "crdt-servers-"));
   process.on("exit", () => rmSync(folder, { recursive: true, force: true }));
-  const server = await start(products[name], folder);
+  const server = await start(servers[name], folder);
   const authors = await Promise.all(documents.map((_, document) => server.open(document)));
   authors.forEach((page, document) => page.splice(0, 0, textOf(documents[document], "paragraph")));
   const readers = await Promise.all(documents.map((_, document) => server.open(document)));
@@ -177,7 +181,7 @@ async function prepare(/** @type {string} */ name) {
 /** Runs the work on one server, and checks the result. */
 async function measure(/** @type {string} */ name, /** @type {string} */ folder) {
   console.error(`${name}: opening ${DOCUMENTS * PEOPLE} pages`);
-  const server = await start(products[name], folder);
+  const server = await start(servers[name], folder);
   const ready = server.usage();
   const enter = async (/** @type {number} */ document, /** @type {number} */ person) => {
     await sleep((person * DOCUMENTS + document) * JOIN_MS);
@@ -203,7 +207,7 @@ async function measure(/** @type {string} */ name, /** @type {string} */ folder)
   await server.kill(rooms.flat());
 
   console.error(`${name}: reading after a kill`);
-  const last = await start(products[name], folder);
+  const last = await start(servers[name], folder);
   const readers = await Promise.all(documents.map((_, document) => last.open(document)));
   await until("the file has the typed text", () => readers.every((page, document) => show([page], document, "result")));
   await last.kill(readers);
@@ -213,7 +217,7 @@ async function measure(/** @type {string} */ name, /** @type {string} */ folder)
 
 // Each provider of y-websocket listens for the end of the process.
 process.setMaxListeners(0);
-const names = Object.keys(products).slice(0, options.ours ? 1 : undefined);
+const names = Object.keys(servers);
 /** @type {Awaited<ReturnType<typeof measure>>[]} */
 const results = [];
 console.error(`storing ${DOCUMENTS} texts`);
@@ -224,16 +228,22 @@ for (const [at, name] of names.entries()) {
 
 /** @type {(row: string, unit: string, aim: number | null, figure: (result: (typeof results)[0]) => number) => import("./report.mjs").Row} */
 const row = (row, unit, aim, figure) => ({ row, unit, aim, figures: results.map(figure) });
+const aim = options.yjs ? 1 : 5;
 const rows = [
-  row("processor time of the server", "s", 5, ({ ready, end }) => end.seconds - ready.seconds),
+  row("processor time of the server", "s", aim, ({ ready, end }) => end.seconds - ready.seconds),
   row("processor time while the pages open", "s", null, ({ ready, joined }) => joined.seconds - ready.seconds),
   row("processor time while people type", "s", null, ({ joined, end }) => end.seconds - joined.seconds),
-  row("peak memory of the server", "MB", 5, ({ end }) => end.peak),
-  row("memory at the end", "MB", 5, ({ end }) => end.resident),
+  row("peak memory of the server", "MB", aim, ({ end }) => end.peak),
+  row("memory at the end", "MB", aim, ({ end }) => end.resident),
   row("memory before the first page", "MB", null, ({ ready }) => ready.resident),
   row("median delay of a key", "ms", null, ({ delays }) => delays[Math.floor(delays.length * 0.5)]),
   row("99th percentile of that delay", "ms", null, ({ delays }) => delays[Math.floor(delays.length * 0.99)]),
   row("traffic to open a page", "kB", null, ({ joined }) => joined.bytes / (DOCUMENTS * PEOPLE) / 1000),
   row("traffic for a key, on all sockets", "B", null, ({ joined, end }) => (end.bytes - joined.bytes) / (DOCUMENTS * PEOPLE * KEYS)),
 ];
-report(names, rows, options.json);
+// Each of our protocols gets its own rows, beside both rivals.
+const ours = Object.keys(hosts);
+const table = ours.flatMap((name, at) =>
+  rows.map(({ row, figures, ...rest }) => ({ ...rest, row: options.yjs ? `${name}: ${row}` : row, figures: [figures[at], ...figures.slice(ours.length)] })),
+);
+report(["crdt-host", ...names.slice(ours.length)], table, options.json);
