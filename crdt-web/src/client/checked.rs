@@ -13,7 +13,7 @@ const MESSAGE: usize = 64 << 10;
 
 /// A host that checks changes.
 impl<T: Wire> Client<T> {
-    /// Describes the last write. If the host refuses it, [`Refused`] has this text.
+    /// Describes the last write. If the host refuses it, [`Refused`](super::Refused) has this text.
     pub fn annotate(&mut self, note: &dyn Fn() -> String) {
         if let Some(name) = self.last_change.take() {
             self.outbox.change(name, &mut |item| item.note = note());
