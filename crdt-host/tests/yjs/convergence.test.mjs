@@ -14,13 +14,14 @@ const each = (list, action) => Promise.all(list.map(action));
 /** Waits until the clients, the downloads and the stored parts equal the oracle. Clients can still add updates, which tidy formats. */
 function converged(hosts, { name, updates, clients = [] }) {
   return eventually(async () => {
-    const expected = { name, ...contentOf(load(updates)) };
-    const check = (doc) => assert.deepEqual({ name, ...contentOf(doc) }, expected);
-    clients.forEach(({ doc }) => check(doc));
-    for (const host of hosts) {
-      check(load([await host.download(name)]));
-      check(load(await host.parts(name)));
+    const expected = contentOf(load(updates));
+    // A failure names the copy, and the clocks for which Yjs still waits.
+    const check = (place, doc) => assert.deepEqual({ name, place, waits: doc.store.pendingStructs?.missing, ...contentOf(doc) }, { name, place, waits: undefined, ...expected });
+    for (const [at, host] of hosts.entries()) {
+      check(`download of host ${at}`, load([await host.download(name)]));
+      check(`parts of host ${at}`, load(await host.parts(name)));
     }
+    clients.forEach(({ doc, ends }, at) => check(`client of host ${at}, after the codes [${ends}]`, doc));
   });
 }
 
