@@ -5,6 +5,7 @@
 #[expect(dead_code, reason = "only the host reads the cause of an error, and checks quotas")]
 mod update;
 
+use update::causal::Frontier;
 use update::encode::Removed;
 use update::ranges::{Ranges, Vector};
 
@@ -13,13 +14,16 @@ fn read(bytes: &[u8]) -> Ranges {
 }
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let mut union = Ranges::default();
+    let (mut union, mut frontier) = (Ranges::default(), Frontier::default());
     let mut rest = bytes;
     while !rest.is_empty() {
         let end = rest.windows(2).position(|pair| pair == [255, 255]).unwrap_or(rest.len());
         if let Ok(update) = Ranges::read(&rest[..end], usize::MAX) {
             let mut client = union.clone();
-            union.add(union.news(&update));
+            let news = union.news(&update);
+            if let Some(ready) = frontier.add(&mut union, news) {
+                assert_eq!(union.news(&read(&ready.encode(Removed::Kept))).len(), 0, "ready runs are known");
+            }
             assert_eq!(union.news(&update).len(), 0, "a repeat has no news");
             client.add(client.news(&read(&union.difference(&client.vector(), Removed::Dropped))));
             assert_eq!(

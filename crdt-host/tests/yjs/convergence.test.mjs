@@ -19,7 +19,7 @@ function converged(hosts, { name, updates, clients = [] }) {
     const check = (place, doc) => assert.deepEqual({ name, place, waits: doc.store.pendingStructs?.missing, ...contentOf(doc) }, { name, place, waits: undefined, ...expected });
     for (const [at, host] of hosts.entries()) {
       check(`download of host ${at}`, load([await host.download(name)]));
-      check(`parts of host ${at}`, load(await host.parts(name)));
+      check(`parts of host ${at}`, load([Y.mergeUpdates(await host.parts(name))]));
     }
     clients.forEach(({ doc, ends }, at) => check(`client of host ${at}, after the codes [${ends}]`, doc));
   });
@@ -81,6 +81,27 @@ describe("convergence", { concurrency: true }, () => {
     await hosts[1].start();
     for (const document of documents) {
       await converged(hosts, document);
+    }
+  });
+
+  test("a connected editor shows all keys, in each order of their arrival", async (t) => {
+    const host = await startHost(t);
+    const keys = [];
+    for (const letter of "edcba") {
+      const doc = Object.assign(load(keys), { clientID: letter === "c" ? 2 : 1 });
+      doc.on("update", (update) => keys.push(update));
+      doc.getText("text").insert(0, letter);
+    }
+    const orders = (list) => (list.length ? list.flatMap((first, at) => orders(list.toSpliced(at, 1)).map((rest) => [first, ...rest])) : [[]]);
+    const stalling = orders(keys).filter((order) => load(order).store.pendingStructs);
+    assert.ok(stalling.length > 0, "Yjs alone stalls in some orders");
+    for (const [at, order] of stalling.entries()) {
+      const name = `pages/${at}`;
+      const editor = await join(t, KINDS[at % KINDS.length], host, { name });
+      for (const key of order) {
+        await host.post(key, name);
+      }
+      await editor.shows("abcde");
     }
   });
 

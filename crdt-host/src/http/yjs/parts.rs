@@ -15,6 +15,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::messages::MAX_RANGES;
 use super::update::bytes::Error;
+use super::update::causal::Frontier;
 use super::update::encode::Removed;
 use super::update::ranges::{Ranges, Vector};
 use crate::http::limits::heavy;
@@ -34,8 +35,15 @@ pub(super) struct Parts {
     /// The bytes of each valid part.
     sizes: BTreeMap<String, usize>,
     union: Ranges,
+    frontier: Frontier,
     /// The bytes of the union at its last measurement, plus those of all news since.
     estimate: usize,
+}
+
+pub(super) struct Stored {
+    pub(super) part: Vec<u8>,
+    /// An update with the runs that were waiting for the part.
+    pub(super) ready: Option<Vec<u8>>,
 }
 
 impl Parts {
@@ -47,6 +55,7 @@ impl Parts {
             removed,
             sizes: BTreeMap::new(),
             union: Ranges::default(),
+            frontier: Frontier::default(),
             estimate: 0,
         }
     }
@@ -75,19 +84,21 @@ impl Parts {
         let has_arrived = !arrived.is_empty();
         let bytes: usize = arrived.values().map(|part| base64_of(part).len()).sum();
         heavy::run(bytes > heavy::BYTES, || {
+            // Keys are random, so single updates would reach the clients out of order.
+            let mut news = Ranges::default();
             for (key, value) in arrived {
                 let Some((part, size)) = decode(&value) else {
                     tracing::warn!(document = ?self.node.document(), ?key, "a value of a Yjs document is no update");
                     continue;
                 };
                 self.sizes.insert(key, size);
-                let news = self.union.news(&part);
-                if news.len() > 0 {
-                    let update = news.encode(self.removed);
-                    tell(&update);
-                    self.estimate += update.len();
-                    self.union.add(news);
-                }
+                news.add(news.news(&self.union.news(&part)));
+            }
+            if news.len() > 0 {
+                let update = news.encode(self.removed);
+                tell(&update);
+                self.estimate += update.len();
+                self.add(news).inspect(|ready| tell(ready));
             }
         });
         Ok(has_arrived)
@@ -100,7 +111,7 @@ impl Parts {
         update: &Ranges,
         most: usize,
         creates: bool,
-    ) -> Result<Option<Vec<u8>>, Problem> {
+    ) -> Result<Option<Stored>, Problem> {
         let news = self.union.news(update);
         if news.len() == 0 && !(creates && self.is_empty()) {
             return Ok(None);
@@ -113,8 +124,7 @@ impl Parts {
         }
         self.store(&part, &[])?;
         self.estimate = estimate;
-        self.union.add(news);
-        Ok(Some(part))
+        Ok(Some(Stored { part, ready: self.add(news) }))
     }
 
     /// Merges parts if they are too many or too large. Returns the size of the new part, which fits into `update_bytes`.
@@ -169,6 +179,11 @@ impl Parts {
     pub(super) fn growth(&self, update: &Ranges) -> usize {
         let news = self.union.news(update);
         if news.only_removes_from(&self.union) { 0 } else { news.encode(self.removed).len().div_ceil(3) * 4 }
+    }
+
+    /// Returns an update with the runs that were waiting for the news.
+    fn add(&mut self, news: Ranges) -> Option<Vec<u8>> {
+        self.frontier.add(&mut self.union, news).map(|ready| ready.encode(self.removed))
     }
 
     fn measure_with(&self, news: Ranges, most: usize) -> Result<usize, Problem> {

@@ -16,7 +16,7 @@ use super::audience::{Audience, Seat};
 use super::figures::Figures;
 use super::messages::{self, MAX_RANGES};
 use super::outbox::{Event, Outbox};
-use super::parts::{Parts, deleted, random};
+use super::parts::{Parts, Stored, deleted, random};
 use super::update::encode::Removed;
 use super::update::ranges::{Ranges, Vector};
 use crate::access::User;
@@ -112,9 +112,14 @@ impl Room {
             return Err(deleted());
         }
         let is_heavy = update.is_large || parts.is_large();
-        if let Some(part) = heavy::run(is_heavy, || parts.write(&update.ranges, most, seat.is_none()))? {
+        if let Some(Stored { part, ready }) =
+            heavy::run(is_heavy, || parts.write(&update.ranges, most, seat.is_none()))?
+        {
             self.figures.part_bytes.increment(part.len() as u64);
             self.audience().tell(&messages::update(&part), seat);
+            if let Some(ready) = ready {
+                self.audience().tell(&messages::update(&ready), None);
+            }
             self.part.notify_one();
             self.own_part.notify_one();
         }

@@ -13,9 +13,11 @@
 // - `bytes`: numbers, strings and values
 // - `run`: one run, with its cuts and joins
 // - `ranges`: the union of updates
+// - `causal`: the runs that wait for their dependencies
 // - `encode`: a union as one update, without removed content
 
 pub(crate) mod bytes;
+pub(crate) mod causal;
 pub(crate) mod encode;
 pub(crate) mod ranges;
 mod run;

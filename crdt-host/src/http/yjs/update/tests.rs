@@ -1,6 +1,7 @@
 //! Exact bytes for each rule. `crdt-host/tests/yjs` compares random histories with Yjs itself.
 
 use super::bytes::Error;
+use super::causal::Frontier;
 use super::encode::Removed;
 use super::ranges::Ranges;
 
@@ -30,6 +31,19 @@ fn a_run_behind_a_gap_travels_and_joins_when_the_gap_is_filled() {
     assert_eq!(open.difference(&[(9, 3)].into(), Removed::Dropped), rest);
     let closed = union(&[&key(5, b'd'), &key(4, b'c'), TEXT, &key(4, b'x')]).encode(Removed::Dropped);
     assert_eq!(closed, [&TEXT[..8], &[8], "a😀bcd\0".as_bytes()].concat());
+}
+
+#[test]
+fn a_run_is_repeated_once_when_its_dependencies_have_arrived() {
+    let (mut frontier, mut union) = (Frontier::default(), Ranges::default());
+    let mut add = |update: &[u8]| {
+        frontier.add(&mut union, Ranges::read(update, 100).unwrap()).map(|ready| ready.encode(Removed::Kept))
+    };
+    let key = |client, clock, left, letter| [1, 1, client, clock, 132, 9, left, 1, letter, 0];
+    assert_eq!([add(TEXT), add(&key(8, 0, 5, b'e')), add(&key(9, 5, 4, b'd'))], [None, None, None]);
+    let ready = [2, 1, 9, 4, 132, 9, 3, 2, b'c', b'd', 1, 8, 0, 132, 9, 5, 1, b'e', 0];
+    assert_eq!(add(&key(9, 4, 3, b'c')).unwrap(), ready);
+    assert_eq!(add(&key(9, 6, 5, b'f')), None);
 }
 
 #[test]
