@@ -33,6 +33,21 @@ describe("documents", { concurrency: true }, () => {
     await connect(t, "y-websocket", host, { name: "json/1" }).gets(4404);
   });
 
+  test("an idempotency key counts once, also on another host and after a kill", async (t) => {
+    const [oslo, lima] = await startCluster(t, ["oslo", "lima"]);
+    const [path, body, key] = [`/yjs/${NAME}`, updateOf("template"), "first"];
+    assert.ok(!JSON.parse(await oslo.must("POST", `${path}?copies=1`, { body, key })).repeated);
+    await oslo.stop();
+    await oslo.start();
+    for (const host of [oslo, lima]) {
+      await eventually(async () => assert.equal(JSON.parse(await host.must("POST", path, { body, key })).repeated, true));
+      // A new Y.Doc has another client number, so its equal text would appear twice.
+      assert.equal(await host.status("POST", path, { body: updateOf("template"), key }), 422);
+      assert.deepEqual([await host.text(), (await host.parts()).length], ["template", 1]);
+    }
+    assert.equal(await oslo.status("POST", path, { body, key: "k".repeat(256) }), 400);
+  });
+
   test("a host without the option keeps parts, and its invalid values are skipped and kept", async (t) => {
     const [oslo, plain] = await startCluster(t, ["oslo", "plain"], (name) => (name === "plain" ? { yjs: [] } : {}));
     await oslo.post(updateOf("valid"), `${NAME}?copies=1`);

@@ -82,10 +82,10 @@ export async function startHost(t, options = {}, { port, probe = "/ready" } = {}
       }
     },
     reload: () => child.kill("SIGHUP"),
-    async ask(method, path, { body, token = host.token } = {}) {
+    async ask(method, path, { body, key, token = host.token } = {}) {
       const type = body instanceof Uint8Array ? "application/octet-stream" : "application/json";
       // A kept connection could belong to a killed host.
-      const headers = { connection: "close", "content-type": type, ...(token && { authorization: `Bearer ${token}` }) };
+      const headers = { connection: "close", "content-type": type, ...(key && { "idempotency-key": key }), ...(token && { authorization: `Bearer ${token}` }) };
       const answer = await fetch(`http://${address}${path}`, { method, body, headers, redirect: "manual" });
       return { status: answer.status, headers: answer.headers, body: Buffer.from(await answer.arrayBuffer()) };
     },

@@ -4,15 +4,13 @@ use axum::http::StatusCode;
 use crdt_core::Json;
 
 use super::action::Action;
+use super::idempotency::KEY_BYTES;
 use super::operation::Operation;
 use crate::http::accounting::Hold;
 use crate::http::limits::quotas::{Exceeded, Growth};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::Seen;
-
-/// About the bytes that a document stores for an idempotency key.
-const KEY_BYTES: usize = 64;
 
 /// The effect of a change on the values of its document.
 #[derive(Clone, Copy, PartialEq, Eq)]

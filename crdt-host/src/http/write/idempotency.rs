@@ -12,6 +12,8 @@ use crate::http::request::call::Call;
 
 pub(crate) const KEY: &str = "idempotency-key";
 const MAX_KEY_BYTES: usize = 255;
+/// About the bytes that a document stores for a key.
+pub(crate) const KEY_BYTES: usize = 64;
 
 /// The key of a change or of a batch.
 #[derive(Clone)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use crdt_core::json::Value;
+use crdt_core::json::{Request, Value};
 use crdt_core::{Json, JsonEntry};
 use crdt_sync::{Node, Watch};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -105,15 +105,17 @@ impl Parts {
     }
 
     /// Stores the new part of an update, and returns it. The document may grow to `most` bytes. A client repeats all removals at
-    /// each connection, which must write nothing. With `creates`, even an empty update makes the first part.
+    /// each connection, which must write nothing. With `creates`, even an empty update makes the first part. The key of
+    /// `request` is stored with the part, so it needs one too.
     pub(super) fn write(
         &mut self,
         update: &Ranges,
         most: usize,
         creates: bool,
+        request: Option<&Request>,
     ) -> Result<Option<Stored>, Problem> {
         let news = self.union.news(update);
-        if news.len() == 0 && !(creates && self.is_empty()) {
+        if news.len() == 0 && request.is_none() && !(creates && self.is_empty()) {
             return Ok(None);
         }
         let part = news.encode(self.removed);
@@ -122,7 +124,7 @@ impl Parts {
         if may_exceed && !news.only_removes_from(&self.union) {
             estimate = heavy::run(true, || self.measure_with(news.clone(), most))?;
         }
-        self.store(&part, &[])?;
+        self.store(&part, &[], request)?;
         self.estimate = estimate;
         Ok(Some(Stored { part, ready: self.add(news) }))
     }
@@ -147,7 +149,7 @@ impl Parts {
                 break;
             }
             if part.len().div_ceil(3) * 4 + UPDATE_OVERHEAD + KEY_OVERHEAD * keys.len() <= update_bytes {
-                return self.store(&part, &keys).map(|()| Some(part.len()));
+                return self.store(&part, &keys, None).map(|()| Some(part.len()));
             }
             keys.truncate(keys.len() - keys.len().div_ceil(8));
         }
@@ -209,9 +211,12 @@ impl Parts {
         Ok(Some(union.encode(self.removed)))
     }
 
-    fn store(&mut self, part: &[u8], replaced: &[String]) -> Result<(), Problem> {
+    fn store(&mut self, part: &[u8], replaced: &[String], request: Option<&Request>) -> Result<(), Problem> {
         let key = URL_SAFE_NO_PAD.encode(random::<9>());
         let written = self.node.try_update(|json| {
+            if let Some(request) = request {
+                json.run_once(request, || Ok::<_, Problem>(()))?;
+            }
             for key in replaced {
                 json.remove(key);
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use crdt_core::Json;
+use crdt_core::json::Request;
 use crdt_sync::{Node, WaitError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -26,6 +27,7 @@ use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::limits::quotas::{Exceeded, Growth, lock};
 use crate::http::message::problem::Problem;
+use crate::http::write::idempotency::KEY_BYTES;
 
 /// The wait for a merge has a fixed and a random share. So hosts rarely repeat each other's work.
 const MERGE_WAIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
@@ -93,13 +95,14 @@ impl Room {
         Ok((difference, heavy::run(parts.is_large(), || parts.union().vector())))
     }
 
-    /// Stores the news of an update, and sends it to all other clients. `seat` is `None` for a request.
+    /// Stores the news of an update, and sends it to all other clients. `seat` is `None` for a request. Returns `false`
+    /// for the repeat of a request with a key.
     pub(super) async fn write(
         &self,
         user: &User,
         update: &Update,
         seat: Option<Seat>,
-    ) -> Result<(), Problem> {
+    ) -> Result<bool, Problem> {
         let (app, name) = (&self.app, self.node.document());
         if app.documents.host().is_refused() {
             let text = "nothing was written: the other hosts refuse the store of this one; use another host";
@@ -111,10 +114,13 @@ impl Room {
         if seat.is_some() && is_closed(app, name) {
             return Err(deleted());
         }
+        if self.has_run(update)? {
+            return Ok(false);
+        }
         let is_heavy = update.is_large || parts.is_large();
-        if let Some(Stored { part, ready }) =
-            heavy::run(is_heavy, || parts.write(&update.ranges, most, seat.is_none()))?
-        {
+        if let Some(Stored { part, ready }) = heavy::run(is_heavy, || {
+            parts.write(&update.ranges, most, seat.is_none(), update.request.as_ref())
+        })? {
             self.figures.part_bytes.increment(part.len() as u64);
             self.audience().tell(&messages::update(&part), seat);
             if let Some(ready) = ready {
@@ -123,7 +129,7 @@ impl Room {
             self.part.notify_one();
             self.own_part.notify_one();
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Sends a message when the store has all that the room has now. Confirmations keep their order.
@@ -143,6 +149,11 @@ impl Room {
         if self.node.is_deleted() { deleted() } else { end }
     }
 
+    fn has_run(&self, update: &Update) -> Result<bool, Problem> {
+        let Some(request) = &update.request else { return Ok(false) };
+        Ok(self.node.read(|doc| doc.has_run(request))??)
+    }
+
     /// Counts an update for the quotas of its user. A socket `waits` for the rate, because its client repeats nothing.
     async fn charge(&self, user: &User, update: &Update, waits: bool) -> Result<Option<Hold>, Problem> {
         let Some(mut hold) = Hold::new(&self.app, self.node.document()) else { return Ok(None) };
@@ -150,6 +161,7 @@ impl Room {
         let parts = self.parts().await?;
         let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
         drop(parts);
+        let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
         loop {
             match hold.admit_request(user, Growth { bytes, deferred: 0 }, None).await {
                 Err(Exceeded::Changes(_)) if waits => sleep(PAUSE).await,
@@ -228,6 +240,8 @@ impl Room {
 pub(super) struct Update {
     pub(super) ranges: Ranges,
     pub(super) is_large: bool,
+    /// For a request with an idempotency key.
+    pub(super) request: Option<Request>,
 }
 
 impl Update {
@@ -238,7 +252,7 @@ impl Update {
         let is_large = bytes.len() > heavy::BYTES;
         let ranges = heavy::run(is_large, || Ranges::read(bytes, MAX_RANGES))?;
         share.shrink_to(memory(ranges.len()));
-        Ok(Self { ranges, is_large })
+        Ok(Self { ranges, is_large, request: None })
     }
 }
 

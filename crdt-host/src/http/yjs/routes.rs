@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, Request, WebSocketUpgrade};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -20,6 +20,7 @@ use super::update::ranges::Vector;
 use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::token_of;
+use crate::http::limits::heavy;
 use crate::http::message::problem::Problem;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
@@ -28,6 +29,7 @@ use crate::http::request::session::{After, with_token};
 use crate::http::write::acknowledgement::{Applied, Pending};
 use crate::http::write::change::KINDS;
 use crate::http::write::expiry;
+use crate::http::write::idempotency::Key;
 
 pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     if app.options.yjs.names.is_empty() {
@@ -90,7 +92,7 @@ async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Re
     Ok(download::with_share(with_token((headers, update).into_response(), &session), share))
 }
 
-/// Merges the update in the body. A repeat changes nothing, so it needs no idempotency key.
+/// Merges the update in the body.
 async fn write(
     Extension(rooms): Extension<Arc<Rooms>>,
     call: Call,
@@ -103,24 +105,28 @@ async fn write(
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
     let (most, share) = (app.options.max_yjs_bytes(), app.memory.share(&caller.0.name));
+    let key = Key::from_headers(request.headers())?;
     let bytes = body::unpacked(request, most, &share, |_| too_large(most)).await?;
-    let update = Update::read(&bytes, &share).await?;
-    if call.parameters.expires.is_some() {
+    let mut update = Update::read(&bytes, &share).await?;
+    let once = key.map(|key| heavy::run(update.is_large, || key.once(&call, &Method::POST, &bytes)));
+    update.request = once.map(|once| once.request(app.documents.host()));
+    if update.request.is_some() || call.parameters.expires.is_some() {
         wait_for_document(app, name).await?;
     }
     expiry::check_expiry(&call)?;
     call.wait_for_session().await?;
-    let node = loop {
+    let (node, is_repeated) = loop {
         let room = rooms.open(name).await?;
         match room.write(&caller.0, &update, None).await {
             // The update goes to the next document of the name.
             Err(problem) if problem.status == StatusCode::GONE => {}
-            written => break written.map(|()| room.node.clone())?,
+            written => break (room.node.clone(), !written?),
         }
     };
     drop((bytes, update, share));
-    let (token, has_tombstone) = (node.token()?, expiry::set_expiry(&call, &node).await?);
-    let applied = Applied { update: Some((node, token)), has_tombstone, ..Applied::default() };
+    // A repeat must not move a deadline that a later request has set.
+    let (token, has_tombstone) = (node.token()?, !is_repeated && expiry::set_expiry(&call, &node).await?);
+    let applied = Applied { update: Some((node, token)), has_tombstone, is_repeated, ..Applied::default() };
     Ok(Pending { call, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }
 
