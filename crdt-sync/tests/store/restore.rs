@@ -172,12 +172,18 @@ async fn ten_small_documents_stay_small_in_the_file_after_thousands_of_writes() 
         }
         write(&tokyo, &name, 2_000).await;
     }
+    // The documents end at different distances from their next state.
+    for n in 0..10 {
+        for _ in 0..3 * n {
+            write(&tokyo, &format!("busy/{n}"), 2_000).await;
+        }
+    }
     tokyo.shutdown().await;
     let checks = StoreFile::open(&path).unwrap().check().unwrap();
     assert_eq!(checks.len(), 10);
-    for check in checks {
-        assert_eq!((check.updates, &check.damage), (200, &None));
-        assert!(check.bytes < 130_000, "{} bytes of 400,000 written", check.bytes);
+    for (n, check) in (0..).zip(checks) {
+        assert_eq!((check.updates, &check.damage), (200 + 3 * n, &None));
+        assert!(check.bytes < 55_000, "{} bytes of over 400,000 written", check.bytes);
     }
     let size = path.metadata().unwrap().len();
     assert!(size <= 2_000_000, "{size} bytes");
