@@ -5,6 +5,7 @@ It needs the package openapi-python-client.
 
 import contextlib
 import importlib
+import io
 import json
 import re
 import subprocess
@@ -66,6 +67,14 @@ def documents(call, models):
     call("attachReplica", name, status=400)
 
 
+def yjs(call):
+    # Client 3 puts the text "tea" into the root "x".
+    update = bytes([1, 1, 3, 0, 4, 1, 1, *b"x", 3, *b"tea", 0])
+    assert call("updateYjs", "pages/7", body=importlib.import_module("host_api.types").File(io.BytesIO(update))).stored
+    assert call("readYjs", "pages/7").payload.read() == update
+    call("attachHocuspocus", status=400)
+
+
 def operation(call, peer):
     for name in ["ready", "live", "status", "metrics", "backup", "describe", "index", "reclaim", "cutAll", "heal"]:
         assert call(name) not in (None, b""), name
@@ -98,6 +107,7 @@ def check(folder, url, token, peer):
         return answer.content if name == "backup" else answer.parsed
 
     documents(call, models)
+    yjs(call)
     operation(call, peer)
     assert not missing, f"no call for {missing}"
 
@@ -110,7 +120,7 @@ def main():
             return subprocess.check_output([program, *arguments.split()], cwd=folder, text=True).strip()
 
         def start(name):
-            options = f"--name {name} --data {name} --certs certs --tokens tokens --http 127.0.0.1:0"
+            options = f"--name {name} --data {name} --certs certs --tokens tokens --yjs pages/ --http 127.0.0.1:0"
             command = [program, *options.split(), "--listen", "127.0.0.1:0"]
             host = cleanup.enter_context(subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True))
             cleanup.callback(host.kill)

@@ -67,6 +67,7 @@ def main() -> None:
         users = ["--tokens", f"{folder}/tokens"]
         token = subprocess.check_output([program, "token", *users, "tester", "*=write", "admin"], text=True).strip()
         options = ["--data", f"{folder}/data", "--http", "127.0.0.1:0", "--commit", "gathered", "--max-rate", "100000"]
+        options += ["--yjs", "pages/"]
         quiet = {**os.environ, "RUST_LOG": "error"}
         with subprocess.Popen([program, *users, *options], stdout=subprocess.PIPE, text=True, env=quiet) as host:
             try:

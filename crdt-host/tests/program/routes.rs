@@ -34,16 +34,23 @@ fn the_links_of_the_pages_lead_through_all_readable_names_with_a_prefix() {
 #[test]
 fn the_description_has_all_routes_and_each_refuses_an_unknown_parameter() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, &[]);
+    let host = Host::start(&dir.0, if cfg!(feature = "yjs") { &["--yjs", "a"] } else { &[] });
     let description = host.get("/openapi.json");
     let paths = description["paths"].as_object().unwrap();
-    let routes = include_str!("../../src/http/router.rs").split(".route(\"").skip(1);
+    let routers =
+        concat!(include_str!("../../src/http/router.rs"), include_str!("../../src/http/yjs/routes.rs"));
+    let routes = routers.split(".route(\"").skip(1);
     let routes = routes.map(|rest| rest.split('"').next().unwrap().replace('*', ""));
     let routes: BTreeSet<String> =
         routes.filter(|route| route != "/documents/" && route != "/{file}").collect();
     assert_eq!(routes, paths.keys().cloned().collect());
-    // The root can be a page of a web site.
-    for (path, methods) in paths.iter().filter(|(path, _)| *path != "/") {
+    // The root can be a page of a web site, and editors add parameters of their own to a socket.
+    let is_strict = |path: &str| match path {
+        "/" | "/hocuspocus" => false,
+        "/yjs/{name}" => cfg!(feature = "yjs"),
+        _ => true,
+    };
+    for (path, methods) in paths.iter().filter(|(path, _)| is_strict(path)) {
         let path = path.replace("{name}", "a").replace("{address}", &host.links);
         for method in methods.as_object().unwrap().keys().filter(|key| *key != "parameters") {
             let (status, answer) = host.ask(&format!("{} {path}?colour=red", method.to_uppercase()), "");

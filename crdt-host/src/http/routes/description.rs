@@ -22,6 +22,9 @@ GET     /events/NAME             the value and each new one, as server-sent even
 POST    /query                   the documents that match a selector, in order; with a count and sums
 GET     /query/events?q=JSON     the answer to a query and each new one, as server-sent events
 GET     /replicas/NAME           a WebSocket for the npm package crdt-web
+GET     /yjs/NAME                with --yjs: a Yjs document as one update, or a WebSocket for y-websocket
+POST    /yjs/NAME                with --yjs: merge an update
+GET     /hocuspocus              with --yjs: a WebSocket for Hocuspocus
 GET     /ready                   200 if requests may be sent here, 503 if not
 GET     /live                    503 if only a restart helps
 GET     /status                  everything about the host, as JSON
