@@ -121,6 +121,7 @@ step_hosts() {
         NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
             "$version" "$BUILT/$version/crdt-host" "$BUILT/$version/npm" target/debug/crdt-host crdt-web/npm
     done
+    RELEASED_HOST="$BUILT/${VERSIONS[-1]}/crdt-host" WORK="$ROOT/target" bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
 }
 
 # A tool compares all public items.

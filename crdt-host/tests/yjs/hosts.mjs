@@ -61,8 +61,8 @@ export async function reservePort() {
   }
 }
 
-/** Starts a host whose names below `pages/` are Yjs documents. Each key of `options` is an option of the program. */
-export async function startHost(t, options = {}, { port, probe = "/ready" } = {}) {
+/** Starts a host whose names below `pages/` are Yjs documents. Each further key is an option of the program. */
+export async function startHost(t, { program = process.env.CRDT_HOST, ...options } = {}, { port, probe = "/ready" } = {}) {
   const address = `127.0.0.1:${port ?? (await reservePort())}`;
   const all = { data: newFolder(), http: address, listen: address, yjs: "pages/", "commit-interval": 0.1, "max-rate": 100_000, ...options };
   const args = Object.entries(all).flatMap(([key, values]) => [values].flat().flatMap((value) => (value === true ? [`--${key}`] : [`--${key}`, `${value}`])));
@@ -71,7 +71,7 @@ export async function startHost(t, options = {}, { port, probe = "/ready" } = {}
   const host = {
     address,
     async start() {
-      child = spawn(process.env.CRDT_HOST, args, { stdio: ["ignore", "ignore", "pipe"] });
+      child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
       child.stderr.on("data", (text) => (log += text));
       await until(async () => child.exitCode !== null || (await host.ask("GET", probe)).status === 200);
       assert.equal(child.exitCode, null, log);
