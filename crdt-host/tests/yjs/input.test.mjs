@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import * as encoding from "lib0/encoding";
 import * as Y from "yjs";
 import { PROTOCOLS, encode, join, plainSocket } from "./clients.mjs";
 import { dice, history, load, updateOf } from "./edits.mjs";
@@ -116,6 +117,16 @@ describe("input", { concurrency: true }, () => {
       assert.deepEqual(ann.ends, []);
     });
   }
+
+  test("an update with more than a million removed ranges is refused", async (t) => {
+    const host = await startHost(t);
+    const count = 1_000_001;
+    const numbers = [0, 1, 3, count].concat(Array.from({ length: 2 * count }, (_, at) => (at % 2 ? 1 : at)));
+    const body = encoding.encode((encoder) => numbers.forEach((number) => encoding.writeVarUint(encoder, number)));
+    const answer = await host.ask("POST", `/yjs/${NAME}`, { body });
+    assert.match(`${answer.status} ${answer.body}`, /^413 .*runs/);
+    assert.equal(await host.status("GET", `/yjs/${NAME}`), 404);
+  });
 
   test("a POST may exceed --max-request", async (t) => {
     const host = await startHost(t);
