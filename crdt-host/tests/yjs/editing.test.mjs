@@ -86,6 +86,20 @@ describe("editing", { concurrency: true }, () => {
     assert.deepEqual([first.text.length, first.ends], [0, []]);
   });
 
+  test("an idle caret returns after a reconnection", async (t) => {
+    const host = await startHost(t);
+    const [ann, bob] = [await join(t, "hocuspocus", host), await join(t, "hocuspocus", host)];
+    ann.announce("ann");
+    await bob.sees(["ann"]);
+    // Otherwise the client would renew its caret after 15 seconds.
+    t.mock.method(ann.provider.awareness, "setLocalState", () => {});
+    const joined = [];
+    bob.provider.awareness.on("change", ({ added, updated }) => joined.push(...added, ...updated));
+    ann.sockets[0].terminate();
+    await until(() => joined.includes(ann.doc.clientID));
+    await bob.sees(["ann"]);
+  });
+
   // A long interval between commits lets the kill find a confirmation that comes too early.
   test("keys that Hocuspocus has confirmed survive kills in a partition", async (t) => {
     const [oslo, lima] = await startCluster(t, ["oslo", "lima"], () => ({ "commit-interval": 2 }));

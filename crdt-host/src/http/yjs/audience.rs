@@ -68,7 +68,12 @@ impl Audience {
         if let Some(clock) = self.clock_of(client).filter(|known| *known >= clock) {
             // A client repeats its old clock after a reconnection. It raises that clock if it is told that it has left.
             if !self.present.contains_key(&client) {
-                self.seats[&seat].send(messages::awareness(&[State { client, clock, json: None }]));
+                let outbox = &self.seats[&seat];
+                outbox.send(messages::awareness(&[State { client, clock, json: None }]));
+                // Hocuspocus 4 sends the new clock only if it is asked.
+                if !outbox.address.is_empty() {
+                    outbox.send(messages::query());
+                }
             }
             return;
         }

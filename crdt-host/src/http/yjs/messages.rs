@@ -112,6 +112,11 @@ pub(super) fn awareness(states: &[State<'_>]) -> Bytes {
     message(&[AWARENESS], &body)
 }
 
+/// Asks a client for its awareness states.
+pub(super) fn query() -> Bytes {
+    vec![QUERY as u8].into()
+}
+
 pub(super) fn admitted(may_write: bool) -> Bytes {
     message(&[AUTH, 2], if may_write { b"read-write" } else { b"readonly" })
 }
