@@ -69,6 +69,17 @@ describe("access", { concurrency: true }, () => {
     await connect(t, "hocuspocus", host, { beside, name: "pages/8", token: sign("eve", "*=none") }).gets(4404);
   });
 
+  test("removed text and single keys do not fill the bytes of a user", async (t) => {
+    const host = await startSigned(t, { "max-user-bytes": 10_000 });
+    const ann = await join(t, "hocuspocus", host, { token: sign("ann") });
+    ann.type("x".repeat(6000));
+    ann.text.delete(0, 6000);
+    ann.type("y".repeat(6000));
+    [..."z".repeat(200)].forEach(ann.type);
+    await becomes(() => host.text(), "y".repeat(6000) + "z".repeat(200));
+    assert.deepEqual(ann.ends, []);
+  });
+
   for (const kind of PROTOCOLS) {
     test(`${kind}: a socket ends with its token, and continues with a new one`, async (t) => {
       const host = await startSigned(t, { "jwt-leeway": 0 });

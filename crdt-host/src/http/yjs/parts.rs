@@ -46,6 +46,14 @@ pub(super) struct Stored {
     pub(super) ready: Option<Vec<u8>>,
 }
 
+/// The parts that a merge takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Some or all of them, if they are too many or too large.
+    Excess,
+    All,
+}
+
 impl Parts {
     /// The first [`refresh`](Self::refresh) loads the parts.
     pub(super) fn new(node: Node<Json>, removed: Removed) -> Self {
@@ -129,16 +137,19 @@ impl Parts {
         Ok(Some(Stored { part, ready: self.add(news) }))
     }
 
-    /// Merges parts if they are too many or too large. Returns the size of the new part, which fits into `update_bytes`.
-    pub(super) fn merge(&mut self, update_bytes: usize) -> Result<Option<usize>, Problem> {
-        if self.sizes.len() <= SPARE_PARTS && self.sizes.values().sum::<usize>() <= SPARE_BYTES {
+    /// Merges parts. Returns the size of the new part, which fits into `update_bytes`.
+    pub(super) fn merge(&mut self, scope: Scope, update_bytes: usize) -> Result<Option<usize>, Problem> {
+        if scope == Scope::Excess
+            && self.sizes.len() <= SPARE_PARTS
+            && self.sizes.values().sum::<usize>() <= SPARE_BYTES
+        {
             return Ok(None);
         }
         // The watch does not report a part that has come and gone since its last look.
         self.node.read(|doc| self.sizes.retain(|key, _| doc.get(key).is_some()))?;
         let whole = self.union.encode(self.removed);
         self.estimate = whole.len();
-        let mut keys = choose(&self.sizes, whole.len());
+        let mut keys = choose(&self.sizes, whole.len(), scope);
         if keys.len() == self.sizes.len() {
             // This frees the removed content.
             self.union = Ranges::read(&whole, usize::MAX)?;
@@ -230,11 +241,11 @@ impl Parts {
 
 /// Returns the keys for a merge, the smallest part first. A part stays while it is twice as large as all smaller ones, so each
 /// byte is written again only a few times.
-fn choose(sizes: &BTreeMap<String, usize>, whole: usize) -> Vec<String> {
+fn choose(sizes: &BTreeMap<String, usize>, whole: usize, scope: Scope) -> Vec<String> {
     let mut parts: Vec<_> = sizes.iter().map(|(key, size)| (*size, key)).collect();
     parts.sort_unstable();
     let mut sum: usize = sizes.values().sum();
-    if sum <= whole + whole / 2 + SPARE_BYTES {
+    if scope == Scope::Excess && sum <= whole + whole / 2 + SPARE_BYTES {
         if parts.len() <= SPARE_PARTS {
             return Vec::new();
         }

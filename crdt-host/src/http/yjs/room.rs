@@ -17,7 +17,7 @@ use super::audience::{Audience, Seat};
 use super::figures::Figures;
 use super::messages::{self, MAX_RANGES};
 use super::outbox::{Event, Outbox};
-use super::parts::{Parts, Stored, deleted, random};
+use super::parts::{Parts, Scope, Stored, deleted, random};
 use super::update::encode::Removed;
 use super::update::ranges::{Ranges, Vector};
 use crate::access::User;
@@ -162,12 +162,44 @@ impl Room {
         let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
         drop(parts);
         let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
+        let mut may_merge = true;
         loop {
             match hold.admit_request(user, Growth { bytes, deferred: 0 }, None).await {
                 Err(Exceeded::Changes(_)) if waits => sleep(PAUSE).await,
+                Err(Exceeded::Bytes(_)) if may_merge => {
+                    may_merge = false;
+                    if self.merge_for(user).await? {
+                        // Like a removal, this lets the host measure the document again.
+                        hold.admit_request(user, Growth { bytes: 0, deferred: 0 }, None).await?;
+                    }
+                }
                 admitted => return Ok(admitted.map(|()| Some(hold))?),
             }
         }
+    }
+
+    /// Frees removed content for a user at the limit of bytes. Returns `false` if that user has caused too much work for now.
+    async fn merge_for(&self, user: &User) -> Result<bool, Problem> {
+        let (mut parts, effort, now) =
+            (self.parts().await?, &self.app.quotas.effort, Instant::now().into_std());
+        if !effort.admits_share(&user.name, parts.estimate() as f64, now) {
+            return Ok(false);
+        }
+        self.merge(&mut parts, Scope::All).map(|_| true)
+    }
+
+    /// Returns whether it has written a part.
+    fn merge(&self, parts: &mut Parts, scope: Scope) -> Result<bool, Problem> {
+        if !self.app.documents.host().holds(self.node.document()) {
+            return Ok(false);
+        }
+        let most = self.app.options.config.max_update_bytes;
+        let Some(bytes) = heavy::run(parts.is_large(), || parts.merge(scope, most))? else {
+            return Ok(false);
+        };
+        self.figures.merges.increment(1);
+        self.figures.merged_bytes.increment(bytes as u64);
+        Ok(true)
     }
 
     async fn follow_parts(&self) -> Result<Infallible, Problem> {
@@ -221,15 +253,7 @@ impl Room {
                 sleep_until(if doublings == 0 { end } else { end.min(Instant::now() + wait(0)) }).await;
                 doublings = 0;
             }
-            let mut parts = self.parts().await?;
-            if !self.app.documents.host().holds(self.node.document()) {
-                continue;
-            }
-            if let Some(bytes) =
-                heavy::run(parts.is_large(), || parts.merge(self.app.options.config.max_update_bytes))?
-            {
-                self.figures.merges.increment(1);
-                self.figures.merged_bytes.increment(bytes as u64);
+            if self.merge(&mut *self.parts().await?, Scope::Excess)? {
                 doublings = MAX_DOUBLINGS.min(doublings + 1);
             }
         }
