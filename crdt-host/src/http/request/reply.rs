@@ -10,7 +10,7 @@ use crate::http::message::conditions::json_of;
 use crate::http::message::problem::{Problem, json_bytes};
 
 /// The header with the deadline of a document.
-const EXPIRES: &str = "crdt-expires";
+pub(crate) const EXPIRES: &str = "crdt-expires";
 
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,

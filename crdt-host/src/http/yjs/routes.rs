@@ -24,6 +24,7 @@ use crate::http::limits::heavy;
 use crate::http::message::problem::Problem;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
+use crate::http::request::reply::EXPIRES;
 use crate::http::request::seen::SEEN;
 use crate::http::request::session::{After, with_token};
 use crate::http::write::acknowledgement::{Applied, Pending};
@@ -89,7 +90,8 @@ async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Re
         .map_err(|problem| if problem.status == StatusCode::GONE { Problem::absent() } else { problem })?;
     let session = After::now(app, name, Some(room.node.clone())).await.encode(name);
     let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, "no-store")];
-    Ok(download::with_share(with_token((headers, update).into_response(), &session), share))
+    let expires = call.deadline().map(|seconds| [(EXPIRES, seconds)]);
+    Ok(download::with_share(with_token((headers, expires, update).into_response(), &session), share))
 }
 
 /// Merges the update in the body.
