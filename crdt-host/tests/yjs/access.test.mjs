@@ -69,6 +69,40 @@ describe("access", { concurrency: true }, () => {
     await connect(t, "hocuspocus", host, { beside, name: "pages/8", token: sign("eve", "*=none") }).gets(4404);
   });
 
+  test("a new token keeps the caret, and its rights count", async (t) => {
+    const host = await startSigned(t);
+    let token = sign("ann");
+    const [ann, bob] = [await join(t, "hocuspocus", host, { token: () => token }), await join(t, "hocuspocus", host)];
+    ann.announce("ann");
+    await bob.sees(["ann"]);
+    const left = [];
+    bob.provider.awareness.on("change", ({ removed }) => left.push(...removed));
+    for (const right of ["write", "read"]) {
+      token = sign("ann", `pages/=${right}`);
+      await ann.provider.sendToken();
+      ann.type(right);
+    }
+    ann.announce("done");
+    await bob.sees(["done"]);
+    assert.deepEqual([await host.text(), left, ann.ends], ["write", [], []]);
+  });
+
+  for (const right of ["read", "none"]) {
+    test(`the edits from a time with the right "${right}" arrive after a new token`, async (t) => {
+      const host = await startSigned(t);
+      let token = sign("ann");
+      const ann = await join(t, "hocuspocus", host, { token: () => token });
+      token = sign("ann", `pages/=${right}`);
+      await ann.provider.sendToken();
+      ann.type("1");
+      token = sign("ann");
+      await ann.provider.sendToken();
+      ann.type("2");
+      await becomes(() => host.text(), "12");
+      await ann.confirmed();
+    });
+  }
+
   test("removed text and single keys do not fill the bytes of a user", async (t) => {
     const host = await startSigned(t, { "max-user-bytes": 10_000 });
     const ann = await join(t, "hocuspocus", host, { token: sign("ann") });

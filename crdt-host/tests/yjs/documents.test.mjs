@@ -96,6 +96,29 @@ describe("documents", { concurrency: true }, () => {
     });
   }
 
+  test("an editor continues after a deadline that an absent host has ended", async (t) => {
+    const [oslo, lima] = await startCluster(t, ["oslo", "lima"]);
+    await eventually(() => oslo.post(updateOf("a"), `${NAME}?copies=1&expires=3600`));
+    const deadlineAt = async (route) => Number((await oslo.ask("GET", `/${route}/${NAME}`)).headers.get("crdt-expires") ?? assert.fail(route));
+    assert.equal(await deadlineAt("yjs"), await deadlineAt("documents"));
+    const [ann, bob] = await joinBoth(t, oslo);
+    await join(t, "hocuspocus", lima);
+    await oslo.cut();
+    await oslo.must("POST", `/documents/${NAME}?expires=1`, { body: "[]" });
+    await lima.must("POST", `/documents/${NAME}?expires=never`, { body: "[]" });
+    await becomes(() => oslo.status("GET", `/documents/${NAME}`), 404);
+
+    // Each admission waits for the absent host. One after the other, they would delay the edit by minutes.
+    const late = Array.from({ length: 150 }, () => connect(t, "hocuspocus", oslo, { beside: ann, sessionAwareness: true }));
+    await late[0].gets(4404);
+    ann.type("b");
+    await bob.shows("ab");
+    await Promise.all(late.map((client) => client.gets(4404)));
+    await oslo.heal();
+    await becomes(() => lima.text(), "ab");
+    assert.deepEqual([ann.ends, bob.ends], [[], []]);
+  });
+
   test("a host that does not hold a name gives the URL of the holder", async (t) => {
     const placed = (_, [oslo, lima]) => ({ placement: fileWith(`pages/ = oslo\nhost oslo http://${oslo}\nhost lima http://${lima}\n`) });
     const [oslo, lima] = await startCluster(t, ["oslo", "lima"], placed);

@@ -86,6 +86,23 @@ describe("editing", { concurrency: true }, () => {
     assert.deepEqual([first.text.length, first.ends], [0, []]);
   });
 
+  test("a provider that replaces another one before the socket opens loses no edit", async (t) => {
+    const host = await startHost(t);
+    const beside = connect(t, "hocuspocus", host, { name: "pages/other" });
+    // React does this in its strict mode.
+    connect(t, "hocuspocus", host, { beside }).close();
+    const ann = await join(t, "hocuspocus", host, { beside });
+    ann.type("kept");
+    await becomes(() => host.text(), "kept");
+  });
+
+  test("documents beyond the rate wait, and their socket stays", async (t) => {
+    const host = await startHost(t, { "max-rate": 25 });
+    const beside = await join(t, "hocuspocus", host);
+    await Promise.all(Array.from({ length: 330 }, (_, at) => join(t, "hocuspocus", host, { beside, name: `pages/new/${at}` })));
+    assert.deepEqual(beside.ends, []);
+  });
+
   test("an idle caret returns after a reconnection", async (t) => {
     const host = await startHost(t);
     const [ann, bob] = [await join(t, "hocuspocus", host), await join(t, "hocuspocus", host)];

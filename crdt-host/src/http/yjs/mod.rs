@@ -12,12 +12,16 @@
 // - `parts`: the stored parts of a document, their union and their merges
 // - `room`: one document in memory, with its confirmations and timers
 // - `rooms`: all rooms of a host
-// - `session`: one document on one socket
+// - `admission`: the checks before a socket gets a document
+// - `lobby`: the documents of a socket that wait for these checks
+// - `session`: one admitted document on one socket
 // - `socket`: a WebSocket of either protocol
 // - `routes`: the handlers
 
+mod admission;
 mod audience;
 mod figures;
+mod lobby;
 mod messages;
 mod outbox;
 mod parts;

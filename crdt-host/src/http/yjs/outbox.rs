@@ -8,7 +8,7 @@ use crdt_web::server::Refusal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// About the memory of a waiting message without its body.
-const OVERHEAD: usize = 128;
+pub(super) const OVERHEAD: usize = 128;
 
 pub(super) enum Event {
     /// A message, and its room in the outbox.

@@ -111,7 +111,8 @@ impl Room {
         let _hold = self.charge(user, update, seat.is_some()).await?;
         let most = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
         let mut parts = self.parts().await?;
-        if seat.is_some() && is_closed(app, name) {
+        // A document with parts continues after its deadline, until its keepers agree on the deletion.
+        if seat.is_some() && parts.is_empty() && is_closed(app, name) {
             return Err(deleted());
         }
         if self.has_run(update)? {

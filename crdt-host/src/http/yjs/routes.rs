@@ -11,10 +11,10 @@ use axum::{Extension, Router};
 use crdt_web::server::{Refusal, refuse};
 use tokio::time::Instant;
 
+use super::admission::wait_for_document;
 use super::parts::too_large;
 use super::room::Update;
 use super::rooms::Rooms;
-use super::session::wait_for_document;
 use super::socket::{self, Target};
 use super::update::ranges::Vector;
 use crate::access::Right;

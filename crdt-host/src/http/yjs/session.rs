@@ -1,33 +1,23 @@
-//! One document on one socket: its admission, and its messages.
+//! One admitted document on one socket, and its messages.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::extract::ws::close_code;
-use crdt_sync::Reason;
 use crdt_web::server::Refusal;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::admission::{Admission, may_write};
 use super::audience::Seat;
 use super::messages::{self, Incoming};
 use super::outbox::{Event, Outbox};
-use super::parts::deleted;
-use super::room::{PAUSE, Room, Update, is_closed};
-use super::rooms::{Rooms, refusal};
+use super::room::{PAUSE, Room, Update};
+use super::rooms::refusal;
 use crate::access::{Right, User};
-use crate::documents::check_name;
-use crate::http::app::App;
-use crate::http::limits::followers::SocketPlaces;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::problem::Problem;
-use crate::http::request::overview::hear_links;
-use crate::http::request::placement::later;
-use crate::http::routes::replica;
-
-/// The time that a client waits for a new or restored host to get the data of its cluster.
-const CERTAINTY: Duration = Duration::from_secs(2);
 
 pub(super) struct Session {
     pub(super) outbox: Outbox,
@@ -36,46 +26,26 @@ pub(super) struct Session {
     seat: Seat,
     user: Arc<User>,
     /// The task that waits for the end of the access. It holds the places, and ends with the session.
-    _guard: JoinSet<()>,
+    guard: JoinSet<()>,
 }
 
 impl Session {
-    pub(super) async fn admit(
-        rooms: &Arc<Rooms>,
-        places: &SocketPlaces,
-        (name, token): (&str, &str),
-        outbox: Outbox,
-    ) -> Result<Self, Refusal> {
-        let app = rooms.app.clone();
-        // The vector that follows counts as a whole request.
-        let (user, permit) =
-            replica::take_place(&app, places, name, token, replica::FURTHER_DOCUMENT).await?;
-        if user.right(name) < Right::Read || !app.options.yjs.names.has(name) {
-            return Err(refusal(Problem::absent()));
-        }
-        check_name(name).map_err(|error| refusal(error.into()))?;
-        wait_for_document(&app, name).await.map_err(refusal)?;
-        if is_closed(&app, name) {
-            return Err(refusal(deleted()));
-        }
-        let may_write = may_write(&app, &user, name);
-        let hold = if may_write { replica::hold(&app, &user, name)? } else { None };
-        let room = rooms.open(name).await.map_err(refusal)?;
+    pub(super) fn new(admission: Admission, outbox: Outbox) -> Result<Self, Refusal> {
+        let (room, user, may_write) = (admission.room.clone(), admission.user.clone(), admission.may_write);
         let mut audience = room.audience();
-        if audience.len() >= app.options.config.max_guests {
+        if audience.len() >= room.app.options.config.max_guests {
             return Err(Refusal::new(close_code::AGAIN, "the document has too many clients (--max-guests)"));
         }
         let seat = audience.enter(outbox.clone());
         drop(audience);
         room.figures.clients.increment(1);
-        let mut guard = JoinSet::new();
-        let (watched, name, ending) = (user.clone(), name.to_owned(), outbox.clone());
-        guard.spawn(async move {
-            let _places = (permit, hold);
-            let reason = app.access_ends(&watched, &name, Right::Write).await;
-            ending.post(Event::End(Refusal::new(close_code::RESTART, reason)));
-        });
-        Ok(Self { outbox, may_write, room, seat, user, _guard: guard })
+        Ok(Self { guard: guard(admission, outbox.clone()), outbox, may_write, room, seat, user })
+    }
+
+    /// Continues with a new token. The client keeps its seat, and so its caret.
+    pub(super) fn renew(&mut self, admission: Admission) {
+        (self.user, self.may_write) = (admission.user.clone(), admission.may_write);
+        self.guard = guard(admission, self.outbox.clone());
     }
 
     /// Returns the memory of the answer. Keep it until the answer is sent.
@@ -148,21 +118,12 @@ impl Drop for Session {
     }
 }
 
-/// With a rule, a writer needs the whole document, because the host cannot see the place of an edit.
-fn may_write(app: &App, user: &User, name: &str) -> bool {
-    user.right(name) == Right::Write && app.rules.check_deletion(name, user).is_ok()
-}
-
-/// Waits for a document that may be on its way. An editor would put its default content into an empty one.
-pub(super) async fn wait_for_document(app: &App, name: &str) -> Result<(), Problem> {
-    let host = app.documents.host();
-    let joining = || later("this host still gets the documents of its peers");
-    host.wait_until_sure(name, CERTAINTY).await.map_err(|_| joining())?;
-    if !host.is_listed(name) {
-        hear_links(app, name).await;
-        if host.readiness().reasons.iter().any(|reason| matches!(reason, Reason::Joining)) {
-            return Err(joining());
-        }
-    }
-    Ok(())
+fn guard(Admission { room, user, places, .. }: Admission, outbox: Outbox) -> JoinSet<()> {
+    let mut guard = JoinSet::new();
+    guard.spawn(async move {
+        let _places = places;
+        let reason = room.app.access_ends(&user, room.node.document(), Right::Write).await;
+        outbox.post(Event::End(Refusal::new(close_code::RESTART, reason)));
+    });
+    guard
 }

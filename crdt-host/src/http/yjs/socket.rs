@@ -1,6 +1,6 @@
 //! A WebSocket of either protocol.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,8 +11,10 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_
 use axum::response::Response;
 use crdt_web::server::Refusal;
 use futures_util::SinkExt;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 
+use super::admission::Admission;
+use super::lobby::{Lobby, Verdict};
 use super::messages::{self, Incoming};
 use super::outbox::{Event, Events, Outbox};
 use super::rooms::{Rooms, refusal};
@@ -32,6 +34,8 @@ const PING: Duration = Duration::from_secs(20);
 const SILENCE: Duration = Duration::from_secs(60);
 /// The time that a socket may have no document.
 const ADMISSION: Duration = Duration::from_secs(30);
+/// The time for the vector of a document that is out of sync. A new provider sends it right after its token.
+const RESYNC: Duration = Duration::from_secs(1);
 const FAREWELL: Duration = Duration::from_secs(2);
 /// The documents of one socket, with the refused ones, and the bytes of a name with its session id.
 const MAX_DOCUMENTS: usize = 16_384;
@@ -55,11 +59,18 @@ struct Socket {
     stream: WebSocket,
     rooms: Arc<Rooms>,
     target: Target,
-    places: SocketPlaces,
+    places: Arc<SocketPlaces>,
+    lobby: Lobby,
+    /// Whether the socket has had a document. Until then, it can send few bytes.
+    is_admitted: bool,
     outbox: Outbox,
     events: Events,
     /// By their addresses. A refused document has `None` until its next token.
     sessions: HashMap<Bytes, Option<Session>>,
+    /// The documents whose clients may not know that the host has dropped messages. Unless they sync by `resync_at`, the socket
+    /// closes, because only a new one makes Hocuspocus sync and count its unconfirmed changes again.
+    out_of_sync: HashSet<Bytes>,
+    resync_at: Instant,
     sent_at: Instant,
     /// The ticks since the last message of the client. A long download counts as one.
     silence: Duration,
@@ -77,10 +88,24 @@ pub(super) fn serve(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, target: Target
         // Concurrent writes on several hosts can leave a document above its limit.
         let (outbox, events) =
             Outbox::new(rooms.app.options.config.max_update_bytes.saturating_mul(4).max(most));
-        let (places, sessions, silence) = Default::default();
-        let [sent_at, used_at] = [Instant::now(); 2];
-        let mut socket =
-            Socket { stream, rooms, target, places, outbox, events, sessions, sent_at, silence, used_at };
+        let (places, lobby, is_admitted, sessions, out_of_sync, silence) = Default::default();
+        let [resync_at, sent_at, used_at] = [Instant::now(); 3];
+        let mut socket = Socket {
+            stream,
+            rooms,
+            target,
+            places,
+            lobby,
+            is_admitted,
+            outbox,
+            events,
+            sessions,
+            out_of_sync,
+            resync_at,
+            sent_at,
+            silence,
+            used_at,
+        };
         let Err(end) = socket.run().await;
         socket.sessions.clear();
         if let Some(refusal) = end {
@@ -94,7 +119,7 @@ pub(super) fn serve(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, target: Target
 impl Socket {
     async fn run(&mut self) -> Result<Infallible, End> {
         if let Some(name) = self.target.name.clone() {
-            self.admit(&[], &name, "").await?;
+            self.begin_admission(&[], &name, "", None);
         }
         let app = self.rooms.app.clone();
         let mut stopped = pin!(app.stopped());
@@ -102,11 +127,21 @@ impl Socket {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let mut share = None;
-            tokio::select! {
-                message = self.stream.recv() => share = self.receive(message.ok_or(None)?).await?,
-                Some((address, event)) = self.events.recv() => self.deliver(address, event).await?,
-                _ = ticks.tick() => self.tick().await?,
-                () = &mut stopped => return Err(Some(Refusal::new(close_code::RESTART, "the host stops"))),
+            if let Some(message) = self.lobby.next_released() {
+                share = self.dispatch(&message).await?;
+            } else {
+                let is_admitting = !self.lobby.is_empty();
+                let reads = !is_admitting || self.is_admitted && self.lobby.has_room();
+                tokio::select! {
+                    message = self.stream.recv(), if reads => share = self.receive(message.ok_or(None)?).await?,
+                    verdict = self.lobby.verdict(), if is_admitting => self.end_admission(verdict.ok_or(None)?)?,
+                    Some((address, event)) = self.events.recv() => self.deliver(address, event).await?,
+                    _ = ticks.tick() => self.tick().await?,
+                    () = sleep_until(self.resync_at), if !is_admitting && !self.out_of_sync.is_empty() => {
+                        return Err(Some(Refusal::new(close_code::RESTART, "a document must sync again")));
+                    }
+                    () = &mut stopped => return Err(Some(Refusal::new(close_code::RESTART, "the host stops"))),
+                }
             }
             // The answers to one message leave before the next one is read, so they cannot pile up.
             for _ in 0..self.events.len() {
@@ -120,59 +155,94 @@ impl Socket {
 
     async fn receive(&mut self, message: Result<Message, axum::Error>) -> Result<Option<Share>, End> {
         self.silence = Duration::ZERO;
-        let bytes = match message.map_err(unreadable)? {
-            Message::Binary(bytes) => bytes,
-            Message::Text(_) => return Err(Some(invalid(Error::Invalid("a message is text")))),
-            _ => return Ok(None),
-        };
-        let mut from = Reader(&bytes);
+        match message.map_err(unreadable)? {
+            Message::Binary(bytes) => self.dispatch(&bytes).await,
+            Message::Text(_) => Err(Some(invalid(Error::Invalid("a message is text")))),
+            _ => Ok(None),
+        }
+    }
+
+    async fn dispatch(&mut self, bytes: &[u8]) -> Result<Option<Share>, End> {
+        let mut from = Reader(bytes);
         let name = if self.target.name.is_some() { "" } else { from.string().map_err(invalid)? };
         let address = &bytes[..bytes.len() - from.0.len()];
-        if address.len() > MAX_ADDRESS || self.sessions.len() > MAX_DOCUMENTS {
+        if address.len() > MAX_ADDRESS || self.sessions.len().max(self.out_of_sync.len()) > MAX_DOCUMENTS {
             return Err(Some(Refusal::new(4400, "a name is too long, or the socket has too many documents")));
         }
+        if self.lobby.hold(address, bytes) {
+            return Ok(None);
+        }
         // A zero byte begins the id of a session.
-        match self.handle(address, name.split('\0').next().unwrap_or(name), from).await {
+        match self.handle(address, name.split('\0').next().unwrap_or(name), bytes).await {
             Ok(share) => Ok(share),
             Err(refusal) => self.refuse(address, refusal).map(|()| None),
         }
     }
 
-    async fn handle(
-        &mut self,
-        address: &[u8],
-        name: &str,
-        body: Reader<'_>,
-    ) -> Result<Option<Share>, Refusal> {
+    async fn handle(&mut self, address: &[u8], name: &str, bytes: &[u8]) -> Result<Option<Share>, Refusal> {
+        let body = Reader(&bytes[address.len()..]);
         let message = heavy::run(body.0.len() > heavy::BYTES, || Incoming::read(body)).map_err(invalid)?;
         match message {
             _ if address.is_empty() => {}
-            Incoming::Token(token) => {
-                let may_write = self.admit(address, name, token).await?;
-                self.outbox.to(address).send(messages::admitted(may_write));
+            Incoming::Token(token) if token.len() > GREETING_BYTES => {
+                return Err(Refusal::new(4401, "the token is too long"));
             }
+            Incoming::Token(token) => self.begin_admission(address, name, token, None),
             // Version 2 sends no token if it has none.
             Incoming::Vector(_) if !self.sessions.contains_key(address) => {
-                _ = self.admit(address, name, "").await?
+                self.begin_admission(address, name, "", Some(bytes));
             }
-            Incoming::Leave => drop(self.sessions.remove(address)),
+            Incoming::Vector(_) => _ = self.out_of_sync.remove(address),
+            // The farewell of a provider can arrive after the greeting of its successor, which then answers the host's vector.
+            Incoming::Update(_, true) if self.is_admitted && !self.sessions.contains_key(address) => {
+                self.expect_vector(address);
+            }
+            Incoming::Leave => {
+                self.sessions.remove(address);
+                self.out_of_sync.remove(address);
+            }
             _ => {}
         }
         let Some(Some(session)) = self.sessions.get(address) else { return Ok(None) };
         session.handle(message).await.map(Some)
     }
 
-    /// Returns whether the client may write. Without a token, that of the socket's address counts.
-    async fn admit(&mut self, address: &[u8], name: &str, token: &str) -> Result<bool, Refusal> {
+    /// Without a token, that of the socket's address counts.
+    fn begin_admission(&mut self, address: &[u8], name: &str, token: &str, first: Option<&[u8]>) {
+        let (rooms, places, is_further) = (self.rooms.clone(), self.places.clone(), self.is_admitted);
         let token = if token.is_empty() { &self.target.token } else { token };
-        // This future is large, and each socket would keep its room.
-        let session =
-            Box::pin(Session::admit(&self.rooms, &self.places, (name, token), self.outbox.to(address)))
-                .await?;
+        let (name, token) = (name.to_owned(), token.to_owned());
+        let check = async move { Admission::check(&rooms, &places, (&name, &token), is_further).await };
+        self.lobby.enter(address, first, check);
+    }
+
+    fn end_admission(&mut self, Verdict { address, is_asked, admission }: Verdict) -> Result<(), End> {
+        let admission = match admission {
+            Ok(admission) => admission,
+            Err(refusal) => return self.refuse(&address, refusal),
+        };
+        let (outbox, may_write) = (self.outbox.to(&address), admission.may_write);
+        if is_asked {
+            outbox.send(messages::admitted(may_write));
+        }
+        let has_more_rights = if let Some(Some(session)) = self.sessions.get_mut(&address) {
+            let could_write = session.may_write;
+            session.renew(admission);
+            may_write && !could_write
+        } else {
+            self.sessions.insert(address.clone(), Some(Session::new(admission, outbox)?)).is_some()
+        };
+        if has_more_rights {
+            self.expect_vector(&address);
+        }
+        self.is_admitted = true;
         self.target.allowance.iter().for_each(Allowance::lift);
-        let may_write = session.may_write;
-        self.sessions.insert(session.outbox.address.clone(), Some(session));
-        Ok(may_write)
+        Ok(())
+    }
+
+    fn expect_vector(&mut self, address: &[u8]) {
+        self.out_of_sync.insert(Bytes::copy_from_slice(address));
+        self.resync_at = Instant::now() + RESYNC;
     }
 
     /// Ends one document of Hocuspocus, or else the socket.
@@ -184,6 +254,7 @@ impl Socket {
         let outbox = self.outbox.to(address);
         outbox.send(messages::refused(&refusal));
         self.sessions.insert(outbox.address, None);
+        self.out_of_sync.remove(address);
         Ok(())
     }
 

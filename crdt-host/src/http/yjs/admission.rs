@@ -1,0 +1,96 @@
+//! The checks before a socket gets a document.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use crdt_core::Json;
+use crdt_sync::Reason;
+use crdt_web::server::Refusal;
+use tokio::time::{sleep, timeout};
+
+use super::parts::deleted;
+use super::room::{PAUSE, Room, is_closed};
+use super::rooms::{Rooms, refusal};
+use crate::access::{Right, User};
+use crate::documents::check_name;
+use crate::http::accounting::Hold;
+use crate::http::app::App;
+use crate::http::limits::followers::{Permit, SocketPlaces};
+use crate::http::message::problem::Problem;
+use crate::http::request::overview::hear_links;
+use crate::http::request::placement::later;
+use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
+
+/// The time that a client waits for the host to learn from its cluster whether a document exists.
+const CERTAINTY: Duration = Duration::from_secs(2);
+
+pub(super) struct Admission {
+    pub(super) room: Arc<Room>,
+    pub(super) user: Arc<User>,
+    pub(super) may_write: bool,
+    pub(super) places: (Arc<Permit>, Option<Hold>),
+}
+
+impl Admission {
+    /// A further document of a socket waits for the rate, because that refusal would end the other documents too.
+    pub(super) async fn check(
+        rooms: &Arc<Rooms>,
+        places: &SocketPlaces,
+        (name, token): (&str, &str),
+        is_further: bool,
+    ) -> Result<Self, Refusal> {
+        let app = &rooms.app;
+        // The vector that follows counts as a whole request.
+        let share = if is_further { 0.0 } else { FURTHER_DOCUMENT };
+        let (user, permit) = replica::take_place(app, places, name, token, share).await?;
+        while is_further && !app.rates.admits_share(&user.name, FURTHER_DOCUMENT, Instant::now()) {
+            sleep(PAUSE).await;
+        }
+        if user.right(name) < Right::Read || !app.options.yjs.names.has(name) {
+            return Err(refusal(Problem::absent()));
+        }
+        check_name(name).map_err(|error| refusal(error.into()))?;
+        wait_for_document(app, name).await.map_err(refusal)?;
+        wait_for_expiry(app, name).await.map_err(refusal)?;
+        if is_closed(app, name) {
+            return Err(refusal(deleted()));
+        }
+        let may_write = may_write(app, &user, name);
+        let hold = if may_write { replica::hold(app, &user, name)? } else { None };
+        let room = rooms.open(name).await.map_err(refusal)?;
+        Ok(Self { room, user, may_write, places: (permit, hold) })
+    }
+}
+
+/// Lets the keepers decide on an expired document. One of them may have extended it, and a client drops a deleted one.
+async fn wait_for_expiry(app: &App, name: &str) -> Result<(), Problem> {
+    let host = app.documents.host();
+    if host.expires_at(name).is_some()
+        && !host.contains(name)
+        && timeout(CERTAINTY, host.open_draft::<Json>(name)).await.is_err()
+    {
+        let text = "the document has expired, unless a host that does not answer has extended it";
+        return Err(Problem::new(StatusCode::NOT_FOUND, text));
+    }
+    Ok(())
+}
+
+/// With a rule, a writer needs the whole document, because the host cannot see the place of an edit.
+pub(super) fn may_write(app: &App, user: &User, name: &str) -> bool {
+    user.right(name) == Right::Write && app.rules.check_deletion(name, user).is_ok()
+}
+
+/// Waits for a document that may be on its way. An editor would put its default content into an empty one.
+pub(super) async fn wait_for_document(app: &App, name: &str) -> Result<(), Problem> {
+    let host = app.documents.host();
+    let joining = || later("this host still gets the documents of its peers");
+    host.wait_until_sure(name, CERTAINTY).await.map_err(|_| joining())?;
+    if !host.is_listed(name) {
+        hear_links(app, name).await;
+        if host.readiness().reasons.iter().any(|reason| matches!(reason, Reason::Joining)) {
+            return Err(joining());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! The documents of one socket that wait for their admission. That can take round trips to other hosts, so they wait together.
+
+use std::collections::{HashMap, VecDeque};
+
+use axum::body::Bytes;
+use crdt_web::server::Refusal;
+use tokio::task::JoinSet;
+
+use super::admission::Admission;
+use super::outbox::OVERHEAD;
+
+/// The socket is not read while this many documents wait, or this many bytes of their messages.
+const MAX_DOCUMENTS: usize = 256;
+const MAX_BYTES: usize = 1 << 20;
+
+pub(super) struct Verdict {
+    pub(super) address: Bytes,
+    /// Whether the client has asked for the admission, and expects an answer.
+    pub(super) is_asked: bool,
+    pub(super) admission: Result<Admission, Refusal>,
+}
+
+#[derive(Default)]
+pub(super) struct Lobby {
+    checks: JoinSet<Verdict>,
+    /// By their addresses.
+    held: HashMap<Bytes, VecDeque<Bytes>>,
+    /// The messages for the document of the last verdict.
+    released: VecDeque<Bytes>,
+    bytes: usize,
+}
+
+impl Lobby {
+    /// `first` is the message that has caused the check, if the document needs it afterwards.
+    pub(super) fn enter(
+        &mut self,
+        address: &[u8],
+        first: Option<&[u8]>,
+        check: impl Future<Output = Result<Admission, Refusal>> + Send + 'static,
+    ) {
+        let address = Bytes::copy_from_slice(address);
+        let mut held = std::mem::take(&mut self.released);
+        if let Some(first) = first {
+            held.push_front(Bytes::copy_from_slice(first));
+            self.bytes += first.len() + OVERHEAD;
+        }
+        self.held.insert(address.clone(), held);
+        let is_asked = first.is_none() && !address.is_empty();
+        self.checks.spawn(async move { Verdict { address, is_asked, admission: check.await } });
+    }
+
+    /// Keeps a message if its document waits.
+    pub(super) fn hold(&mut self, address: &[u8], message: &[u8]) -> bool {
+        let Some(held) = self.held.get_mut(address) else { return false };
+        // A slice would keep the whole buffer of the socket.
+        held.push_back(Bytes::copy_from_slice(message));
+        self.bytes += message.len() + OVERHEAD;
+        true
+    }
+
+    /// Waits for a verdict, and releases the messages of its document. Handle all of them next, so that they keep their order.
+    pub(super) async fn verdict(&mut self) -> Option<Verdict> {
+        let verdict = self.checks.join_next().await?.ok()?;
+        self.released = self.held.remove(&verdict.address)?;
+        Some(verdict)
+    }
+
+    pub(super) fn next_released(&mut self) -> Option<Bytes> {
+        self.released.pop_front().inspect(|message| self.bytes -= message.len() + OVERHEAD)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.held.len() < MAX_DOCUMENTS && self.bytes < MAX_BYTES
+    }
+}
