@@ -1,6 +1,6 @@
 //! The header `Idempotency-Key`, and the hash that tells a repeat from another request with the same key.
 //!
-//! Documents store what this module returns, and hosts of all versions compare it.
+//! Documents store these keys and hashes, and hosts of all versions compare them.
 
 use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_core::json::{Request, Value};

@@ -25,8 +25,8 @@ const LOG_BYTES: usize = 1 << 20;
 /// Bytes of one named document in a batch. Other documents wait while these are encoded.
 const STORE_BATCH_BYTES: usize = 256 << 10;
 
-/// Bytes of records in the store for each named document. A start replays them. The file can need four times as much,
-/// because its pages can be half empty, and a transaction writes new ones beside them.
+/// Bytes of records in the store for each named document. A start replays them. The file can need four times as much.
+/// Pages can be half empty, and a transaction copies each changed page.
 const STORE_LOG_BYTES: usize = 32 << 10;
 
 /// The documents that a host takes from its peers.
