@@ -97,9 +97,12 @@ describe("editing", { concurrency: true }, () => {
   });
 
   test("documents beyond the rate wait, and their socket stays", async (t) => {
-    const host = await startHost(t, { "max-rate": 25 });
+    const host = await startHost(t, { "max-rate": 10 });
     const beside = await join(t, "hocuspocus", host);
-    await Promise.all(Array.from({ length: 330 }, (_, at) => join(t, "hocuspocus", host, { beside, name: `pages/new/${at}` })));
+    // The first round uses up the reserve of ten seconds.
+    for (const round of [1, 2]) {
+      await Promise.all(Array.from({ length: 120 }, (_, at) => join(t, "hocuspocus", host, { beside, name: `pages/${round}/${at}` })));
+    }
     assert.deepEqual(beside.ends, []);
   });
 
