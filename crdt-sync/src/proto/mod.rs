@@ -77,17 +77,28 @@
 // - `state`: the document with its version vector
 // - `machine`: the state machine of one document
 // - `engine`: its public, typed form
+// - `digest`: finds the documents that differ between two hosts
+// - `placement`: which hosts hold which names
+// - `tombstones`: deletions and deadlines of named documents
 // - `multidoc`: many documents on one link
+// - `keepers`: the members that must answer about a name
+// - `duties`: the work that a host does without a request
 
 #[cfg(any(feature = "quic", feature = "sim"))]
 mod backoff;
 mod checked;
 mod config;
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+mod digest;
 mod document;
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+mod duties;
 mod engine;
 mod error;
 mod event;
 mod frame;
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+pub(crate) mod keepers;
 mod log;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod machine;
@@ -100,12 +111,16 @@ mod peer_id;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod persist;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+pub(crate) mod placement;
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod rights;
 mod state;
 mod status;
 mod time;
 mod token;
 mod token_bucket;
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+pub(crate) mod tombstones;
 mod transfer;
 mod wire;
 
@@ -115,6 +130,8 @@ pub use checked::{Answer, Checks, GroupRoom, GuestKey, MAX_UNANSWERED};
 #[cfg(feature = "quic")]
 pub(crate) use config::check;
 pub use config::{Config, StoreFormat};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use digest::{Digest, Key, key_of};
 #[cfg(feature = "quic")]
 pub(crate) use document::Document;
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -123,11 +140,16 @@ pub(crate) use document::Typed;
 pub(crate) use document::Watcher;
 #[cfg(feature = "quic")]
 pub(crate) use document::untyped::{UntypedBytes, UntypedStruct};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use duties::{drain, expiry, moves};
 pub use engine::{Engine, GoneForGood};
 pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
+#[cfg(any(feature = "quic", feature = "sim"))]
+pub(crate) use keepers::review;
+pub use keepers::view::Silent;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::handover::Handover;
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -141,25 +163,18 @@ pub(crate) use membership::roster::lags::StoredLag;
 pub(crate) use membership::roster::stored::disown_roster;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::backlog::TotalLag;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::digest::{Digest, Key, key_of};
-pub use multidoc::keepers::Silent;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Report, Terms, in_frame};
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::placement;
-pub use multidoc::placement::{Placement, PlacementError};
-pub use multidoc::tombstones::DeletionMark;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{backlog::Backlog, copied, deletion, policy, residence, tombstone, tombstones};
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{certainty, expiry, join, keepers, moves, question, review, site};
+pub(crate) use multidoc::{backlog::Backlog, deletion, eviction, policy};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
+pub use placement::{Placement, PlacementError};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};
 pub use time::Now;
 pub use token::{Token, Written};
+pub use tombstones::DeletionMark;
 #[cfg(feature = "quic")]
 pub(crate) use wire::put_frame;

@@ -39,7 +39,7 @@ use crate::net::transport::allowlist::Network;
 use crate::net::transport::quic::Liveness;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
-use crate::proto::certainty::{Certainty, Start};
+use crate::proto::keepers::completeness::{Completeness, Start};
 use crate::proto::{Config, Machine, Now, Placement, PlacementError, Typed};
 use crate::store::Store;
 
@@ -374,7 +374,7 @@ async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
         }
         (known.is_enabled(), known.was_sure())
     });
-    *hub.placed.certainty.write() = Certainty::new(Start {
+    *hub.placed.certainty.write() = Completeness::new(Start {
         name: &hub.name,
         keeps_all: hub.keeps_all,
         few_links: hub.few_links,

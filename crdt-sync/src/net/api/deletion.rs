@@ -14,7 +14,7 @@ use crate::net::error::{DeleteError, WaitError};
 use crate::net::replicated::Replicated;
 use crate::net::tasks::wait::within;
 use crate::net::tasks::{deletions, keepers, persist};
-use crate::proto::question::Question;
+use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::{DeletionMark, Machine, Silent};
 
 /// The interval between two checks whether a deletion has arrived.
@@ -130,7 +130,7 @@ impl Host {
         if count > most {
             return Err(WaitError::TooManyReplicas { wanted: count, most });
         }
-        let mut question = Question::default();
+        let mut question = SyncBarrier::default();
         let stored = keepers::until(hub, limit, |site| {
             replicas = question.poll(site).stored.len();
             if replicas >= count { Ok(()) } else { Err(Silent::default()) }

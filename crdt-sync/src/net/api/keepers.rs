@@ -7,7 +7,7 @@ use crate::net::env::Boxed;
 use crate::net::hub::Hub;
 use crate::net::tasks::keepers::until;
 use crate::proto::Silent;
-use crate::proto::question::Question;
+use crate::proto::keepers::barrier::SyncBarrier;
 
 impl Host {
     /// Waits until this host has all changes of a document that the other members had at the time of the call. This includes
@@ -82,7 +82,7 @@ impl Host {
 
 #[inline(never)]
 fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
-    let mut question = Question::about(name);
+    let mut question = SyncBarrier::about(name);
     hub.boxed(until(hub, limit, move |site| question.catch_up(site)))
 }
 
@@ -104,6 +104,6 @@ fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a,
 
 #[inline(never)]
 fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
-    let mut question = Question::about_all();
+    let mut question = SyncBarrier::about_all();
     hub.boxed(until(hub, limit, move |site| question.poll(site).check_hosts()))
 }

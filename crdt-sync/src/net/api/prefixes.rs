@@ -7,7 +7,7 @@ use crate::net::env::{self, Boxed};
 use crate::net::error::WaitError;
 use crate::net::hub::Hub;
 use crate::net::tasks::keepers::until;
-use crate::proto::question::Question;
+use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::{Machine, Silent};
 
 impl Host {
@@ -64,7 +64,7 @@ fn catch_up<'a>(
     links_only: bool,
     limit: Duration,
 ) -> Boxed<'a, Result<(), Silent>> {
-    let mut question = Question::below(prefix);
+    let mut question = SyncBarrier::below(prefix);
     hub.boxed(until(hub, limit, move |site| {
         let answers = question.poll(site);
         if links_only && !answers.are_pending() { Ok(()) } else { answers.check_hosts_below(prefix) }

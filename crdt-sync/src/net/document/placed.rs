@@ -7,12 +7,12 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::proto::Placement;
-use crate::proto::certainty::Certainty;
+use crate::proto::keepers::completeness::Completeness;
 
 /// The placement of a host. No other lock is taken while one of these is held.
 #[derive(Default)]
 pub(in crate::net) struct Placed {
-    pub(in crate::net) certainty: RwLock<Certainty>,
+    pub(in crate::net) certainty: RwLock<Completeness>,
     /// Signals a new setting, or news of a peer, to the task for the handover.
     pub(in crate::net) changed: Notify,
     /// The same for the task that reviews the links.

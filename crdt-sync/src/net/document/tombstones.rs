@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::store::{StoreHandle, panicked};
 use crate::proto::Key;
-use crate::proto::certainty::HISTORY;
+use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 

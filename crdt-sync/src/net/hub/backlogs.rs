@@ -11,7 +11,7 @@ use super::Hub;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::link::connection::Link;
-use crate::proto::copied::Drain;
+use crate::proto::drain::Drain;
 use crate::proto::{Backlog, CloseReason, Key, Machine, PeerId, StoredLag, TotalLag, policy};
 
 /// The largest number of absent peers with a backlog. Each can have one entry for each document.

@@ -9,7 +9,7 @@ use parking_lot::RwLockWriteGuard;
 use super::Hub;
 use crate::net::document::loaded::{Loaded, PeerSink, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
-use crate::proto::residence::Reach;
+use crate::proto::eviction::Reach;
 use crate::proto::{DeletionMark, Event, Machine, MemberState, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document.

@@ -8,7 +8,7 @@ use super::Hub;
 use crate::net::env;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::proto::policy::{self, Port};
+use crate::proto::policy::{self, LinkContext};
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Terms};
 
@@ -63,7 +63,7 @@ impl Hub {
     }
 }
 
-impl Port for LinkPort<'_> {
+impl LinkContext for LinkPort<'_> {
     type Peer = Arc<Substream>;
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R {

@@ -6,17 +6,17 @@ use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::substreams::Substream;
-use crate::proto::certainty::Certainty;
-use crate::proto::keepers::Survey;
+use crate::proto::keepers::completeness::Completeness;
+use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::review::{Review, review};
-use crate::proto::site::{Dialling, LinkParts, Site};
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Key, Machine, Member, MemberState, Now};
 
 /// Call these methods without the lock of a document.
 impl Hub {
-    pub(in crate::net) fn survey(&self) -> Survey {
-        Survey::of(&mut &*self)
+    pub(in crate::net) fn survey(&self) -> ClusterView {
+        ClusterView::of(&mut &*self)
     }
 
     pub(in crate::net) fn review(&self) -> Review {
@@ -47,14 +47,14 @@ impl Hub {
     }
 }
 
-impl Site for &Hub {
+impl HostContext for &Hub {
     type Peer = Arc<Substream>;
 
     fn now(&self) -> Now {
         Hub::now(self)
     }
 
-    fn certainty<R>(&mut self, change: impl FnOnce(&mut Certainty) -> R) -> R {
+    fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
         change(&mut self.placed.certainty.write())
     }
 

@@ -13,7 +13,7 @@ use crate::net::document::typed::Make;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::proto::Machine;
-use crate::proto::residence::named_config;
+use crate::proto::eviction::named_config;
 use crate::store::Store;
 
 /// The pause after a document, as a multiple of the time for its count.

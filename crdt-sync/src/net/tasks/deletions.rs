@@ -15,9 +15,10 @@ use crate::net::env::Boxed;
 use crate::net::error::{DeleteError, NodeError, OpenError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
-use crate::proto::tombstone::Tombstone;
-use crate::proto::tombstones::{Change, HEAD, Times, Traits};
-use crate::proto::{Key, Machine, Report, deletion, expiry, question};
+use crate::proto::keepers::barrier;
+use crate::proto::tombstones::tombstone::Tombstone;
+use crate::proto::tombstones::{Change, HEAD, MemberFlags, Times};
+use crate::proto::{Key, Machine, Report, deletion, expiry};
 
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
 pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
@@ -89,7 +90,7 @@ pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
     if !tombstones.is_enabled() {
         return vec![hub.name.clone()];
     }
-    names.retain(|name| !tombstones.traits(name).has(Traits::DELETES));
+    names.retain(|name| !tombstones.traits(name).has(MemberFlags::DELETES));
     names
 }
 
@@ -246,7 +247,7 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
             // The peer may purge tombstones after the answer.
             expiry::prepare_answer(&mut &*here);
             if persist::deletions::write(&here).await.is_ok() {
-                question::answer(&mut &*here, link.peer.0, number);
+                barrier::answer(&mut &*here, link.peer.0, number);
             }
             match sync.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst) {
                 Ok(_) => return,

@@ -13,9 +13,9 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::totals::Figures;
 use crate::proto::Machine;
-use crate::proto::keepers::Survey;
+use crate::proto::eviction::{SWEEP, Usage};
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::policy;
-use crate::proto::residence::{SWEEP, Usage};
 
 /// The pause for each active document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
@@ -50,7 +50,7 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
 }
 
 /// Tells the engine of a document which members its agreements need.
-pub(super) fn name_keepers(hub: &Hub, survey: &Survey, document: &DocumentGuard) {
+pub(super) fn name_keepers(hub: &Hub, survey: &ClusterView, document: &DocumentGuard) {
     survey.instruct(&mut &*hub, &document.name, document.read(Machine::needs));
 }
 

@@ -12,13 +12,13 @@ use super::{keepers, purge};
 use crate::net::env::{self, Boxed};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
-use crate::proto::expiry::{ANSWERS, Reuse, Upkeep};
-use crate::proto::question::POLL;
+use crate::proto::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
+use crate::proto::keepers::barrier::POLL;
 use crate::proto::{Key, Terms};
 
-/// Performs the decisions of [`Upkeep`] until the host ends.
+/// Performs the decisions of [`ExpiryTask`] until the host ends.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
-    let (mut upkeep, mut shrinking) = (Upkeep::default(), purge::Shrinking::default());
+    let (mut upkeep, mut shrinking) = (ExpiryTask::default(), purge::Shrinking::default());
     let (mut expired, mut pause) = (BTreeSet::new(), Duration::from_secs(1));
     loop {
         sleep(pause).await;
@@ -54,7 +54,7 @@ pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, R
             let is_held = || hub.documents.contains(&key);
             let document =
                 if is_held() { find_or_load(hub, name, Terms::default(), is_held).await.ok() } else { None };
-            let mut reuse = Reuse::default();
+            let mut reuse = ExpiredNameWait::default();
             let heard = keepers::until(hub, ANSWERS.saturating_sub(begun.elapsed()), |site| {
                 if hub.is_expired(&key) && !hub.is_stopping() {
                     reuse.poll(site, name).map(Some)

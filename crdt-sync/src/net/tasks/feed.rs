@@ -14,7 +14,7 @@ use crate::net::document::typed::{AnyDocument, Make};
 use crate::net::env::{self, Boxed};
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
-use crate::proto::residence::named_config;
+use crate::proto::eviction::named_config;
 use crate::proto::{Machine, Stored, Token};
 use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 

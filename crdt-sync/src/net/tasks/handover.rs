@@ -15,7 +15,7 @@ use super::wait::within;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::hub::Hub;
-use crate::proto::certainty::HISTORY;
+use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::moves::{self, Departure};
 use crate::proto::placement::Progress;
 use crate::proto::{CloseReason, Placement, Terms};

@@ -10,7 +10,7 @@ use super::wait::within;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::store_health::Health;
-use crate::proto::question::POLL;
+use crate::proto::keepers::barrier::POLL;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Machine, Silent};
 

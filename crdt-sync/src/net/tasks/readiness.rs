@@ -14,7 +14,7 @@ use crate::net::link::peer_table::{Failure, Phase};
 use crate::net::link::table::Links;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
-use crate::proto::join::Lack;
+use crate::proto::keepers::join::NotReady;
 use crate::proto::review::Review;
 use crate::proto::{Machine, PeerState, Status};
 
@@ -60,9 +60,9 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let review = hub.review();
     reasons.extend(keepers(hub, &review));
     let named = review.lack.map(|lack| match lack {
-        Lack::Joining => Reason::Joining,
-        Lack::Behind(documents) => Reason::Behind { documents },
-        Lack::CatchingUp => Reason::CatchingUp,
+        NotReady::Joining => Reason::Joining,
+        NotReady::Behind(documents) => Reason::Behind { documents },
+        NotReady::CatchingUp => Reason::CatchingUp,
     });
     reasons.extend(
         is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),

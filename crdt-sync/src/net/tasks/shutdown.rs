@@ -13,7 +13,7 @@ use crate::net::document::store::is_volatile;
 use crate::net::env::{self, Boxed};
 use crate::net::hub::Hub;
 use crate::net::status::report::DrainReport;
-use crate::proto::copied::{Drain, Standing, is_elsewhere, is_received, is_stored};
+use crate::proto::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
 use crate::proto::{Key, Machine, PeerState, PeerStatus};
 
 /// The minimum time for a shutdown if peers or the store do not answer.
@@ -138,7 +138,7 @@ fn report(hub: &Hub, drain: &mut Drain, flushed: bool, has_tombstones: bool) -> 
     }
 }
 
-fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<Standing> {
+fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
     let (name, is_lasting) = (hub.documents.name_of(key), !hub.store_handle.is_volatile);
     if name.as_deref().is_some_and(is_volatile) {
         return None;
@@ -153,7 +153,7 @@ fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<Standing> {
     };
     let is_waiting = hub.tombstones.unsaved().tombstones.contains_key(key)
         || hub.tombstones.saving.load(Ordering::SeqCst) > 0;
-    Some(Standing {
+    Some(CopyStatus {
         is_elsewhere,
         is_stored,
         is_tombstone_stored: is_lasting && (has_tombstones || !is_waiting),

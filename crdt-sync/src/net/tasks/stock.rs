@@ -16,7 +16,7 @@ use crate::net::env::Boxed;
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::status::report::ReclaimReport;
-use crate::proto::residence::named_config;
+use crate::proto::eviction::named_config;
 use crate::proto::{CloseReason, Handover, Machine, Terms};
 
 /// The number of documents that wait for peers at the same time.

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::digest::{Key, Range};
+use crate::proto::digest::{Key, Range};
 use crate::proto::status::PeerStatus;
 
 /// The range of a fence. It almost never has a document.
@@ -272,7 +272,7 @@ impl Backlog {
     }
 
     /// Ignores later changes. A host that stops hands over its present data only.
-    pub(super) fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.is_final = true;
     }
 
@@ -308,7 +308,7 @@ impl Backlog {
     }
 
     /// Returns whether the peer has all documents that it takes, and has stored the tombstones.
-    pub(super) fn is_delivered(&self) -> bool {
+    pub(crate) fn is_delivered(&self) -> bool {
         self.is_compared() && self.awaited().next().is_none() && !self.needs_flush()
     }
 
@@ -324,12 +324,12 @@ impl Backlog {
     }
 
     /// Returns whether the peer has stored a document, provided that it takes the document.
-    pub(super) fn has_document(&self, key: &Key) -> bool {
+    pub(crate) fn has_document(&self, key: &Key) -> bool {
         self.is_compared() && !self.lacks(key) && !self.unstored.contains(key)
     }
 
     /// Returns whether the peer has stored the tombstone of a document.
-    pub(super) fn has_tombstone(&self, key: &Key) -> bool {
+    pub(crate) fn has_tombstone(&self, key: &Key) -> bool {
         let lag = &self.tombstones;
         let has_others = !lag.is_withheld && lag.others.is_some_and(|others| others <= lag.flushed);
         !lag.unstored.contains_key(key) && (has_others || lag.stored.contains(key))
@@ -341,7 +341,7 @@ impl Backlog {
     }
 
     /// Returns the documents that the peer may have in memory only.
-    pub(super) fn unstored(&self) -> &BTreeSet<Key> {
+    pub(crate) fn unstored(&self) -> &BTreeSet<Key> {
         &self.unstored
     }
 

@@ -5,27 +5,27 @@
 //!
 //! A host sends a changed tombstone to all its peers. Hosts find the others in their comparison, like documents.
 
-use super::digest::Key;
 use super::mux::{CloseReason, Report, Terms};
-use super::policy::{self, Port};
-use super::tombstones::twin;
+use super::policy::{self, LinkContext};
+use crate::proto::digest::Key;
+use crate::proto::tombstones::twin;
 
 /// Returns this host's tombstone of a document, which can be empty.
-pub(crate) fn report(port: &impl Port, key: Key, name: Option<&str>) -> Report {
+pub(crate) fn report(port: &impl LinkContext, key: Key, name: Option<&str>) -> Report {
     let has_document = port.name_of(&key).is_some_and(|name| port.terms(&name).is_some());
     let record = port.tombstones(|tombstones| tombstones.record(&key));
     Report { key, name: name.map(str::to_owned), has_document, record }
 }
 
 /// Returns whether a substream may begin on the terms of the peer.
-pub(crate) fn agrees(port: &mut impl Port, name: &str, theirs: Terms) -> bool {
+pub(crate) fn agrees(port: &mut impl LinkContext, name: &str, theirs: Terms) -> bool {
     let key = port.key_of(name);
     !port.mux(|mux| mux.shares_deletions())
         || port.tombstones(|tombstones| tombstones.record(&key).deletions_hash()) == theirs.deletions
 }
 
 /// Declines a substream until both sides know the same deletions. The peer answers the tombstone if it knows more.
-pub(crate) fn decline(port: &mut impl Port, name: &str) {
+pub(crate) fn decline(port: &mut impl LinkContext, name: &str) {
     let key = port.key_of(name);
     let report = report(port, key, Some(name));
     port.mux(|mux| {
@@ -36,7 +36,7 @@ pub(crate) fn decline(port: &mut impl Port, name: &str) {
 }
 
 /// Sends the deadline of a document whose substream begins. A peer that keeps only some documents compares no others.
-pub(crate) fn begun(port: &mut impl Port, name: &str) {
+pub(crate) fn begun(port: &mut impl LinkContext, name: &str) {
     let report = report(port, port.key_of(name), Some(name));
     if report.record.has_expiry() && !port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
         let key = report.key;
@@ -46,7 +46,7 @@ pub(crate) fn begun(port: &mut impl Port, name: &str) {
 }
 
 /// Ends the substream of a document with a new deletion. Call it for all links before the host examines its copy.
-pub(crate) fn interrupt(port: &mut impl Port, name: &str) {
+pub(crate) fn interrupt(port: &mut impl LinkContext, name: &str) {
     if let Some(peer) = port.mux(|mux| mux.interrupt(name)) {
         port.detach(peer);
     }
@@ -54,7 +54,7 @@ pub(crate) fn interrupt(port: &mut impl Port, name: &str) {
 
 /// Sends a changed tombstone, and adds it to the backlog. After a new deletion, continues the exchange of a copy that has
 /// survived. Call it once for each change and link.
-pub(crate) fn spread(port: &mut impl Port, key: Key, name: Option<&str>, has_deletion: bool) {
+pub(crate) fn spread(port: &mut impl LinkContext, key: Key, name: Option<&str>, has_deletion: bool) {
     let (report, now) = (report(port, key, name), port.now());
     if has_deletion && !report.has_document {
         // Such a peer reports the end of its own copy.
@@ -84,7 +84,7 @@ pub(crate) fn spread(port: &mut impl Port, key: Key, name: Option<&str>, has_del
 }
 
 /// Ends the handling of a peer's tombstone. `is_merged` tells whether the peer had the right to send it.
-pub(crate) fn received(port: &mut impl Port, theirs: &Report, is_merged: bool) {
+pub(crate) fn received(port: &mut impl LinkContext, theirs: &Report, is_merged: bool) {
     let (key, now) = (theirs.key, port.now());
     let name = theirs.name.clone().or_else(|| port.name_of(&key));
     let ours = report(port, key, theirs.name.as_deref());

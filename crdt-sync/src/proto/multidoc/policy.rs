@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::backlog::{Backlog, FENCE};
-use super::digest::{Answer, Digest, Key, Range, compare, plan};
 use super::mux::notes::Note;
 use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
-use super::tombstones::{Horizon, Times, Tombstones, twin};
+use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::PeerStatus;
 use crate::proto::time::Now;
+use crate::proto::tombstones::{Horizon, Times, Tombstones, twin};
 
 /// After a fault, the hosts wait this long before they try the document again.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ pub(crate) const RESUME_AFTER: Duration = Duration::from_secs(1);
 const OLD_HELLO_TIMEOUT: &str = "timed out waiting for the peer's hello";
 
 /// One link of a host, and the documents of the host as the peer may see them.
-pub(crate) trait Port {
+pub(crate) trait LinkContext {
     /// The connection of an engine to the peer.
     type Peer: Clone;
 
@@ -57,7 +57,7 @@ pub(crate) trait Port {
 /// The work that remains for the host after a frame.
 pub(crate) enum Action<'a, P> {
     Nothing,
-    /// Load the document if [`admit`](super::residence::admit) allows it, and call [`Mux::begin`]. Otherwise close the
+    /// Load the document if [`admit`](super::eviction::admit) allows it, and call [`Mux::begin`]. Otherwise close the
     /// substream.
     Attach(Arc<str>, Terms),
     /// Pass the data to the engine of this peer.
@@ -66,15 +66,15 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`note_horizon`](super::review::note_horizon) before the next frame, and then [review](super::review).
+    /// Call [`note_horizon`](crate::proto::keepers::review::note_horizon) before the next frame, and then [review](crate::proto::keepers::review).
     Deletes(Horizon),
     /// Call [`Tombstones::add_members`]. After [`Tombstones::take_new_members`], call [`Mux::tell_members`] for all links.
     Members(Vec<String>),
     /// Merge the tombstone before the next frame, and then call [`received`](super::deletion::received).
     Merge(Report),
-    /// Call [`prepare_answer`](super::expiry::prepare_answer), store all tombstones, and then [answer](super::question::answer).
+    /// Call [`prepare_answer`](crate::proto::duties::expiry::prepare_answer), store all tombstones, and then [answer](crate::proto::keepers::barrier::answer).
     Sync(u64),
-    /// Call [`Tombstones::adopt`] before the next frame, between two changes of tombstones. Then [review](super::review).
+    /// Call [`Tombstones::adopt`] before the next frame, between two changes of tombstones. Then [review](crate::proto::keepers::review).
     Noted(Times),
 }
 
@@ -99,7 +99,10 @@ impl Payload<'_> {
 ///
 /// # Errors
 /// If the peer breaks a rule of the link.
-pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Action<'a, H::Peer>, PeerError> {
+pub(crate) fn handle<'a, H: LinkContext>(
+    port: &mut H,
+    frame: &'a [u8],
+) -> Result<Action<'a, H::Peer>, PeerError> {
     match port.mux(|mux| mux.handle(frame))? {
         MuxEvent::Nothing => {
             let flushed = port.mux(|mux| mux.flushed());
@@ -144,14 +147,14 @@ pub(crate) fn handle<'a, H: Port>(port: &mut H, frame: &'a [u8]) -> Result<Actio
 }
 
 /// Opens a substream, if this host has the document and the peer may see it.
-pub(crate) fn open(port: &mut impl Port, name: &str) {
+pub(crate) fn open(port: &mut impl LinkContext, name: &str) {
     if let Some(terms) = port.terms(name) {
         port.mux(|mux| mux.open(name, terms));
     }
 }
 
 /// Opens a substream for a changed document, if the peer has the document.
-pub(crate) fn changed(port: &mut impl Port, name: &str) {
+pub(crate) fn changed(port: &mut impl LinkContext, name: &str) {
     if let Some(terms) = port.terms(name) {
         port.mux(|mux| mux.changed(name, terms));
     }
@@ -167,7 +170,7 @@ pub(crate) fn connect(engine: &mut Machine, peer: PeerId, name: &str, ours: Term
 }
 
 /// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.
-pub(crate) fn close_idle(port: &mut impl Port, name: &str, state: u64) -> bool {
+pub(crate) fn close_idle(port: &mut impl LinkContext, name: &str, state: u64) -> bool {
     // A peer that has not answered yet is slow, and may lack the whole document.
     let was_open = port.mux(|mux| mux.engine(name).is_some() && mux.close(name, CloseReason::Idle(state)));
     if was_open {
@@ -178,7 +181,12 @@ pub(crate) fn close_idle(port: &mut impl Port, name: &str, state: u64) -> bool {
 
 /// Updates the backlog of a loaded document, which has this many new updates. `measured` is from
 /// [`Machine::standing`], if the engine is connected to the peer.
-pub(crate) fn track(port: &mut impl Port, name: &str, news: u64, measured: Option<(PeerStatus, bool)>) {
+pub(crate) fn track(
+    port: &mut impl LinkContext,
+    name: &str,
+    news: u64,
+    measured: Option<(PeerStatus, bool)>,
+) {
     let (key, now) = (port.key_of(name), port.now());
     if let Some((peer, has_all)) = measured {
         port.backlog(|backlog| backlog.measured(key, &peer, has_all, now));
@@ -190,7 +198,7 @@ pub(crate) fn track(port: &mut impl Port, name: &str, news: u64, measured: Optio
 /// Gives each entry of the backlog a way out: a substream for a document, and a *sync* for the tombstones.
 ///
 /// A host counts a change some time after it. By then, a comparison can have found the documents equal without naming them.
-pub(super) fn pursue(port: &mut impl Port) {
+pub(crate) fn pursue(port: &mut impl LinkContext) {
     if !port.backlog(|backlog| backlog.is_compared()) {
         return;
     }
@@ -207,7 +215,7 @@ pub(super) fn pursue(port: &mut impl Port) {
 }
 
 /// Sends the rest of the tombstones in the backlog, and asks the peer to store all.
-fn flush_tombstones(port: &mut impl Port) {
+fn flush_tombstones(port: &mut impl LinkContext) {
     if port.backlog(|backlog| backlog.needs_flush()) {
         let now = port.now();
         for key in port.backlog(|backlog| backlog.unsent()) {
@@ -222,7 +230,7 @@ fn flush_tombstones(port: &mut impl Port) {
 }
 
 /// Notes that the peer has a tombstone in memory, or is about to get it.
-pub(super) fn tombstone_sent(port: &mut impl Port, key: Key) {
+pub(super) fn tombstone_sent(port: &mut impl LinkContext, key: Key) {
     let (now, exists) = (port.now(), port.tombstones(|tombstones| tombstones.contains(&key)));
     if exists && let Some(flush) = port.mux(|mux| mux.next_flush()) {
         port.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
@@ -230,7 +238,7 @@ pub(super) fn tombstone_sent(port: &mut impl Port, key: Key) {
 }
 
 /// Works off the backlog, and compares the documents again if missing ones do not arrive. Call it about once a second.
-pub(crate) fn tick(port: &mut impl Port) {
+pub(crate) fn tick(port: &mut impl LinkContext) {
     pursue(port);
     forget_purged(port);
     let now = port.now();
@@ -249,7 +257,7 @@ pub(crate) fn tick(port: &mut impl Port) {
 }
 
 /// Compares the documents again if this host is not sure, and the peer has become sure. Call it about once a second.
-pub(crate) fn compare_with_donor(port: &mut impl Port) {
+pub(crate) fn compare_with_donor(port: &mut impl LinkContext) {
     if port.backlog(|backlog| backlog.is_compared())
         && port.mux(|mux| mux.notes.take_new_trust() && mux.keeps_all() && mux.peer_keeps_all() == Some(true))
     {
@@ -259,7 +267,7 @@ pub(crate) fn compare_with_donor(port: &mut impl Port) {
 }
 
 /// Keeps a backlog from growing with tombstones that are gone.
-fn forget_purged(port: &mut impl Port) {
+fn forget_purged(port: &mut impl LinkContext) {
     let most = 2 * port.tombstones(Tombstones::len);
     let stored = port.backlog(|backlog| {
         let stored = backlog.stored_tombstones();
@@ -273,7 +281,7 @@ fn forget_purged(port: &mut impl Port) {
 }
 
 /// Starts to compare the documents of the two hosts.
-fn greet(port: &mut impl Port) {
+fn greet(port: &mut impl LinkContext) {
     if port.tombstones(Tombstones::is_enabled) {
         let ours = port.tombstones(Tombstones::horizon);
         port.mux(|mux| mux.announce_deletions(ours));
@@ -304,7 +312,7 @@ fn greet(port: &mut impl Port) {
 
 /// Tells a peer that keeps tombstones about the members that do. A host that keeps only some documents adds its tombstones
 /// to the digests that it has sent.
-fn greet_deleter(port: &mut impl Port) {
+fn greet_deleter(port: &mut impl LinkContext) {
     let members = port.tombstones(Tombstones::members);
     port.mux(|mux| mux.tell_members(members));
     if !port.mux(|mux| mux.keeps_all()) {
@@ -314,7 +322,7 @@ fn greet_deleter(port: &mut impl Port) {
 }
 
 /// Returns the digests of documents and tombstones, sorted. Without `with_tombstones`, only those of documents.
-fn digests(port: &impl Port, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
+fn digests(port: &impl LinkContext, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
     let mut digests = port.digests(keys.clone());
     if with_tombstones {
         digests.extend(port.tombstones(|tombstones| tombstones.digests(keys)));
@@ -323,21 +331,21 @@ fn digests(port: &impl Port, keys: RangeInclusive<Key>, with_tombstones: bool) -
     digests
 }
 
-fn compare_all(port: &mut impl Port) {
+fn compare_all(port: &mut impl LinkContext) {
     // The peer's announcement may still follow. If it keeps no tombstones, the next step finds no difference.
     let hash = Range::ALL.hash(&digests(port, Range::ALL.keys(), true));
     port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(Range::ALL, hash)])]));
     fence(port);
 }
 
-fn fence(port: &mut impl Port) {
+fn fence(port: &mut impl LinkContext) {
     port.backlog(Backlog::fence_sent);
     port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
 }
 
 /// Answers the ranges that differ. Digests alone would tell only the peer of the differences. So this host also asks
 /// for those of the peer.
-fn handle_ranges(port: &mut impl Port, ranges: &[(Range, u64)]) {
+fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]) {
     let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
     let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
     let Some((first, last)) = first.zip(last) else { return };
@@ -363,7 +371,7 @@ fn handle_ranges(port: &mut impl Port, ranges: &[(Range, u64)]) {
 }
 
 /// At the end of a comparison, notes that a peer which keeps all documents has got all tombstones.
-fn handle_fence(port: &mut impl Port) {
+fn handle_fence(port: &mut impl LinkContext) {
     let was_compared = port.backlog(|backlog| backlog.is_compared());
     port.backlog(Backlog::fence_answered);
     if was_compared || !port.backlog(|backlog| backlog.is_compared()) {
@@ -380,7 +388,7 @@ fn handle_fence(port: &mut impl Port) {
 }
 
 /// Opens substreams for the documents that differ from those of the peer.
-fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest]) {
+fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, theirs: &[Digest]) {
     if range == Some(FENCE) {
         return handle_fence(port);
     }
@@ -429,7 +437,7 @@ fn handle_digests(port: &mut impl Port, range: Option<Range>, theirs: &[Digest])
 }
 
 /// Opens a substream for a document of which the peer has another state, or none.
-fn open_differing(port: &mut impl Port, key: Key) {
+fn open_differing(port: &mut impl LinkContext, key: Key) {
     let name = port.name_of(&key);
     let Some((terms, name)) = name.and_then(|name| Some((port.terms(&name)?, name))) else {
         return offer_tombstone(port, key);
@@ -443,7 +451,7 @@ fn open_differing(port: &mut impl Port, key: Key) {
 }
 
 /// Sends the tombstone that a key of a comparison names, or that of a document which this host no longer has.
-fn offer_tombstone(port: &mut impl Port, key: Key) {
+fn offer_tombstone(port: &mut impl LinkContext, key: Key) {
     for key in [key, twin(key)] {
         if port.tombstones(|tombstones| tombstones.contains(&key)) {
             port.mux(|mux| mux.owe(key));
@@ -453,7 +461,7 @@ fn offer_tombstone(port: &mut impl Port, key: Key) {
 }
 
 /// A host that keeps only some documents gets no digests. It learns of a difference when the peer opens a substream.
-fn note_request(port: &mut impl Port, name: &str) {
+fn note_request(port: &mut impl LinkContext, name: &str) {
     if port.mux(|mux| mux.keeps_all())
         || port.backlog(|backlog| backlog.is_compared())
         || port.terms(name).is_none()
@@ -469,7 +477,7 @@ fn note_request(port: &mut impl Port, name: &str) {
 
 /// Ends a substream that the peer has closed. Opens another one if the two documents differ. If one side may only
 /// read, they can differ forever.
-fn handle_close<'a, H: Port>(
+fn handle_close<'a, H: LinkContext>(
     port: &mut H,
     name: Arc<str>,
     reason: CloseReason<'a>,
@@ -522,7 +530,7 @@ fn handle_close<'a, H: Port>(
 }
 
 /// Opens another substream with the next change of the document after this state.
-fn watch_from(port: &mut impl Port, name: &str, state: u64) {
+fn watch_from(port: &mut impl LinkContext, name: &str, state: u64) {
     port.watch(name);
     // An update that came before this line opens no substream by itself.
     if port.state_of(name) != Some(state) {

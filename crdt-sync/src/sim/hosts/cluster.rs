@@ -8,7 +8,7 @@ use crdt_core::codec::Wire;
 use super::Hosts;
 use super::disk::{HostDisk, NameRecord};
 use super::host::{EPOCH_MS, Host, Settings};
-use crate::proto::keepers::Survey;
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::{Placement, TryUpdateError, key_of};
 use crate::sim::error::SimError;
 
@@ -204,7 +204,7 @@ impl<T: Wire> Hosts<T> {
     /// Returns whether a host knows that all members have this version.
     #[doc(hidden)]
     pub fn all_keep_promises(&mut self, host: usize) -> bool {
-        self.act(host, |host| Survey::of(host).all_keep_promises())
+        self.act(host, |host| ClusterView::of(host).all_keep_promises())
     }
 
     /// Ends a host at once. It loses everything that its disk lacks, and is down until its [`restart`](Self::restart).

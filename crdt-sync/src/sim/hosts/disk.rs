@@ -7,8 +7,8 @@ use std::marker::PhantomData;
 use crdt_core::Doc;
 use crdt_core::codec::Wire;
 
-use crate::proto::residence::named_config;
-use crate::proto::tombstone::{NEVER, Tombstone};
+use crate::proto::eviction::named_config;
+use crate::proto::tombstones::tombstone::{NEVER, Tombstone};
 use crate::proto::{Batch, Config, Key, Machine, Now, Typed, disown_roster, key_of};
 use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, TombstoneRow};
 

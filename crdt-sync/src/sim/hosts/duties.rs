@@ -14,15 +14,15 @@ use super::cluster::HostEvent;
 use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::host::Host;
 use super::site::HANDSHAKE;
-use crate::proto::certainty::HISTORY;
-use crate::proto::expiry::{self, ANSWERS, Reuse, Upkeep};
-use crate::proto::join::Lack;
-use crate::proto::keepers::Survey;
+use crate::proto::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
+use crate::proto::keepers::barrier::{self, POLL, SyncBarrier};
+use crate::proto::keepers::completeness::HISTORY;
+use crate::proto::keepers::context::HostContext;
+use crate::proto::keepers::join::NotReady;
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::moves::{self, Departure};
 use crate::proto::placement::Progress;
-use crate::proto::question::{self, POLL, Question};
 use crate::proto::review::{Review, review};
-use crate::proto::site::Site;
 use crate::proto::tombstones::{Purge, Tombstones};
 use crate::proto::{Backlog, CloseReason, Machine, key_of, policy};
 use crate::store::Store;
@@ -42,12 +42,12 @@ pub(super) struct Duties {
     pub(super) is_confirmed: bool,
     /// The history of the placement on the disk.
     pub(super) history: Vec<u8>,
-    upkeep: Upkeep,
+    upkeep: ExpiryTask,
     /// Whether the upkeep waits for answers.
     is_asking: bool,
     waits: Vec<Wait>,
     /// The expired names that a program wants to write, and the end of each wait.
-    reuses: BTreeMap<String, (Reuse, Duration)>,
+    reuses: BTreeMap<String, (ExpiredNameWait, Duration)>,
     /// The documents that the host no longer holds, and the running attempts.
     leaving: BTreeMap<String, Progress>,
     departures: BTreeMap<String, Departure>,
@@ -56,7 +56,7 @@ pub(super) struct Duties {
 /// A wait for the keepers of a document, or for all members.
 struct Wait {
     number: u64,
-    question: Question,
+    question: SyncBarrier,
     has_name: bool,
     until: Duration,
 }
@@ -131,7 +131,7 @@ impl<T: Wire> Host<T> {
     }
 
     /// Tells the engine of a document which members its agreements need.
-    pub(super) fn name_keepers(&mut self, survey: &Survey, name: &str) {
+    pub(super) fn name_keepers(&mut self, survey: &ClusterView, name: &str) {
         if let Some(needs) = self.engine(name).map(Machine::needs) {
             survey.instruct(self, name, needs);
         }
@@ -158,14 +158,14 @@ impl<T: Wire> Host<T> {
 
     pub(super) fn answer_syncs(&mut self) {
         let asked = self.links.values_mut().filter_map(|link| Some((link.peer.0, link.sync.take()?)));
-        asked.collect::<Vec<_>>().into_iter().for_each(|(link, number)| question::answer(self, link, number));
+        asked.collect::<Vec<_>>().into_iter().for_each(|(link, number)| barrier::answer(self, link, number));
     }
 }
 
 /// The questions of programs.
 impl<T: Wire> Host<T> {
     pub(super) fn is_ready(&mut self) -> bool {
-        !self.is_whole() || !self.review().lack.is_some_and(Lack::blocks) && !self.certainty.is_refused()
+        !self.is_whole() || !self.review().lack.is_some_and(NotReady::blocks) && !self.certainty.is_refused()
     }
 
     pub(super) fn is_sure(&mut self, name: &str) -> bool {
@@ -185,7 +185,7 @@ impl<T: Wire> Host<T> {
 
     pub(super) fn catch_up(&mut self, number: u64, name: Option<&str>) {
         let (question, until) =
-            (name.map_or_else(Question::about_all, Question::about), self.now.mono + ANSWERS);
+            (name.map_or_else(SyncBarrier::about_all, SyncBarrier::about), self.now.mono + ANSWERS);
         self.duties.waits.push(Wait { number, question, has_name: name.is_some(), until });
         self.poll_soon();
     }
@@ -225,7 +225,7 @@ impl<T: Wire> Host<T> {
         if self.has(name) {
             self.load(name).expect(FAULTLESS);
         }
-        self.duties.reuses.insert(name.to_owned(), (Reuse::default(), self.now.mono + ANSWERS));
+        self.duties.reuses.insert(name.to_owned(), (ExpiredNameWait::default(), self.now.mono + ANSWERS));
         self.poll_soon();
     }
 
@@ -328,7 +328,7 @@ impl<T: Wire> Host<T> {
         for name in leaving {
             self.duties.leaving.entry(name.clone()).or_default();
             let is_free = !self.duties.departures.contains_key(&name) && !self.is_open(&name);
-            if is_free && Survey::of(self).awaited(&name).next().is_none() {
+            if is_free && ClusterView::of(self).awaited(&name).next().is_none() {
                 self.load(&name).expect(FAULTLESS);
                 let departure = Departure::begin(self, &placement, &name);
                 self.duties.departures.insert(name, departure);

@@ -13,10 +13,10 @@ use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::duties::Duties;
 use super::link::{Link, LinkPort};
 use super::visits::Visits;
-use crate::proto::certainty::Certainty;
-use crate::proto::residence::{Reach, SWEEP, Usage, named_config};
-use crate::proto::tombstone::Tombstone;
+use crate::proto::eviction::{Reach, SWEEP, Usage, named_config};
+use crate::proto::keepers::completeness::Completeness;
 use crate::proto::tombstones::Tombstones;
+use crate::proto::tombstones::tombstone::Tombstone;
 use crate::proto::{
     Backlog, Config, Event, Key, Machine, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError, deletion,
     key_of, policy,
@@ -68,7 +68,7 @@ pub(super) struct Host<T: Wire> {
     /// The names of all documents.
     pub(super) keys: BTreeMap<Key, String>,
     pub(super) tombstones: Tombstones,
-    pub(super) certainty: Certainty,
+    pub(super) certainty: Completeness,
     pub(super) disk: HostDisk<T>,
     /// The tombstones and removals that wait for the next commit.
     pub(super) unsaved: DeletionBatch,
@@ -167,7 +167,7 @@ impl<T: Wire> Host<T> {
             evicted: BTreeMap::new(),
             keys: BTreeMap::new(),
             tombstones: Tombstones::default(),
-            certainty: Certainty::default(),
+            certainty: Completeness::default(),
             disk,
             unsaved: DeletionBatch::default(),
             links: BTreeMap::new(),

@@ -8,10 +8,10 @@ use crdt_core::codec::Wire;
 
 use super::disk::{CLUSTER, FAULTLESS};
 use super::host::{Host, name_of_host};
-use crate::proto::policy::{self, Action, Port, RESUME_AFTER, RETRY_AFTER};
-use crate::proto::residence::{Room, admit};
+use crate::proto::eviction::{Capacity, admit};
+use crate::proto::keepers::context::HostContext;
+use crate::proto::policy::{self, Action, LinkContext, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::review;
-use crate::proto::site::Site;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{
     Backlog, CloseReason, Digest, Key, Mux, Next, PeerError, PeerId, Report, Terms, deletion, in_frame,
@@ -183,7 +183,7 @@ impl<T: Wire> LinkPort<'_, T> {
                 review::note_horizon(self.host, &peer, theirs)?;
             }
             Action::Members(entries) => self.host.tombstones.add_members(entries),
-            Action::Noted(times) => Site::tombstones(self.host, |known| known.adopt(times)),
+            Action::Noted(times) => HostContext::tombstones(self.host, |known| known.adopt(times)),
         }
         Ok(())
     }
@@ -245,7 +245,7 @@ impl<T: Wire> LinkPort<'_, T> {
         let host = &mut *self.host;
         if !host.loaded.contains_key(name) {
             let keeps_all = host.settings.keeps_all && host.certainty.holds(name);
-            let room = Room { keeps_all, documents: host.keys.len(), is_full: host.is_full() };
+            let room = Capacity { keeps_all, documents: host.keys.len(), is_full: host.is_full() };
             if let Err(reason) = admit(host.evicted.contains_key(name), room) {
                 self.link().mux.close(name, reason);
                 return;
@@ -289,7 +289,7 @@ impl<T: Wire> LinkPort<'_, T> {
     }
 }
 
-impl<T: Wire> Port for LinkPort<'_, T> {
+impl<T: Wire> LinkContext for LinkPort<'_, T> {
     type Peer = PeerId;
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<PeerId>) -> R) -> R {

@@ -6,8 +6,8 @@ use crdt_core::codec::Wire;
 
 use super::disk::{CLUSTER, FAULTLESS};
 use super::host::{Host, name_of_host};
-use crate::proto::certainty::{Certainty, HISTORY, Start};
-use crate::proto::site::{Dialling, LinkParts, Site};
+use crate::proto::keepers::completeness::{Completeness, HISTORY, Start};
+use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
 use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::proto::{Key, Machine, Now, PeerId, key_of};
 
@@ -25,7 +25,7 @@ impl<T: Wire> Host<T> {
         if is_confirmed {
             self.tombstones.note_sure();
         }
-        self.certainty = Certainty::new(Start {
+        self.certainty = Completeness::new(Start {
             name: &self.name,
             keeps_all: self.settings.keeps_all,
             must_join: self.settings.is_replaced,
@@ -41,14 +41,14 @@ impl<T: Wire> Host<T> {
     }
 }
 
-impl<T: Wire> Site for Host<T> {
+impl<T: Wire> HostContext for Host<T> {
     type Peer = PeerId;
 
     fn now(&self) -> Now {
         self.now
     }
 
-    fn certainty<R>(&mut self, change: impl FnOnce(&mut Certainty) -> R) -> R {
+    fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
         change(&mut self.certainty)
     }
 

@@ -9,8 +9,8 @@ use crdt_core::codec::Wire;
 use super::cluster::HostEvent;
 use super::disk::FAULTLESS;
 use super::host::{Host, name_of_host};
-use crate::proto::copied::{self, Drain, Standing};
-use crate::proto::keepers::Survey;
+use crate::proto::drain::{self, CopyStatus, Drain};
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::{Handover, Key, Machine};
 
 /// The time for a stop, and for `reclaim`.
@@ -66,7 +66,7 @@ impl<T: Wire> Host<T> {
     }
 
     /// Offers each document with stock when a peer is linked for the first time, or has ended a move.
-    pub(super) fn review_stock(&mut self, survey: &Survey) {
+    pub(super) fn review_stock(&mut self, survey: &ClusterView) {
         let (clear, before) = (survey.cleared(), self.visits.seen.len());
         let peers = self.links.values().filter(|link| link.mux.peer_keeps_all() == Some(true));
         self.visits.seen.extend(peers.map(|link| (clear.contains(&link.name), link.name.clone())));
@@ -83,7 +83,7 @@ impl<T: Wire> Host<T> {
 
     pub(super) fn poll_visits(&mut self) {
         for (name, until) in std::mem::take(&mut self.visits.reclaims) {
-            let survey = Survey::of(self);
+            let survey = ClusterView::of(self);
             self.name_keepers(&survey, &name);
             let waits = survey.check_handed_over(&name).is_err();
             if self.now.mono < until && (waits || self.input(&name, Machine::reclaim_stock) == Some(None)) {
@@ -193,9 +193,9 @@ impl<T: Wire> Host<T> {
         waits
     }
 
-    fn standing(&self, key: &Key) -> Standing {
+    fn standing(&self, key: &Key) -> CopyStatus {
         let name = self.keys.get(key);
-        let is_elsewhere = name.is_none_or(|name| self.engine(name).is_some_and(copied::is_elsewhere));
-        Standing { is_elsewhere, is_stored: true, is_tombstone_stored: true }
+        let is_elsewhere = name.is_none_or(|name| self.engine(name).is_some_and(drain::is_elsewhere));
+        CopyStatus { is_elsewhere, is_stored: true, is_tombstone_stored: true }
     }
 }

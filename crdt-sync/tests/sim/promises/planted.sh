@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../../.."
 
 readonly PLACE="${CARGO_TARGET_DIR:-target}/planted-rules" SEEDS=2000 STEP=50
-readonly CORE=crdt-core/src/json MACHINE=crdt-sync/src/proto/machine HOSTS=crdt-sync/src/proto/multidoc
+readonly CORE=crdt-core/src/json MACHINE=crdt-sync/src/proto/machine PROTO=crdt-sync/src/proto
 copy="$(mktemp -d)"
 trap 'rm -rf "$copy"' EXIT
 rules=()
@@ -62,11 +62,11 @@ fails() { switch "$1" "$2" "$3" "(!OFF && $3)"; }
 
 # The keepers
 switch keepers-agree $MACHINE/stability.rs 'Keepers::Named(names) => {' 'Keepers::Named(_) if OFF => Some(Vec::new()), Keepers::Named(names) => {'
-holds own-doubt $HOSTS/keepers.rs '!self.is_in_doubt'
-fails doubt-of-peers $HOSTS/keepers.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
-holds former-holders $HOSTS/keepers.rs 'link.progress == Progress::Clear'
-switch sure $HOSTS/review.rs 'let is_first = ' 'let is_first = OFF || '
-switch stored-roster $HOSTS/certainty.rs 'is_new && !start.was_sure' 'is_new && (OFF || !start.was_sure)'
+holds own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt'
+fails doubt-of-peers $PROTO/keepers/view.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
+holds former-holders $PROTO/keepers/view.rs 'link.progress == Progress::Clear'
+switch sure $PROTO/keepers/review.rs 'let is_first = ' 'let is_first = OFF || '
+switch stored-roster $PROTO/keepers/completeness.rs 'is_new && !start.was_sure' 'is_new && (OFF || !start.was_sure)'
 # P1
 switch parsed-request $CORE/idempotency.rs 'let hashes = if ' 'let hashes = if !OFF && '
 switch two-bodies $CORE/conflicts.rs 'in self.reused_keys()' 'in self.reused_keys().filter(|_| !OFF)'
@@ -79,26 +79,26 @@ switch reclaim $MACHINE/stranded.rs 'self.count_now(true, now)' 'self.count_now(
 fails reclaim-held-units $MACHINE/stranded.rs 'json.has_held_units()'
 fails move-held-units $MACHINE/handover.rs 'json.has_held_units()'
 # P3
-switch write-asks $HOSTS/expiry.rs 'answers.check_deadline(site, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(site, name, Some(&exchanged))?; }'
-holds expiry-asks $HOSTS/expiry.rs 'answers.check_deadline(site, &name, None).is_ok()'
-holds clocks $HOSTS/clocks.rs 'ahead.unsigned_abs() < TOLERANCE_MS'
-fails agreed-time $HOSTS/tombstones.rs 'self.is_due(&key, self.times.agreed_ms)'
-switch agreed-time $HOSTS/tombstones.rs 'self.clocks.early(now).max(self.times.agreed_ms)' 'self.clocks.early(now).max(if OFF { 0 } else { self.times.agreed_ms })'
-switch filing-of-deadlines $HOSTS/tombstone.rs 'let filed = if ' 'let filed = if OFF { now_ms } else if '
+switch write-asks $PROTO/duties/expiry.rs 'answers.check_deadline(site, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(site, name, Some(&exchanged))?; }'
+holds expiry-asks $PROTO/duties/expiry.rs 'answers.check_deadline(site, &name, None).is_ok()'
+holds clocks $PROTO/tombstones/clocks.rs 'ahead.unsigned_abs() < TOLERANCE_MS'
+fails agreed-time $PROTO/tombstones/table.rs 'self.is_due(&key, self.times.agreed_ms)'
+switch agreed-time $PROTO/tombstones/table.rs 'self.clocks.early(now).max(self.times.agreed_ms)' 'self.clocks.early(now).max(if OFF { 0 } else { self.times.agreed_ms })'
+switch filing-of-deadlines $PROTO/tombstones/tombstone.rs 'let filed = if ' 'let filed = if OFF { now_ms } else if '
 # P4
-switch probe $HOSTS/question.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
-switch running-exchanges $HOSTS/question.rs '|_| self.is_about_all' '|_| !OFF && self.is_about_all'
-fails ready-when-sure $HOSTS/join.rs 'self.has_cluster && sight.is_unsure'
-fails next-document $HOSTS/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
-switch tombstones-at-stop $HOSTS/copied.rs 'if has_other_members' 'if !OFF && has_other_members'
-holds complete-backup $HOSTS/review.rs '!self.is_refused && self.unsure.is_empty()'
+switch probe $PROTO/keepers/barrier.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
+switch running-exchanges $PROTO/keepers/barrier.rs '|_| self.is_about_all' '|_| !OFF && self.is_about_all'
+fails ready-when-sure $PROTO/keepers/join.rs 'self.has_cluster && sight.is_unsure'
+fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
+switch tombstones-at-stop $PROTO/duties/drain.rs 'if has_other_members' 'if !OFF && has_other_members'
+holds complete-backup $PROTO/keepers/review.rs '!self.is_refused && self.unsure.is_empty()'
 # P5
-fails age-of-store $HOSTS/tombstones.rs 'one.covered_ms < other.purged'
-fails inherited-age $HOSTS/tombstones.rs 'self.inherits && theirs.covered_ms > 0'
-switch second-check $HOSTS/tombstones.rs 'Ok(has_aged.then(' 'Ok((!OFF && has_aged).then('
+fails age-of-store $PROTO/tombstones/table.rs 'one.covered_ms < other.purged'
+fails inherited-age $PROTO/tombstones/table.rs 'self.inherits && theirs.covered_ms > 0'
+switch second-check $PROTO/tombstones/table.rs 'Ok(has_aged.then(' 'Ok((!OFF && has_aged).then('
 switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)' 'if !OFF { known.cover_backup(now) }'
-holds purge-asks $HOSTS/expiry.rs 'answers.check_members().is_ok()'
-holds purge-asks $HOSTS/expiry.rs 'best.check_members().is_ok()'
+holds purge-asks $PROTO/duties/expiry.rs 'answers.check_members().is_ok()'
+holds purge-asks $PROTO/duties/expiry.rs 'best.check_members().is_ok()'
 
 # Unchanged files keep their times, so that cargo reuses its work.
 (cd "$copy" && find . -type f) | while read -r file; do

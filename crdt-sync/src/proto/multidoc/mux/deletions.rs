@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::frame::Frame;
 use super::notes::Note;
 use super::{CloseReason, Mux, MuxEvent, Terms};
+use crate::proto::digest::Key;
 use crate::proto::error::PeerError;
-use crate::proto::multidoc::digest::Key;
-use crate::proto::multidoc::tombstone::Tombstone;
-use crate::proto::multidoc::tombstones::Horizon;
+use crate::proto::tombstones::Horizon;
+use crate::proto::tombstones::tombstone::Tombstone;
 
 /// A *want* with this key announces the frames. A second key has the two times of a [`Horizon`]. Version 0.1.1 has no such
 /// documents, and ignores them.

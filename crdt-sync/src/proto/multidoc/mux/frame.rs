@@ -2,10 +2,10 @@
 
 use super::MAX_NAME;
 use super::deletions::Report;
+use crate::proto::digest::{Digest, Key, MOST, Range};
 use crate::proto::error::{FrameError, PeerError};
-use crate::proto::multidoc::digest::{Digest, Key, MOST, Range};
-use crate::proto::multidoc::tombstone::Tombstone;
-use crate::proto::multidoc::tombstones::{read_members, write_members};
+use crate::proto::tombstones::tombstone::Tombstone;
+use crate::proto::tombstones::{read_members, write_members};
 use crate::proto::wire::{Reader, Writer};
 
 /// The version of this stream.

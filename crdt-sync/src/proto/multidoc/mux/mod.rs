@@ -12,11 +12,11 @@
 //! | 4 | close | number, reason (1 at rest, 2 not here, 3 later, 4 fault), then the state hash or a text |
 //! | 5 | frame | number, a frame of the document's engine |
 //! | 6 | datagram | number, a datagram of the document's engine |
-//! | 7 | ranges | depth, prefix and hash of each (see [`digest`](super::digest)) |
+//! | 7 | ranges | depth, prefix and hash of each (see [`digest`](crate::proto::digest)) |
 //! | 8 | digests | depth and prefix of their range, then key and state hash of each. Depth 255 means all documents that the sender may exchange, if it does not keep all |
 //! | 9 | want | keys of documents that the receiver should open, or a [note](notes) |
 //! | 10 | part | number, the next bytes of a long frame of the document's engine. The rest follows as *frame* |
-//! | 11 | tombstone | key, whether the sender has the document, the [record](super::tombstone), the name if it is known |
+//! | 11 | tombstone | key, whether the sender has the document, the [record](crate::proto::tombstones::tombstone), the name if it is known |
 //! | 12 | members | the names of the members that keep tombstones |
 //! | 13 | sync | number |
 //! | 14 | synced | the number of a *sync*. The store has all tombstones from before it |
@@ -44,9 +44,9 @@ use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::notes::{Note, Notes};
 use self::substream::{Half, Substream};
-use super::digest::{Answer, Digest, Key, MOST, Range};
-use super::tombstones::Horizon;
+use crate::proto::digest::{Answer, Digest, Key, MOST, Range};
 use crate::proto::error::PeerError;
+use crate::proto::tombstones::Horizon;
 
 /// The longest name of a document, in bytes.
 pub(crate) const MAX_NAME: usize = 255;

@@ -10,11 +10,11 @@ use siphasher::sip::SipHasher24;
 
 use super::Mux;
 use super::frame::Frame;
-use crate::proto::multidoc::clocks::offset;
-use crate::proto::multidoc::digest::{Digest, Key, Range};
-use crate::proto::multidoc::placement::{MAX_BYTES, Placement, Progress};
-use crate::proto::multidoc::tombstones::Times;
+use crate::proto::digest::{Digest, Key, Range};
+use crate::proto::placement::{MAX_BYTES, Placement, Progress};
 use crate::proto::time::Now;
+use crate::proto::tombstones::Times;
+use crate::proto::tombstones::clocks::offset;
 
 const SETTING: Key = *b"places documents";
 const PROGRESS: Key = *b"hands them over ";

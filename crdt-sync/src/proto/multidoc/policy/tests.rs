@@ -1,5 +1,5 @@
 use super::*;
-use crate::proto::multidoc::digest::key_of;
+use crate::proto::digest::key_of;
 use crate::proto::multidoc::mux::Next;
 
 const NAME: &str = "a";
@@ -13,7 +13,7 @@ struct Side {
     asked: usize,
 }
 
-impl Port for Side {
+impl LinkContext for Side {
     type Peer = ();
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<()>) -> R) -> R {

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use super::backlog::Backlog;
-use super::digest::{Key, Range};
-use super::policy::{self, Port};
-use super::tombstones::{Tombstones, twin};
+use crate::proto::digest::{Key, Range};
 use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::policy::{self, LinkContext};
 use crate::proto::status::{PeerState, PeerStatus};
+use crate::proto::tombstones::{Tombstones, twin};
 
 /// The data that a host had at its stop, as far as no peer has stored it.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Drain {
 
 /// The facts about one name that no backlog has.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct CopyStatus {
     /// Whether the document needs no further copy: see [`is_elsewhere`].
     pub(crate) is_elsewhere: bool,
     /// Whether a lasting store of this host has the document.
@@ -33,7 +33,7 @@ pub(crate) struct Standing {
 
 /// The number of names that depend on a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Left {
+pub(crate) struct DrainCounts {
     pub(crate) only_here: usize,
     /// Those of them that are in no lasting store.
     pub(crate) unsaved: usize,
@@ -53,7 +53,7 @@ impl Drain {
     }
 
     /// Notes the copies of a linked peer. [Track](policy::track) all loaded documents first: later changes do not count.
-    pub(crate) fn note_link(&mut self, port: &mut impl Port) {
+    pub(crate) fn note_link(&mut self, port: &mut impl LinkContext) {
         port.backlog(Backlog::finish);
         self.tombstones.retain(|key| !port.backlog(|backlog| backlog.has_tombstone(key)));
         self.documents.retain(|key| {
@@ -70,12 +70,12 @@ impl Drain {
 
     /// Returns whether the stop waits for a linked host. Each one must receive all documents that it takes, and store the
     /// tombstones. For a document, one store is enough.
-    pub(crate) fn waits_for(&self, port: &mut impl Port) -> bool {
+    pub(crate) fn waits_for(&self, port: &mut impl LinkContext) -> bool {
         self.had_data && (!port.backlog(|backlog| backlog.is_delivered()) || !self.unstored(port).is_empty())
     }
 
     /// Asks a peer for everything that the stop waits for. Returns the documents whose engines must ask it to store them.
-    pub(crate) fn ask(&self, port: &mut impl Port) -> Vec<String> {
+    pub(crate) fn ask(&self, port: &mut impl LinkContext) -> Vec<String> {
         policy::pursue(port);
         let names = self.unstored(port);
         names.iter().for_each(|name| policy::open(port, name));
@@ -83,8 +83,8 @@ impl Drain {
     }
 
     /// Counts the names that depend on this host. `standing` returns `None` for one that does not count.
-    pub(crate) fn report(&self, mut standing: impl FnMut(&Key) -> Option<Standing>) -> Left {
-        let mut left = Left::default();
+    pub(crate) fn report(&self, mut standing: impl FnMut(&Key) -> Option<CopyStatus>) -> DrainCounts {
+        let mut left = DrainCounts::default();
         for key in self.documents.union(&self.tombstones) {
             let Some(standing) = standing(key) else { continue };
             let has_document = self.documents.contains(key) && !standing.is_elsewhere;
@@ -98,7 +98,7 @@ impl Drain {
     }
 
     /// Returns the documents without a stored copy that this peer may have in memory.
-    fn unstored(&self, port: &mut impl Port) -> Vec<String> {
+    fn unstored(&self, port: &mut impl LinkContext) -> Vec<String> {
         let keys: Vec<Key> =
             port.backlog(|backlog| backlog.unstored().intersection(&self.documents).copied().collect());
         keys.iter().filter_map(|key| port.name_of(key)).collect()

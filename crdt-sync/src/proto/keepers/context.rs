@@ -1,20 +1,20 @@
 //! A whole host, as the decisions about all its links see it. The driver and the simulator implement it (I17).
 
-use super::backlog::Backlog;
-use super::certainty::Certainty;
-use super::digest::Key;
-use super::mux::Mux;
-use super::tombstones::Tombstones;
+use super::completeness::Completeness;
+use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::mux::Mux;
 use crate::proto::time::Now;
+use crate::proto::tombstones::Tombstones;
 
 /// One host. No closure that is passed to these methods calls another one of them.
-pub(crate) trait Site {
+pub(crate) trait HostContext {
     /// The connection of an engine to a peer.
     type Peer: Clone;
 
     fn now(&self) -> Now;
-    fn certainty<R>(&mut self, change: impl FnOnce(&mut Certainty) -> R) -> R;
+    fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R;
     /// Afterwards, the host lets its store write the head if [`Tombstones::take_head_change`] says so.
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R;
     /// Reads the engine that keeps the roster of the host.

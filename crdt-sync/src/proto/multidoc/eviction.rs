@@ -31,7 +31,7 @@ const STORE_LOG_BYTES: usize = 32 << 10;
 
 /// The documents that a host takes from its peers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct Capacity {
     pub(crate) keeps_all: bool,
     pub(crate) documents: usize,
     /// Whether the loaded documents take all memory that they may.
@@ -55,7 +55,7 @@ pub(crate) struct Usage {
     pub(crate) is_stored: bool,
     /// Whether this process has the only copy of an update, because there is no lasting store.
     pub(crate) is_only_copy: bool,
-    /// As [`Room::is_full`].
+    /// As [`Capacity::is_full`].
     pub(crate) is_full: bool,
 }
 
@@ -101,7 +101,7 @@ impl Reach {
 ///
 /// # Errors
 /// The answer for the peer.
-pub(crate) fn admit(is_known: bool, room: Room) -> Result<(), CloseReason<'static>> {
+pub(crate) fn admit(is_known: bool, room: Capacity) -> Result<(), CloseReason<'static>> {
     if !is_known && !room.keeps_all {
         return Err(CloseReason::Absent);
     }

@@ -2,7 +2,7 @@
 
 /// The reason why a host lacks documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
+pub(crate) enum NotReady {
     /// It started empty.
     Joining,
     /// It started with data, and lacks changes of this many documents, as far as it knows.
@@ -11,7 +11,7 @@ pub(crate) enum Lack {
     CatchingUp,
 }
 
-impl Lack {
+impl NotReady {
     /// Returns whether the host is not ready for this reason.
     pub(crate) fn blocks(self) -> bool {
         self != Self::CatchingUp
@@ -34,7 +34,7 @@ pub(super) struct Join {
 
 /// The links of a host at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sight {
+pub(super) struct LinkSummary {
     /// The number of linked hosts, and of those whose comparison still runs.
     pub(super) hosts: usize,
     pub(super) comparing: usize,
@@ -49,8 +49,8 @@ pub(super) struct Sight {
     /// Whether a configured peer runs, and one side does not accept the other.
     pub(super) is_rejected: bool,
     /// Whether the host has no document.
-    pub(super) is_empty: bool,
-    /// Whether the store was empty or restored, and the host is not [sure](super::certainty) of all its lines yet.
+    pub(crate) is_empty: bool,
+    /// Whether the store was empty or restored, and the host is not [sure](super::completeness) of all its lines yet.
     pub(super) is_unsure: bool,
 }
 
@@ -65,9 +65,9 @@ impl Join {
     }
 
     /// Returns the reason for a host that lacks documents, or that cannot know yet.
-    pub(super) fn check(&mut self, sight: Sight) -> Option<Lack> {
+    pub(crate) fn check(&mut self, sight: LinkSummary) -> Option<NotReady> {
         if self.is_over {
-            return (sight.missing > 0).then_some(Lack::CatchingUp);
+            return (sight.missing > 0).then_some(NotReady::CatchingUp);
         }
         self.was_behind |= sight.found_new;
         self.has_cluster |= sight.found_new || sight.is_rejected;
@@ -86,7 +86,7 @@ impl Join {
             // The first host of a cluster stays ready when an empty one joins.
             return None;
         }
-        Some(if self.started_empty { Lack::Joining } else { Lack::Behind(sight.missing) })
+        Some(if self.started_empty { NotReady::Joining } else { NotReady::Behind(sight.missing) })
     }
 }
 
@@ -94,8 +94,8 @@ impl Join {
 mod tests {
     use super::*;
 
-    const DIALLING: Sight = Sight { awaits_peers: true, ..ALONE };
-    const ALONE: Sight = Sight {
+    const DIALLING: LinkSummary = LinkSummary { awaits_peers: true, ..ALONE };
+    const ALONE: LinkSummary = LinkSummary {
         hosts: 0,
         comparing: 0,
         missing: 0,
@@ -106,17 +106,17 @@ mod tests {
         is_empty: false,
         is_unsure: false,
     };
-    const COMPARING: Sight = Sight { hosts: 1, comparing: 1, ..ALONE };
-    const LACKING: Sight = Sight { hosts: 1, missing: 7, found_new: true, ..ALONE };
-    const EQUAL: Sight = Sight { hosts: 1, ..ALONE };
+    const COMPARING: LinkSummary = LinkSummary { hosts: 1, comparing: 1, ..ALONE };
+    const LACKING: LinkSummary = LinkSummary { hosts: 1, missing: 7, found_new: true, ..ALONE };
+    const EQUAL: LinkSummary = LinkSummary { hosts: 1, ..ALONE };
 
-    fn ready(started_empty: bool, sights: &[Sight]) -> Vec<bool> {
+    fn ready(started_empty: bool, sights: &[LinkSummary]) -> Vec<bool> {
         let mut join = Join::new(started_empty, false);
         // The linked hosts are sure.
         let mut is_unsure = started_empty;
-        let check = |sight: &Sight| {
+        let check = |sight: &LinkSummary| {
             is_unsure &= sight.hosts == 0 || sight.comparing + sight.missing > 0;
-            !join.check(Sight { is_unsure, ..*sight }).is_some_and(Lack::blocks)
+            !join.check(LinkSummary { is_unsure, ..*sight }).is_some_and(NotReady::blocks)
         };
         sights.iter().map(check).collect()
     }
@@ -133,14 +133,14 @@ mod tests {
     fn an_interrupted_or_late_join_is_no_complete_one() {
         assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, false, false, true]);
         assert_eq!(ready(false, &[LACKING, ALONE, COMPARING, EQUAL]), [false, true, false, true]);
-        assert_eq!(ready(true, &[ALONE, Sight { is_empty: true, ..COMPARING }]), [true, false]);
+        assert_eq!(ready(true, &[ALONE, LinkSummary { is_empty: true, ..COMPARING }]), [true, false]);
         assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
         assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
     }
 
     #[test]
     fn a_rejected_host_is_not_the_first_one_unless_it_was_before() {
-        let rejected = Sight { is_rejected: true, ..ALONE };
+        let rejected = LinkSummary { is_rejected: true, ..ALONE };
         assert_eq!(ready(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
         assert_eq!(ready(true, &[ALONE, rejected]), [true, true]);
         assert_eq!(ready(false, &[rejected]), [true]);
@@ -150,14 +150,14 @@ mod tests {
     fn an_unsure_host_of_an_existing_cluster_is_not_ready_beside_an_equal_one() {
         for started_empty in [true, false] {
             let mut join = Join::new(started_empty, true);
-            assert!(join.check(Sight { is_unsure: true, ..EQUAL }).is_some_and(Lack::blocks));
+            assert!(join.check(LinkSummary { is_unsure: true, ..EQUAL }).is_some_and(NotReady::blocks));
             assert_eq!(join.check(EQUAL), None);
         }
     }
 
     #[test]
     fn only_an_empty_host_waits_for_a_second_peer() {
-        let one_of_two = Sight { awaits_peers: true, ..EQUAL };
+        let one_of_two = LinkSummary { awaits_peers: true, ..EQUAL };
         assert_eq!((ready(true, &[one_of_two]), ready(false, &[one_of_two])), (vec![false], vec![true]));
     }
 }

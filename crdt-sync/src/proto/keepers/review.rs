@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use super::certainty::Certainty;
-use super::join::{Lack, Sight};
-use super::keepers::{Linked, Member, Silent, Survey};
-use super::mux::notes::{Standing, line_hash};
-use super::site::Site;
-use super::tombstones::{Horizon, Times};
+use super::completeness::Completeness;
+use super::context::HostContext;
+use super::join::{LinkSummary, NotReady};
+use super::view::{ClusterView, Linked, Member, Silent};
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
+use crate::proto::multidoc::mux::notes::{Standing, line_hash};
+use crate::proto::tombstones::{Horizon, Times};
 
 /// The result of a [`review`].
 #[derive(Debug)]
 pub(crate) struct Review {
-    pub(crate) survey: Survey,
+    pub(crate) survey: ClusterView,
     /// The reason why a host that keeps all documents lacks some, or cannot know yet.
-    pub(crate) lack: Option<Lack>,
+    pub(crate) lack: Option<NotReady>,
     /// The prefixes of the lines that the host is not sure of. There are none while it takes itself for the first host.
     pub(crate) unsure: BTreeSet<String>,
     /// The members whose data would end this.
@@ -39,8 +39,8 @@ impl Review {
 
 /// Ends the doubts that the links have resolved, and tells the peers. Call it before a new link reads its first frame, after
 /// a note, about once a second, and before each use of the result.
-pub(crate) fn review(site: &mut impl Site) -> Review {
-    let (survey, now) = (Survey::of(site), site.now());
+pub(crate) fn review(site: &mut impl HostContext) -> Review {
+    let (survey, now) = (ClusterView::of(site), site.now());
     let donors = site.root(Machine::donors);
     let (is_empty, has_retired) = (site.document_count() == 0, !site.root(Machine::retired).is_empty());
     let (lack, unsure, silent, is_refused, has_become_sure) = site.certainty(|ours| {
@@ -51,9 +51,9 @@ pub(crate) fn review(site: &mut impl Site) -> Review {
         let lack = if ours.keeps_all {
             ours.join.check(sight)
         } else {
-            (sight.missing > 0).then_some(Lack::CatchingUp)
+            (sight.missing > 0).then_some(NotReady::CatchingUp)
         };
-        let is_first = !ours.has_joined && !ours.join.has_cluster() && !lack.is_some_and(Lack::blocks);
+        let is_first = !ours.has_joined && !ours.join.has_cluster() && !lack.is_some_and(NotReady::blocks);
         let unsure = if is_first { BTreeSet::new() } else { ours.unsure.clone() };
         (lack, unsure, silent, ours.is_refused, ours.is_sure && !was_sure)
     });
@@ -95,7 +95,11 @@ pub(crate) fn review(site: &mut impl Site) -> Review {
 ///
 /// # Errors
 /// If one of the two stores has missed purged tombstones. The link must end.
-pub(crate) fn note_horizon(site: &mut impl Site, peer: &str, theirs: Horizon) -> Result<(), PeerError> {
+pub(crate) fn note_horizon(
+    site: &mut impl HostContext,
+    peer: &str,
+    theirs: Horizon,
+) -> Result<(), PeerError> {
     if let Some(ours) = site.tombstones(|known| known.note_horizon(peer, theirs))? {
         site.each_link(|link| link.mux.announce_again(ours));
     }
@@ -103,13 +107,13 @@ pub(crate) fn note_horizon(site: &mut impl Site, peer: &str, theirs: Horizon) ->
 }
 
 /// Returns the note about this host.
-pub(super) fn standing(site: &mut impl Site, survey: &Survey, times: Times) -> Standing {
+pub(crate) fn standing(site: &mut impl HostContext, survey: &ClusterView, times: Times) -> Standing {
     let trust = site.certainty(|ours| ours.trust());
     Standing { wall_ms: site.now().wall_ms, times, roster: survey.roster, trust }
 }
 
 /// Ends doubts. Returns the members that have not delivered their data.
-fn resolve(ours: &mut Certainty, survey: &Survey, donors: &[Donor], has_retired: bool) -> Silent {
+fn resolve(ours: &mut Completeness, survey: &ClusterView, donors: &[Donor], has_retired: bool) -> Silent {
     if !ours.is_current(&survey.placement) || ours.is_refused {
         return Silent::default();
     }
@@ -147,7 +151,7 @@ fn resolve(ours: &mut Certainty, survey: &Survey, donors: &[Donor], has_retired:
 }
 
 /// Takes over the certainty of a peer that has delivered its data, and that keeps all documents that this host does.
-fn learn_from(ours: &mut Certainty, survey: &Survey, (name, link): (&str, &Linked), donor: &Donor) {
+fn learn_from(ours: &mut Completeness, survey: &ClusterView, (name, link): (&str, &Linked), donor: &Donor) {
     let is_sure_of = |prefix: &str| match &link.compared {
         _ if !survey.placement.holds(name, prefix) => false,
         Some(theirs) => !theirs.unsure.contains(&line_hash(prefix)),
@@ -163,15 +167,15 @@ fn learn_from(ours: &mut Certainty, survey: &Survey, (name, link): (&str, &Linke
 }
 
 /// Returns whether this host has all named documents that the peer had at the start of their comparison.
-fn has_delivered(survey: &Survey, link: &Linked) -> bool {
+fn has_delivered(survey: &ClusterView, link: &Linked) -> bool {
     // A host with another placement can withhold documents.
     let may_withhold = survey.keeps_all && link.keeps_all == Some(true) && !link.has_same_placement;
     !link.may_be_host || link.has_arrived() && !may_withhold
 }
 
-fn sight(ours: &Certainty, survey: &Survey, is_empty: bool) -> Sight {
+fn sight(ours: &Completeness, survey: &ClusterView, is_empty: bool) -> LinkSummary {
     let hosts = || survey.links().map(|(_, link)| link).filter(|link| link.may_be_host);
-    Sight {
+    LinkSummary {
         hosts: hosts().count(),
         comparing: hosts().filter(|link| !link.is_compared).count(),
         missing: hosts().map(|link| link.missing).max().unwrap_or(0),

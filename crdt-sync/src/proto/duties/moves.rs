@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::certainty::Certainty;
-use super::keepers::Survey;
-use super::placement::{Placement, Progress};
-use super::site::Site;
+use crate::proto::keepers::completeness::Completeness;
+use crate::proto::keepers::context::HostContext;
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::machine::handover::Handover;
+use crate::proto::placement::{Placement, Progress};
 
 /// The time for one attempt. The exchange of a large document continues after it.
 const ATTEMPT: Duration = Duration::from_secs(10);
@@ -27,11 +27,11 @@ pub(crate) struct Departure {
 
 impl Departure {
     /// Begins the attempt. The document must be in memory, and no program may use it.
-    pub(crate) fn begin(site: &mut impl Site, placement: &Arc<Placement>, name: &str) -> Self {
+    pub(crate) fn begin(site: &mut impl HostContext, placement: &Arc<Placement>, name: &str) -> Self {
         let mut this = Self {
             name: name.to_owned(),
             placement: placement.clone(),
-            delivered: Survey::of(site).placed(Progress::Delivered),
+            delivered: ClusterView::of(site).placed(Progress::Delivered),
             had_all_rights: false,
             handover: Handover::default(),
             until: site.now().mono + ATTEMPT,
@@ -42,13 +42,13 @@ impl Departure {
 
     /// Returns whether all holders have stored the document, or `None` while the attempt continues. If the host does not drop
     /// the document afterwards, it calls [`Machine::stay`].
-    pub(crate) fn poll(&mut self, site: &mut impl Site) -> Option<bool> {
+    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Option<bool> {
         site.offer(&self.name);
         let holders = self.placement.holders(&self.name).unwrap_or_default();
         let is_stored =
             site.input(&self.name, |engine, now| engine.deliver_to(&mut self.handover, holders, now));
         // A holder with another setting may be about to hand the document to this host.
-        let survey = Survey::of(site);
+        let survey = ClusterView::of(site);
         let is_possible =
             Arc::ptr_eq(&survey.placement, &self.placement) && survey.awaited(&self.name).next().is_none();
         match is_stored.filter(|_| is_possible) {
@@ -70,7 +70,7 @@ impl Departure {
     }
 }
 
-impl Survey {
+impl ClusterView {
     /// Returns the holders of a name that have no link or another setting. A handover needs all holders.
     pub(crate) fn awaited<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a String> + use<'a> {
         let is_placed = |holder: &String| {
@@ -83,7 +83,7 @@ impl Survey {
     }
 
     /// Returns the other holders of a name, the linked ones first. Leaves out those whose own setting denies it.
-    pub(crate) fn other_holders(&self, site: &impl Site, name: &str) -> Vec<String> {
+    pub(crate) fn other_holders(&self, site: &impl HostContext, name: &str) -> Vec<String> {
         let mut holders = match self.placement.holders(name) {
             Some(holders) => holders.to_vec(),
             None => self.members.keys().cloned().collect(),
@@ -100,15 +100,15 @@ impl Survey {
 }
 
 /// Tells the progress of the handover to the peers that know this setting. Store the history of the placement first.
-pub(crate) fn tell_progress(site: &mut impl Site, placement: &Arc<Placement>, progress: Progress) {
+pub(crate) fn tell_progress(site: &mut impl HostContext, placement: &Arc<Placement>, progress: Progress) {
     site.each_link(|link| link.mux.tell_progress(placement, progress));
 }
 
 /// Returns whether this host has gained a name, and may still lack its document.
-pub(crate) fn is_arriving(site: &mut impl Site, name: &str) -> bool {
-    let is_gained = |ours: &Certainty| ours.holds(name) && !ours.has_always_held(name);
+pub(crate) fn is_arriving(site: &mut impl HostContext, name: &str) -> bool {
+    let is_gained = |ours: &Completeness| ours.holds(name) && !ours.has_always_held(name);
     let Some(former) = site.certainty(|ours| is_gained(ours).then(|| ours.former())) else { return false };
-    let (survey, key) = (Survey::of(site), site.key_of(name));
+    let (survey, key) = (ClusterView::of(site), site.key_of(name));
     let mut is_missing = survey.links().any(|(_, link)| link.may_be_host && !link.is_compared);
     site.each_link(|link| is_missing |= link.backlog.is_missing(&key));
     let (mut sources, mut is_withheld) = (Vec::new(), false);
@@ -128,7 +128,7 @@ pub(crate) fn is_arriving(site: &mut impl Site, name: &str) -> bool {
 }
 
 /// Returns whether a document has arrived. A substream creates an empty one first.
-fn has_content(site: &mut impl Site, name: &str) -> bool {
+fn has_content(site: &mut impl HostContext, name: &str) -> bool {
     let is_partial = site.input(name, |engine, _| engine.is_partial()) == Some(true);
     !is_partial && site.state_of(name).is_some_and(|state| state != Machine::empty_state_hash())
 }

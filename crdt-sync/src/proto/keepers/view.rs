@@ -2,7 +2,7 @@
 //!
 //! The *keepers* of a name are the members that may write it and that hold it by the placement. A member that does not hold
 //! it is a keeper too, until it has shown that it has handed over everything. Without a link it cannot show that, so it
-//! counts while this host or a linked one is [in doubt](super::certainty::Certainty::is_in_doubt), or if it had another
+//! counts while this host or a linked one is [in doubt](super::completeness::Completeness::is_in_doubt), or if it had another
 //! placement on its last link.
 //!
 //! A *device* is a member that keeps only the documents that it opens. It is a keeper if it has exchanged the document, or if
@@ -10,7 +10,7 @@
 //!
 //! | question | holds when | module |
 //! |---|---|---|
-//! | *heard* | all keepers have answered | [`question`](super::question), and each agreement of an engine |
+//! | *heard* | all keepers have answered | [`question`](super::barrier), and each agreement of an engine |
 //! | *sure* | one sure holder has delivered its data, or all members have | [`review`](super::review) |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,13 +20,13 @@ use std::sync::Arc;
 
 use siphasher::sip::SipHasher24;
 
-use super::mux::notes::{Standing, Trust};
-use super::placement::{Placement, Progress};
-use super::site::{Dialling, LinkParts, Site};
-use super::tombstones::Traits;
+use super::context::{Dialling, HostContext, LinkParts};
 use crate::proto::machine::Machine;
 use crate::proto::machine::handover::Needs;
 use crate::proto::membership::list::MemberState;
+use crate::proto::multidoc::mux::notes::{Standing, Trust};
+use crate::proto::placement::{Placement, Progress};
+use crate::proto::tombstones::MemberFlags;
 
 /// The largest number of names in the text of [`Silent`].
 const SHOWN: usize = 8;
@@ -41,55 +41,55 @@ pub struct Silent {
 
 /// The members of the cluster at one moment, as one host sees them.
 #[derive(Debug)]
-pub(crate) struct Survey {
-    pub(super) own: String,
-    pub(super) keeps_all: bool,
+pub(crate) struct ClusterView {
+    pub(crate) own: String,
+    pub(crate) keeps_all: bool,
     pub(super) few_links: bool,
-    pub(super) placement: Arc<Placement>,
+    pub(crate) placement: Arc<Placement>,
     /// All others on the roster or with a link, by name.
-    pub(super) members: BTreeMap<String, Member>,
+    pub(crate) members: BTreeMap<String, Member>,
     /// The configured peers that count as members.
     pub(super) unreached: Vec<String>,
     pub(super) dialling: Dialling,
     /// A hash of the names on the roster.
     pub(super) roster: u64,
     /// Whether this host does not link to all members.
-    pub(super) is_sparse: bool,
+    pub(crate) is_sparse: bool,
     is_in_doubt: bool,
     /// The members that had another setting at the last review.
     differed: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Member {
-    pub(super) traits: Traits,
+pub(crate) struct Member {
+    pub(crate) traits: MemberFlags,
     /// Whether this host has no link to it by design, and no other member misses it.
     pub(super) is_relayed: bool,
-    pub(super) link: Option<Linked>,
+    pub(crate) link: Option<Linked>,
 }
 
 /// The state of the link to a member.
 #[derive(Debug)]
-pub(super) struct Linked {
-    pub(super) may_be_host: bool,
-    pub(super) keeps_all: Option<bool>,
-    pub(super) shares_deletions: bool,
-    pub(super) is_compared: bool,
+pub(crate) struct Linked {
+    pub(crate) may_be_host: bool,
+    pub(crate) keeps_all: Option<bool>,
+    pub(crate) shares_deletions: bool,
+    pub(crate) is_compared: bool,
     /// The number of documents of which the peer had more at the start of the comparison.
     pub(super) missing: usize,
     pub(super) found_new: bool,
     pub(super) has_failed: bool,
-    pub(super) has_same_placement: bool,
-    pub(super) placement: Arc<Placement>,
+    pub(crate) has_same_placement: bool,
+    pub(crate) placement: Arc<Placement>,
     pub(super) progress: Progress,
     /// The peer's last standing, and the offset of its clock.
-    pub(super) standing: Option<(Standing, i64)>,
+    pub(crate) standing: Option<(Standing, i64)>,
     /// The peer's trust at the start of the comparison.
     pub(super) compared: Option<Trust>,
 }
 
-impl Survey {
-    pub(crate) fn of(site: &mut impl Site) -> Self {
+impl ClusterView {
+    pub(crate) fn of(site: &mut impl HostContext) -> Self {
         let mut dialling = site.dialling();
         let names = site.root(Machine::others);
         if !dialling.unlinked.is_empty() {
@@ -138,9 +138,9 @@ impl Survey {
     }
 
     /// Returns the other keepers of a name. `exchanged` has the members on the roster of the document, if that is known.
-    pub(super) fn keepers<'a>(
+    pub(crate) fn keepers<'a>(
         &'a self,
-        site: &'a impl Site,
+        site: &'a impl HostContext,
         name: &'a str,
         exchanged: Option<&'a [String]>,
     ) -> impl Iterator<Item = (&'a String, &'a Member)> {
@@ -171,7 +171,7 @@ impl Survey {
     }
 
     /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
-    pub(crate) fn instruct(&self, site: &mut impl Site, name: &str, needs: Needs) {
+    pub(crate) fn instruct(&self, site: &mut impl HostContext, name: &str, needs: Needs) {
         let members = self.members.iter().take_while(|_| !self.placement.is_empty());
         let away = members.filter(|(other, member)| self.is_excused(other, member, name));
         // The hosts of a backup that never joined this cluster cannot answer. Their units are stranded.
@@ -202,7 +202,7 @@ impl Survey {
                 .as_ref()
                 .filter(|link| link.is_compared || link.standing.is_some() || !link.may_be_host);
             let traits = link.and_then(Linked::traits).unwrap_or(member.traits);
-            traits.has(Traits::PROMISES) && !traits.has(Traits::FIXED_PEERS)
+            traits.has(MemberFlags::PROMISES) && !traits.has(MemberFlags::FIXED_PEERS)
         };
         (self.few_links || !self.is_sparse) && self.unreached.is_empty() && self.members.values().all(keeps)
     }
@@ -238,7 +238,7 @@ impl Survey {
         Silent::check(self.members.iter().filter(is_pending).map(|(other, _)| other))
     }
 
-    pub(super) fn links(&self) -> impl Iterator<Item = (&String, &Linked)> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = (&String, &Linked)> {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
     }
 
@@ -269,11 +269,11 @@ impl Survey {
 }
 
 impl Member {
-    pub(super) fn is_device(&self) -> bool {
+    pub(crate) fn is_device(&self) -> bool {
         match &self.link {
             Some(link) if !link.may_be_host => true,
             Some(Linked { keeps_all: Some(keeps_all), .. }) => !keeps_all,
-            _ => self.traits.has(Traits::DEVICE) && !self.traits.has(Traits::KEEPS_ALL),
+            _ => self.traits.has(MemberFlags::DEVICE) && !self.traits.has(MemberFlags::KEEPS_ALL),
         }
     }
 }
@@ -307,29 +307,29 @@ impl Linked {
     }
 
     /// Returns the traits that the link shows, as soon as it has shown all of them.
-    pub(super) fn traits(&self) -> Option<Traits> {
+    pub(crate) fn traits(&self) -> Option<MemberFlags> {
         if self.may_be_host && !self.is_compared && !self.shares_deletions {
             return None;
         }
         let shown = [
-            (self.shares_deletions, Traits::DELETES),
-            (self.shares_deletions && self.standing.is_some(), Traits::PROMISES),
-            (self.trust().is_some_and(|theirs| theirs.has_fixed_peers), Traits::FIXED_PEERS),
-            (true, if self.keeps_all == Some(true) { Traits::KEEPS_ALL } else { Traits::DEVICE }),
+            (self.shares_deletions, MemberFlags::DELETES),
+            (self.shares_deletions && self.standing.is_some(), MemberFlags::PROMISES),
+            (self.trust().is_some_and(|theirs| theirs.has_fixed_peers), MemberFlags::FIXED_PEERS),
+            (true, if self.keeps_all == Some(true) { MemberFlags::KEEPS_ALL } else { MemberFlags::DEVICE }),
         ];
         Some(
             shown
                 .into_iter()
                 .filter(|(is_shown, _)| *is_shown)
                 .map(|(_, it)| it)
-                .fold(Traits::default(), Traits::with),
+                .fold(MemberFlags::default(), MemberFlags::with),
         )
     }
 }
 
 impl Silent {
     /// Returns an error with these names, if there are any.
-    pub(super) fn check<'a>(names: impl IntoIterator<Item = &'a String>) -> Result<(), Self> {
+    pub(crate) fn check<'a>(names: impl IntoIterator<Item = &'a String>) -> Result<(), Self> {
         let names: BTreeSet<&String> = names.into_iter().collect();
         if names.is_empty() { Ok(()) } else { Err(Self { names: names.into_iter().cloned().collect() }) }
     }

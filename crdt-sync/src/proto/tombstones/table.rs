@@ -19,8 +19,8 @@ use std::time::Duration;
 use siphasher::sip::SipHasher24;
 
 use super::clocks::{Clocks, TOLERANCE_MS};
-use super::digest::{Digest, Key};
 use super::tombstone::{NEVER, Tombstone};
+use crate::proto::digest::{Digest, Key};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Lineage;
 use crate::proto::time::Now;
@@ -42,7 +42,7 @@ const AGREED: &str = "\0t";
 const NEVER_SURE: &str = "\0n";
 
 /// Returns the key of a document's tombstone in a comparison, or the reverse.
-pub(super) fn twin(mut key: Key) -> Key {
+pub(crate) fn twin(mut key: Key) -> Key {
     key[15] ^= 1;
     key
 }
@@ -93,7 +93,7 @@ pub(crate) struct Tombstones {
     records: BTreeMap<Key, Box<[u8]>>,
     /// The deadlines, each with the key of its document.
     deadlines: BTreeSet<(u64, Key)>,
-    members: BTreeMap<String, Traits>,
+    members: BTreeMap<String, MemberFlags>,
     /// Whether the peers lack news of `members`.
     has_new_members: bool,
     clocks: Clocks,
@@ -112,9 +112,9 @@ pub(crate) struct Tombstones {
 
 /// The facts about a member that count while it is away. They only add up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Traits(u8);
+pub(crate) struct MemberFlags(u8);
 
-impl Traits {
+impl MemberFlags {
     /// It keeps tombstones.
     pub(crate) const DELETES: Self = Self(1);
     /// It has version 0.1.3 or later.
@@ -147,14 +147,14 @@ pub(crate) struct Times {
 /// The times by which two hosts notice a store that has missed purged tombstones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Horizon {
-    pub(super) purged: u64,
+    pub(crate) purged: u64,
     /// Version 0.1.2 tells 0 unless its last link is longer ago than the lifetime of a tombstone.
-    pub(super) covered_ms: u64,
+    pub(crate) covered_ms: u64,
 }
 
 impl Horizon {
     /// Hosts purge only tombstones that all members have. So only an old copy of a store can fail this check.
-    pub(super) fn check(self, theirs: Self) -> Result<(), PeerError> {
+    pub(crate) fn check(self, theirs: Self) -> Result<(), PeerError> {
         let has_missed = |one: Self, other: Self| one.covered_ms > 0 && one.covered_ms < other.purged;
         let is_ours = has_missed(self, theirs);
         if is_ours || has_missed(theirs, self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
@@ -221,14 +221,14 @@ impl Tombstones {
     pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
         for entry in entries {
             match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
-                Some((traits, name)) => self.add_member(name, Traits(traits.as_bytes()[0] & 31)),
+                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 31)),
                 None if entry.starts_with('\0') => {}
-                None => self.add_member(&entry, Traits::DELETES),
+                None => self.add_member(&entry, MemberFlags::DELETES),
             }
         }
     }
 
-    pub(super) fn add_member(&mut self, name: &str, traits: Traits) {
+    pub(crate) fn add_member(&mut self, name: &str, traits: MemberFlags) {
         let known = self.traits(name);
         if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
             self.members.insert(name.to_owned(), known.with(traits));
@@ -253,9 +253,9 @@ impl Tombstones {
     }
 
     /// Checks and notes the horizon of a peer. Returns that of this host if its store has taken the age of the peer's.
-    pub(super) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
+    pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
         self.horizon().check(theirs)?;
-        self.add_member(peer, Traits::DELETES);
+        self.add_member(peer, MemberFlags::DELETES);
         let mut times = self.times;
         if self.inherits && theirs.covered_ms > 0 {
             // The documents of this peer can arrive, so this store is as old as that one.
@@ -279,7 +279,7 @@ impl Tombstones {
     }
 
     /// Takes the store for one that has all deletions so far.
-    pub(super) fn note_contact(&mut self, now: Now) {
+    pub(crate) fn note_contact(&mut self, now: Now) {
         self.adopt(Times { covered_ms: self.early(now), ..Times::default() });
     }
 
@@ -289,7 +289,7 @@ impl Tombstones {
     }
 
     /// Notes the present clocks of linked members. `is_member` tells which of the others still count.
-    pub(super) fn note_clocks<'a>(
+    pub(crate) fn note_clocks<'a>(
         &mut self,
         linked: impl Iterator<Item = (&'a String, i64)>,
         is_member: impl Fn(&str) -> bool,
@@ -319,14 +319,14 @@ impl Tombstones {
     }
 
     /// Gives a store its first covered time, when its host is sure. Each backup then has one.
-    pub(super) fn begin_to_cover(&mut self, now: Now) {
+    pub(crate) fn begin_to_cover(&mut self, now: Now) {
         self.cover_backup(now);
         self.inherits = false;
     }
 
     /// Raises the agreed time by these clocks. Returns the times for a question, and the time to compare deadlines with.
     /// Without another clock, that is the own one, and no peer gets it.
-    pub(super) fn agree(&mut self, linked: &Clocks, is_sure: bool, now: Now) -> (Times, u64) {
+    pub(crate) fn agree(&mut self, linked: &Clocks, is_sure: bool, now: Now) -> (Times, u64) {
         let time_ms = linked.early(now).max(self.times.agreed_ms);
         if !linked.is_empty() {
             self.adopt(Times { agreed_ms: time_ms, ..Times::default() });
@@ -339,7 +339,7 @@ impl Tombstones {
     }
 
     /// Continues after all members have stored these times.
-    pub(super) fn begin_purge(&mut self, stored: Times, time_ms: u64, is_alone: bool) -> Purge {
+    pub(crate) fn begin_purge(&mut self, stored: Times, time_ms: u64, is_alone: bool) -> Purge {
         if !is_alone || self.times.covered_ms > 0 {
             self.adopt(Times { covered_ms: time_ms, ..Times::default() });
         }
@@ -410,7 +410,7 @@ impl Tombstones {
         self.was_sure
     }
 
-    pub(super) fn keep(&self) -> Duration {
+    pub(crate) fn keep(&self) -> Duration {
         Duration::from_millis(self.keep_ms)
     }
 
@@ -457,14 +457,14 @@ impl Tombstones {
         let names = self
             .members
             .iter()
-            .filter(|(_, traits)| traits.has(Traits::DELETES))
+            .filter(|(_, traits)| traits.has(MemberFlags::DELETES))
             .map(|(name, _)| name.clone());
-        let others = self.members.iter().filter(|(_, traits)| **traits != Traits::DELETES);
+        let others = self.members.iter().filter(|(_, traits)| **traits != MemberFlags::DELETES);
         let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
         names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
     }
 
-    pub(crate) fn traits(&self, name: &str) -> Traits {
+    pub(crate) fn traits(&self, name: &str) -> MemberFlags {
         self.members.get(name).copied().unwrap_or_default()
     }
 
@@ -552,14 +552,14 @@ impl Tombstones {
     }
 }
 
-pub(super) fn write_members(names: &[String], to: &mut Writer) {
+pub(in crate::proto) fn write_members(names: &[String], to: &mut Writer) {
     for name in names {
         to.bytes(name.as_bytes());
     }
 }
 
 /// Reads names to the end of the input.
-pub(super) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
+pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
     let mut names = Vec::new();
     while !from.is_empty() {
         let name = from.str()?;

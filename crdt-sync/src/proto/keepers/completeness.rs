@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::digest::Key;
 use super::join::Join;
-use super::mux::notes::{Notes, Trust, line_hash};
-use super::placement::Placement;
+use crate::proto::digest::Key;
+use crate::proto::multidoc::mux::notes::{Notes, Trust, line_hash};
+use crate::proto::placement::Placement;
 
 /// The key of the history of the placement among the tombstones of a store.
 pub(crate) const HISTORY: Key = *b"placement record";
@@ -37,9 +37,9 @@ pub(crate) struct Start<'a> {
 
 /// The placement of a host, and its certainty.
 #[derive(Debug, Default)]
-pub(crate) struct Certainty {
+pub(crate) struct Completeness {
     pub(super) name: String,
-    pub(super) keeps_all: bool,
+    pub(crate) keeps_all: bool,
     pub(super) few_links: bool,
     pub(super) has_fixed_peers: bool,
     /// Whether the host must not take itself for a part of a new cluster.
@@ -61,7 +61,7 @@ pub(crate) struct Certainty {
     pub(super) join: Join,
 }
 
-impl Certainty {
+impl Completeness {
     pub(crate) fn new(start: Start<'_>) -> Self {
         let is_sure = start.is_confirmed && !start.is_empty;
         let is_new = start.is_empty || !start.is_confirmed && !start.was_sure;
@@ -162,7 +162,7 @@ impl Certainty {
     }
 
     /// Returns whether the host holds a name under all settings of the history.
-    pub(super) fn has_always_held(&self, name: &str) -> bool {
+    pub(crate) fn has_always_held(&self, name: &str) -> bool {
         self.holds(name) && self.earlier.iter().all(|earlier| earlier.holds(&self.name, name))
     }
 
@@ -173,7 +173,7 @@ impl Certainty {
     }
 
     /// Returns the settings under which other hosts can have got documents. A new host knows only the current one.
-    pub(super) fn former(&self) -> Vec<Placement> {
+    pub(crate) fn former(&self) -> Vec<Placement> {
         let known = |former: &Placement| match *former == Placement::nobody() {
             true => Placement::clone(&self.current),
             false => former.clone(),
@@ -203,10 +203,10 @@ impl Certainty {
 mod tests {
     use super::*;
 
-    fn intact(rules: &str, history: &[u8]) -> Certainty {
+    fn intact(rules: &str, history: &[u8]) -> Completeness {
         let placement = rules.parse().unwrap();
         let history = Some(history);
-        Certainty::new(Start { name: "a", placement, history, is_confirmed: true, ..Start::default() })
+        Completeness::new(Start { name: "a", placement, history, is_confirmed: true, ..Start::default() })
     }
 
     #[test]

@@ -3,16 +3,16 @@
 //! A host that has gained a name waits until all members have the same placement and have handed over. So a host that has
 //! always been the only holder need not wait for anybody: no other host can take its place without its confirmation.
 
-use super::keepers::{Linked, Silent};
+use super::context::HostContext;
 use super::review::Review;
-use super::site::Site;
+use super::view::{Linked, Silent};
 
 impl Review {
     /// Returns whether this host is the only holder of a name, or the only member.
     ///
     /// # Errors
     /// If it is, but these members may still have the document or take themselves for holders.
-    pub(crate) fn is_sole_holder(&self, site: &mut impl Site, name: &str) -> Result<bool, Silent> {
+    pub(crate) fn is_sole_holder(&self, site: &mut impl HostContext, name: &str) -> Result<bool, Silent> {
         let survey = &self.survey;
         let is_sole = match survey.placement.holders(name) {
             Some(holders) => holders == std::slice::from_ref(&survey.own),

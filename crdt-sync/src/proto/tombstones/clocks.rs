@@ -15,13 +15,13 @@ pub(crate) struct Clocks {
 }
 
 /// Returns how far a wall clock is ahead of the monotonic clock of this host, in milliseconds.
-pub(super) fn offset(wall_ms: u64, now: Now) -> i64 {
+pub(crate) fn offset(wall_ms: u64, now: Now) -> i64 {
     let signed = |ms: u128| i64::try_from(ms).unwrap_or(i64::MAX);
     signed(wall_ms.into()) - signed(now.mono.as_millis())
 }
 
 impl Clocks {
-    pub(super) fn note(&mut self, member: &str, offset: i64) {
+    pub(crate) fn note(&mut self, member: &str, offset: i64) {
         if self.by_name.get(member) != Some(&offset) {
             self.by_name.insert(member.to_owned(), offset);
             self.sort();
@@ -35,7 +35,7 @@ impl Clocks {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.sorted.is_empty()
     }
 

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::keepers::{Member, Silent, Survey};
+use super::context::HostContext;
 use super::review::standing;
-use super::site::Site;
-use super::tombstones::Times;
+use super::view::{ClusterView, Member, Silent};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
+use crate::proto::tombstones::Times;
 
-/// The interval in which a host calls [`Question::poll`].
+/// The interval in which a host calls [`SyncBarrier::poll`].
 pub(crate) const POLL: Duration = Duration::from_millis(5);
 /// If an answer does not count, the host asks again after this time.
 const AGAIN: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ const LOOKS: u8 = 2;
 
 /// One question to all linked peers. It includes peers that link meanwhile.
 #[derive(Debug, Default)]
-pub(crate) struct Question {
+pub(crate) struct SyncBarrier {
     /// Set if the answers must bring the updates of this document.
     document: Option<String>,
     /// Whether they must bring the updates of all documents.
@@ -55,15 +55,15 @@ struct Asked {
 
 /// The answers so far.
 #[derive(Debug)]
-pub(crate) struct Answers {
-    pub(super) survey: Survey,
+pub(crate) struct Acks {
+    pub(crate) survey: ClusterView,
     /// The peers that have stored the tombstones of this host.
     pub(crate) stored: Vec<String>,
     /// The peers whose answer counts.
     heard: BTreeSet<String>,
 }
 
-impl Question {
+impl SyncBarrier {
     /// Returns a question for all changes of a document, with its creation and its deletion.
     pub(crate) fn about(name: &str) -> Self {
         Self { document: Some(name.to_owned()), ..Self::default() }
@@ -79,12 +79,12 @@ impl Question {
         Self { is_about_all: true, prefix: prefix.to_owned(), ..Self::default() }
     }
 
-    pub(super) fn with_times(times: Times) -> Self {
+    pub(crate) fn with_times(times: Times) -> Self {
         Self { times, ..Self::default() }
     }
 
     /// Checks that this host has all changes of the document that its keepers had at the first call.
-    pub(crate) fn catch_up(&mut self, site: &mut impl Site) -> Result<(), Silent> {
+    pub(crate) fn catch_up(&mut self, site: &mut impl HostContext) -> Result<(), Silent> {
         let answers = self.poll(site);
         let keepers = answers.survey.keepers(site, self.document.as_deref().unwrap_or_default(), None);
         let result = answers.check(keepers, false);
@@ -95,8 +95,8 @@ impl Question {
     }
 
     /// Asks the peers that were not asked yet, and collects the answers.
-    pub(crate) fn poll(&mut self, site: &mut impl Site) -> Answers {
-        let (survey, now) = (Survey::of(site), site.now());
+    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Acks {
+        let (survey, now) = (ClusterView::of(site), site.now());
         let ours = standing(site, &survey, self.times);
         let key = self.document.as_deref().map(|name| site.key_of(name));
         let keepers: Option<BTreeSet<String>> = self
@@ -134,7 +134,7 @@ impl Question {
                 (asked.last, asked.at) = (last, now.mono);
             }
         });
-        let mut answers = Answers { survey, stored: Vec::new(), heard: BTreeSet::new() };
+        let mut answers = Acks { survey, stored: Vec::new(), heard: BTreeSet::new() };
         for (id, name, state) in answered {
             let was_heard = self.asked.get(&id).is_some_and(|asked| asked.is_heard);
             let is_heard = answers.counts(&name)
@@ -149,7 +149,7 @@ impl Question {
 
     /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
     /// opened a substream for each changed document before its [last answer](LOOKS).
-    fn has_all_of(&mut self, site: &mut impl Site, link_id: u64, peer: &str) -> bool {
+    fn has_all_of(&mut self, site: &mut impl HostContext, link_id: u64, peer: &str) -> bool {
         let Some(asked) = self.asked.get_mut(&link_id).filter(|_| self.is_about_all) else { return true };
         let mut open = BTreeSet::new();
         site.each_link(|link| open.extend(link.mux.names().filter(|_| link.id == link_id).cloned()));
@@ -161,7 +161,12 @@ impl Question {
     }
 
     /// Returns whether this host has the peer's document. `probed` is the peer's answer to the probe.
-    fn has_document_of(&mut self, site: &mut impl Site, peer: &str, probed: Option<Option<u64>>) -> bool {
+    fn has_document_of(
+        &mut self,
+        site: &mut impl HostContext,
+        peer: &str,
+        probed: Option<Option<u64>>,
+    ) -> bool {
         let Some(name) = &self.document else { return true };
         let theirs = match probed {
             None => return false,
@@ -181,7 +186,7 @@ impl Question {
     }
 }
 
-impl Answers {
+impl Acks {
     /// Checks that each member has answered.
     pub(crate) fn check_members(&self) -> Result<(), Silent> {
         self.check(self.survey.members.iter(), true)
@@ -197,10 +202,10 @@ impl Answers {
         self.check(self.survey.hosts_below(prefix), false)
     }
 
-    /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`Survey::keepers`].
-    pub(super) fn check_deadline(
+    /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`ClusterView::keepers`].
+    pub(crate) fn check_deadline(
         &self,
-        site: &impl Site,
+        site: &impl HostContext,
         name: &str,
         exchanged: Option<&[String]>,
     ) -> Result<(), Silent> {
@@ -213,7 +218,7 @@ impl Answers {
     }
 
     /// Returns the answers if each linked peer gave one.
-    pub(super) fn at_best(survey: Survey) -> Self {
+    pub(crate) fn at_best(survey: ClusterView) -> Self {
         let heard =
             survey.links().filter(|(_, link)| link.shares_deletions).map(|(name, _)| name.clone()).collect();
         Self { survey, stored: Vec::new(), heard }
@@ -241,8 +246,8 @@ impl Answers {
 }
 
 /// Answers the *sync* of a peer. Call it when the store has all tombstones, and the head, from the time of the *sync*.
-pub(crate) fn answer(site: &mut impl Site, link_id: u64, number: u64) {
-    let (survey, now) = (Survey::of(site), site.now());
+pub(crate) fn answer(site: &mut impl HostContext, link_id: u64, number: u64) {
+    let (survey, now) = (ClusterView::of(site), site.now());
     let ours = standing(site, &survey, Times::default());
     site.each_link(|link| {
         if link.id == link_id {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::clocks::Clocks;
-use super::keepers::{Silent, Survey};
-use super::question::{Answers, POLL, Question};
-use super::site::Site;
-use super::tombstones::{Purge, Times, Traits};
+use crate::proto::keepers::barrier::{Acks, POLL, SyncBarrier};
+use crate::proto::keepers::context::HostContext;
+use crate::proto::keepers::view::{ClusterView, Silent};
 use crate::proto::machine::Machine;
+use crate::proto::tombstones::clocks::Clocks;
+use crate::proto::tombstones::{MemberFlags, Purge, Times};
 
 /// The interval between two looks at the deadlines.
 const TICK: Duration = Duration::from_secs(1);
@@ -20,29 +20,29 @@ const TURN_MS: u64 = 1_000;
 
 /// The regular question about deadlines and tombstones.
 #[derive(Debug, Default)]
-pub(crate) struct Upkeep {
+pub(crate) struct ExpiryTask {
     round: Option<Round>,
-    /// The times of the next purge, and of the next [contact](super::tombstones::Tombstones::note_contact).
+    /// The times of the next purge, and of the next [contact](crate::proto::tombstones::Tombstones::note_contact).
     purge_at: Duration,
     contact_at: Duration,
 }
 
 #[derive(Debug)]
 struct Round {
-    question: Question,
+    question: SyncBarrier,
     times: Times,
     /// The time that deadlines and tombstones are compared with.
     time_ms: u64,
     until: Duration,
 }
 
-/// The work after a call of [`Upkeep::poll`].
+/// The work after a call of [`ExpiryTask::poll`].
 #[derive(Debug, Default)]
-pub(crate) struct Chores {
-    /// Delete each of these documents if it [is still due](super::tombstones::Tombstones::is_due) at `time_ms`.
+pub(crate) struct ExpiryActions {
+    /// Delete each of these documents if it [is still due](crate::proto::tombstones::Tombstones::is_due) at `time_ms`.
     pub(crate) expired: Vec<String>,
     pub(crate) time_ms: u64,
-    /// Call [`Tombstones::purge`](super::tombstones::Tombstones::purge) for each old tombstone without a document.
+    /// Call [`Tombstones::purge`](crate::proto::tombstones::Tombstones::purge) for each old tombstone without a document.
     pub(crate) purge: Option<Purge>,
     /// The time until the next call.
     pub(crate) pause: Duration,
@@ -50,18 +50,20 @@ pub(crate) struct Chores {
 
 /// The wait of a program that opens an expired name.
 #[derive(Debug, Default)]
-pub(crate) struct Reuse(Option<Round>);
+pub(crate) struct ExpiredNameWait(Option<Round>);
 
-impl Upkeep {
-    pub(crate) fn poll(&mut self, site: &mut impl Site) -> Chores {
+impl ExpiryTask {
+    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> ExpiryActions {
         let now = site.now();
         if self.round.is_none() {
             self.begin(site);
         }
-        let Some(round) = &mut self.round else { return Chores { pause: TICK, ..Chores::default() } };
+        let Some(round) = &mut self.round else {
+            return ExpiryActions { pause: TICK, ..ExpiryActions::default() };
+        };
         let answers = round.question.poll(site);
         if answers.are_pending() && now.mono < round.until {
-            return Chores { pause: POLL, ..Chores::default() };
+            return ExpiryActions { pause: POLL, ..ExpiryActions::default() };
         }
         let (times, time_ms) = (round.times, round.time_ms);
         self.round = None;
@@ -75,11 +77,11 @@ impl Upkeep {
                 purge = is_sure.then(|| known.begin_purge(times, time_ms, is_alone));
             });
         }
-        Chores { expired, time_ms, purge, pause: TICK }
+        ExpiryActions { expired, time_ms, purge, pause: TICK }
     }
 
     /// Starts a round if there is a reason for one, and if the links allow its success.
-    fn begin(&mut self, site: &mut impl Site) {
+    fn begin(&mut self, site: &mut impl HostContext) {
         let now = site.now();
         let (is_enabled, has_tombstones, keep) =
             site.tombstones(|known| (known.is_enabled(), known.len() > 0, known.keep()));
@@ -89,7 +91,7 @@ impl Upkeep {
         if !is_enabled || !(has_deadline || is_time) {
             return;
         }
-        let best = Answers::at_best(Survey::of(site));
+        let best = Acks::at_best(ClusterView::of(site));
         if now.mono >= self.contact_at && note_contact(site, &best.survey) {
             self.contact_at = now.mono + interval(keep);
         }
@@ -101,12 +103,12 @@ impl Upkeep {
     }
 }
 
-impl Reuse {
+impl ExpiredNameWait {
     /// Asks the keepers of an expired name. On success, delete its document if it
-    /// [is due](super::tombstones::Tombstones::is_due) at the returned time. The document must be in memory, if the host has it.
-    pub(crate) fn poll(&mut self, site: &mut impl Site, name: &str) -> Result<u64, Silent> {
+    /// [is due](crate::proto::tombstones::Tombstones::is_due) at the returned time. The document must be in memory, if the host has it.
+    pub(crate) fn poll(&mut self, site: &mut impl HostContext, name: &str) -> Result<u64, Silent> {
         if self.0.is_none() {
-            let survey = Survey::of(site);
+            let survey = ClusterView::of(site);
             self.0 = Round::new(site, &survey);
             if self.0.is_none() {
                 Silent::check(survey.members.keys())?;
@@ -133,13 +135,13 @@ impl Reuse {
 
 impl Round {
     /// Agrees on a time. Returns `None` if other members have clocks, and none of them is linked.
-    fn new(site: &mut impl Site, survey: &Survey) -> Option<Self> {
+    fn new(site: &mut impl HostContext, survey: &ClusterView) -> Option<Self> {
         let (now, mut clocks) = (site.now(), Clocks::default());
         for (name, link) in survey.links() {
             link.standing.iter().for_each(|(_, clock)| clocks.note(name, *clock));
         }
         let could_tell = survey.members.values().any(|member| {
-            member.traits.has(Traits::PROMISES)
+            member.traits.has(MemberFlags::PROMISES)
                 && !member.is_device()
                 && member.link.as_ref().is_none_or(|link| !link.is_compared)
         });
@@ -148,13 +150,13 @@ impl Round {
         }
         let is_sure = site.certainty(|ours| ours.is_sure());
         let (times, time_ms) = site.tombstones(|known| known.agree(&clocks, is_sure, now));
-        Some(Self { question: Question::with_times(times), times, time_ms, until: now.mono + ANSWERS })
+        Some(Self { question: SyncBarrier::with_times(times), times, time_ms, until: now.mono + ANSWERS })
     }
 }
 
 /// Gives the store an age before it answers a *sync*. A copy of its file without one would pass for a new store.
-pub(crate) fn prepare_answer(site: &mut impl Site) {
-    let (survey, now) = (Survey::of(site), site.now());
+pub(crate) fn prepare_answer(site: &mut impl HostContext) {
+    let (survey, now) = (ClusterView::of(site), site.now());
     note_contact(site, &survey);
     if site.document_count() > 0 {
         site.tombstones(|known| known.cover_backup(now));
@@ -163,7 +165,7 @@ pub(crate) fn prepare_answer(site: &mut impl Site) {
 
 /// Lets a link stand in for the answers of all members, if some give none: those of version 0.1.2, and those without a direct
 /// link. Returns whether there is nothing more to do in this interval.
-fn note_contact(site: &mut impl Site, survey: &Survey) -> bool {
+fn note_contact(site: &mut impl HostContext, survey: &ClusterView) -> bool {
     if survey.all_keep_promises() && !survey.is_sparse {
         return true;
     }
@@ -177,9 +179,9 @@ fn note_contact(site: &mut impl Site, survey: &Survey) -> bool {
 }
 
 /// Returns the documents whose deadline has passed at this time, and whose keepers have all answered.
-fn due<'a, S: Site>(
+fn due<'a, S: HostContext>(
     site: &'a mut S,
-    answers: &'a Answers,
+    answers: &'a Acks,
     time_ms: u64,
 ) -> impl Iterator<Item = String> + 'a {
     let expired: Vec<_> = site.tombstones(|known| known.due(time_ms).collect());

@@ -1,0 +1,17 @@
+//! The members that must answer about a name, and the questions that a host asks them.
+//!
+//! - `join`: whether a host that has started is ready
+//! - `completeness`: the placement of a host, and the lines that it is not sure of
+//! - `context`: a whole host, as the following layers see it
+//! - `view`: the rule that says which members must answer about a name
+//! - `review`: the question *sure*
+//! - `sole_holder`: whether a host alone decides about a name
+//! - `barrier`: the question *heard*
+
+pub(crate) mod barrier;
+pub(crate) mod completeness;
+pub(crate) mod context;
+pub(crate) mod join;
+pub(crate) mod review;
+mod sole_holder;
+pub(crate) mod view;
