@@ -34,7 +34,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: backup
-              image: registry.example.org/crdt-host:0.1.3
+              image: registry.example.org/crdt-host:0.1.4
               command:
                 - sh
                 - -ec
