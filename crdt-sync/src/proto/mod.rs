@@ -166,9 +166,9 @@ pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::mux::{CloseReason, Mux, Next, Report, Terms, in_frame};
+pub(crate) use multidoc::mux::{CloseReason, Mux, Report, Terms};
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{backlog::Backlog, deletion, eviction, policy};
+pub(crate) use multidoc::{backlog::Backlog, deletion, eviction, output, policy};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use placement::{Placement, PlacementError};

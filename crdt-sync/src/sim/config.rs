@@ -30,6 +30,9 @@ pub struct SimConfig {
     pub names: bool,
     /// The shortest and the longest time that a message takes from one node to another.
     pub latency: (Duration, Duration),
+    /// The bandwidth of a stream in each direction. Frames queue up to the `window`, and then take the `latency`. Default:
+    /// no limit.
+    pub bits_per_second: Option<u64>,
     /// The share of stream frames that are lost, from 0 to 1. A real stream loses none, but the protocol must
     /// repair the loss.
     pub frame_loss: f64,
@@ -69,6 +72,7 @@ impl SimConfig {
             engine: Config::new("simulated"),
             names: false,
             latency: (Duration::from_millis(10), Duration::from_millis(60)),
+            bits_per_second: None,
             frame_loss: 0.0,
             frame_duplication: 0.0,
             frame_reordering: 0.0,

@@ -32,10 +32,14 @@ pub use self::disk::{HostDisk, NameRecord};
 use self::host::{Host, Settings};
 use self::link::Stream;
 use super::error::SimError;
+use super::speed::{LinkSpeed, Queue};
 use crate::proto::Written;
+use crate::proto::output::FRAME;
 
-/// The time of a frame from one host to another, at least and at most.
+/// The time of a frame from one host to another, at least and at most, on a link without a speed.
 const LATENCY: (u64, u64) = (5, 50);
+/// The preferred size of a frame on such a link. Even small documents then need several.
+const SMALL_FRAME: usize = 1_200;
 
 /// Simulates hosts that each have some of many documents, all of one type.
 ///
@@ -70,6 +74,8 @@ pub struct Hosts<T: Wire> {
     flying: BTreeMap<(Duration, u64), Flying>,
     /// The last arrival in each direction, on each of the two streams.
     arrivals: BTreeMap<(usize, usize, bool), Duration>,
+    /// The directions that have a speed, and the time at which the sender continues if the queue is full.
+    queues: BTreeMap<(usize, usize), (Queue, Option<Duration>)>,
     events: VecDeque<HostEvent<T>>,
     /// The number of the last wait for the keepers.
     last_wait: u64,
@@ -112,6 +118,7 @@ impl<T: Wire> Hosts<T> {
             last_link: 0,
             flying: BTreeMap::new(),
             arrivals: BTreeMap::new(),
+            queues: BTreeMap::new(),
             events: VecDeque::new(),
             last_wait: 0,
             frames: 0,
@@ -128,6 +135,13 @@ impl<T: Wire> Hosts<T> {
         self.links.insert((a.min(b), a.max(b)), self.last_link);
         self.act(a, |host| host.linked(b, true));
         self.act(b, |host| host.linked(a, false));
+    }
+
+    /// Sets the speed of the link between two hosts, also for later links. Without one, any amount arrives within 50 ms.
+    pub fn set_speed(&mut self, a: usize, b: usize, speed: LinkSpeed) {
+        for direction in [(a, b), (b, a)] {
+            self.queues.entry(direction).or_insert((Queue::new(speed), None)).0.speed = speed;
+        }
     }
 
     /// Cuts a link. Frames on their way are lost.
@@ -212,6 +226,18 @@ impl<T: Wire> Hosts<T> {
         self.act(host, |host| Ok(host.write(name, |machine, now| machine.update(now, None, edit))??))
     }
 
+    /// Asks the peers to store a document at once, as `Node::replicated` does. Returns how many have stored its present state.
+    pub fn copies(&mut self, host: usize, name: &str) -> usize {
+        self.act(host, |host| {
+            host.offer(name);
+            let copies = host.input(name, |engine, now| {
+                engine.ask_to_save(&engine.token(), now);
+                engine.replicas_covering(&engine.token())
+            });
+            copies.unwrap_or(0)
+        })
+    }
+
     /// Deletes a document on all hosts, as `Host::delete` does. Returns whether this host had it.
     ///
     /// # Errors
@@ -257,10 +283,12 @@ impl<T: Wire> Hosts<T> {
     fn step(&mut self, end: Duration) -> bool {
         let arrival = self.flying.first_key_value().map(|((at, _), _)| (*at, None));
         let timers = self.hosts.iter().enumerate().filter_map(|(at, host)| Some((host.due?, Some(at))));
-        let next = timers.chain(arrival).min().filter(|(at, _)| *at <= end);
+        let senders = self.queues.iter().filter_map(|((from, _), (_, due))| Some(((*due)?, Some(*from))));
+        let next = timers.chain(senders).chain(arrival).min().filter(|(at, _)| *at <= end);
         self.now = self.now.max(next.map_or(end, |(at, _)| at));
         match next {
             None => return false,
+            Some((_, Some(host))) if !self.hosts[host].is_up => self.act(host, |_| {}),
             Some((_, Some(host))) => self.act(host, Host::timeout),
             Some((_, None)) => self.deliver(),
         }
@@ -279,9 +307,7 @@ impl<T: Wire> Hosts<T> {
         self.hosts[at].set_time(self.now);
         let result = input(&mut self.hosts[at]);
         for to in 0..self.hosts.len() {
-            while let Some((stream, frame)) = self.hosts[at].next_frame(to) {
-                self.send((at, to), stream, frame);
-            }
+            self.transmit(at, to);
         }
         let host = &mut self.hosts[at];
         host.set_timer();
@@ -302,12 +328,30 @@ impl<T: Wire> Hosts<T> {
         result
     }
 
+    /// Takes frames from a host while the queue of the link has room.
+    fn transmit(&mut self, from: usize, to: usize) {
+        loop {
+            let mut budget = SMALL_FRAME;
+            if let Some((queue, due)) = self.queues.get_mut(&(from, to)) {
+                (budget, *due) = (FRAME, queue.full_until(self.now));
+                if due.is_some() {
+                    return;
+                }
+            }
+            let Some((stream, frame)) = self.hosts[from].next_frame(to, budget) else { return };
+            self.send((from, to), stream, frame);
+        }
+    }
+
     fn send(&mut self, (from, to): (usize, usize), stream: Stream, frame: Vec<u8>) {
         let Some(&link) = self.links.get(&(from.min(to), from.max(to))) else { return };
         (self.frames, self.bytes) = (self.frames + 1, self.bytes + frame.len() as u64);
-        let latency = Duration::from_millis(self.rng.random_range(LATENCY.0..=LATENCY.1));
+        let arrival = match self.queues.get_mut(&(from, to)) {
+            Some((queue, _)) => queue.push(frame.len(), self.now),
+            None => self.now + Duration::from_millis(self.rng.random_range(LATENCY.0..=LATENCY.1)),
+        };
         let last = self.arrivals.entry((from, to, stream == Stream::Documents)).or_default();
-        *last = (self.now + latency).max(*last);
+        *last = arrival.max(*last);
         self.flying.insert((*last, self.frames), Flying { from, to, link, stream, frame });
     }
 }

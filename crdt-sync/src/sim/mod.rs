@@ -68,6 +68,7 @@ mod plan;
 mod report;
 mod run;
 mod shrink;
+mod speed;
 mod story;
 mod trace;
 
@@ -84,3 +85,4 @@ pub use self::links::Links;
 pub use self::network::Traffic;
 pub use self::plan::{Act, Plan};
 pub use self::report::Report;
+pub use self::speed::LinkSpeed;

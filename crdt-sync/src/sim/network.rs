@@ -6,6 +6,7 @@ use rand::RngExt;
 
 use super::SimRng;
 use super::config::SimConfig;
+use super::speed::time_for;
 use crate::proto::PeerId;
 
 /// Totals of the network traffic.
@@ -54,6 +55,8 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct Direction {
     in_flight: usize,
+    /// The time at which the last byte leaves.
+    empty_at: Duration,
     /// The arrival time of the last frame in order.
     last: Duration,
     /// Whether the hello has been sent. The network always delivers this first frame once and in order,
@@ -99,7 +102,9 @@ impl Link {
         direction.in_flight += len;
         traffic.frames += 1;
         traffic.frame_bytes += len as u64;
-        let ordered = (now + between(config.latency, rng)).max(direction.last);
+        direction.empty_at = direction.empty_at.max(now)
+            + config.bits_per_second.map_or(Duration::ZERO, |rate| time_for(len, rate));
+        let ordered = (direction.empty_at + between(config.latency, rng)).max(direction.last);
         if !std::mem::replace(&mut direction.greeted, true) {
             direction.last = ordered;
             return Fate { arrives: ordered, lost: false, again: None };

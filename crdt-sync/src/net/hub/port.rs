@@ -10,7 +10,7 @@ use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
 use crate::proto::policy::{self, LinkContext};
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{Backlog, CloseReason, Digest, Key, Mux, Terms};
+use crate::proto::{Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerId, Terms};
 
 /// One link of a host, for the [`policy`].
 pub(in crate::net) struct LinkPort<'a> {
@@ -123,6 +123,14 @@ impl LinkContext for LinkPort<'_> {
         if let Some(document) = self.hub.find(name) {
             document.quiet();
         }
+    }
+
+    fn output<R>(
+        &mut self,
+        substream: &Self::Peer,
+        take: impl FnOnce(&mut Machine, PeerId, Now) -> Option<R>,
+    ) -> Option<R> {
+        substream.document.output(self.hub, |engine, now| take(engine, substream.peer, now))
     }
 
     fn detach(&mut self, substream: Self::Peer) -> bool {

@@ -17,16 +17,15 @@ use crate::net::env::spread_below;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::net::transport::framing::{BATCH, FRAME, next_frame, write_all};
+use crate::net::transport::framing::{BATCH, next_frame, write_all};
 use crate::net::transport::link_error::{LinkError, readable};
+use crate::proto::output::{FRAME, take_turn};
 use crate::proto::policy::{self, Action, Payload, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::review;
-use crate::proto::{CloseReason, DeletionMark, Machine, Next, Now, Terms, deletion, in_frame, put_frame};
+use crate::proto::{CloseReason, DeletionMark, Terms, deletion, put_frame};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
 const ENVELOPE: usize = 16;
-/// The bytes of frames that a document may send in its turn before the last one.
-const SMALL_FRAMES: usize = 1 << 10;
 /// The limit for frames is at least this, whatever the limit of the engines is. It holds any tombstone.
 const LEAST_FRAME: usize = 64 << 10;
 /// The refusal for a host of version 0.1.1 that has a deleted copy.
@@ -67,47 +66,10 @@ async fn write_substreams(hub: &Hub, link: &Link, mut send: SendStream) {
 
 /// Adds the next frames to the batch. Returns `false` if there was no frame.
 fn add_next(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> bool {
-    // The lock is released before the engine is called.
-    let next = link.substreams.mux().next();
-    let (number, substream) = match next {
-        None => return false,
-        Some(Next::Frame(frame)) => {
-            put_frame(&frame, batch);
-            return true;
-        }
-        Some(Next::Tombstone(key)) => {
-            put_frame(&deletion::report(&hub.port(link), key, None).into_frame(), batch);
-            return true;
-        }
-        Some(Next::Engine(number, substream)) => (number, substream),
-    };
-    let mut add = |bytes: &[u8], is_datagram| {
-        put_frame(&in_frame(number, bytes, is_datagram), batch);
+    take_turn(&mut hub.port(link), FRAME, |frame| {
+        put_frame(&frame, batch);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
-    };
-    // Small frames share a turn. The result is the frame that ends it.
-    let frame = substream.document.output(hub, |engine: &mut Machine, now: Now| {
-        if let Some(datagram) = engine.poll_datagram(substream.peer, now) {
-            add(&datagram, true);
-        }
-        let mut bytes = 0;
-        loop {
-            let frame = engine.poll_transmit(substream.peer, FRAME, now)?;
-            bytes += frame.len();
-            if bytes > SMALL_FRAMES {
-                return Some(frame);
-            }
-            add(&frame, false);
-        }
-    });
-    let Some(frame) = frame else { return true };
-    let mut mux = link.substreams.mux();
-    if let Some(frame) = mux.part(&substream.document.name, frame) {
-        add(&frame, false);
-        // Other documents have their turn first.
-        mux.wake(&substream.document.name);
-    }
-    true
+    })
 }
 
 /// Reads frames until one breaks a rule of the link, or the stream ends.

@@ -13,8 +13,9 @@ use super::{named_stream, presence};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
-use crate::net::transport::framing::{BATCH, FRAME, next_frame, write_all};
+use crate::net::transport::framing::{BATCH, next_frame, write_all};
 use crate::net::transport::link_error::{Close, LinkError};
+use crate::proto::output::FRAME;
 use crate::proto::{Machine, Now, put_frame};
 
 /// A link with large batches is sending a backlog if the application makes fewer calls than this between

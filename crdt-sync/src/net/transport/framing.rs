@@ -12,10 +12,6 @@ use crate::proto::FrameError;
 /// receives a million entries in half the time, but a concurrent edit waits twice as long.
 pub(in crate::net) const BATCH: usize = 32 << 10;
 
-/// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
-/// millisecond under its lock.
-pub(in crate::net) const FRAME: usize = 16 << 10;
-
 /// Writes all bytes, and counts the remaining ones in `waiting`.
 ///
 /// The send window follows the congestion window before each partial write. A new connection starts with a

@@ -5,9 +5,11 @@
 //! - `eviction`: when a document is loaded, offered and evicted, and when its substreams are idle
 //! - `policy`: the answers of a host to the frames of a link
 //! - `deletion`: the same for tombstones
+//! - `output`: the next frames for a link
 
 pub(super) mod backlog;
 pub(crate) mod deletion;
 pub(crate) mod eviction;
 pub(super) mod mux;
+pub(crate) mod output;
 pub(crate) mod policy;

@@ -48,6 +48,12 @@ pub(crate) trait LinkContext {
     fn loaded(&self) -> Vec<String>;
     /// Lets the next change of a loaded document call [`changed`] for each link.
     fn watch(&mut self, name: &str);
+    /// Takes an output from the engine of a substream.
+    fn output<R>(
+        &mut self,
+        peer: &Self::Peer,
+        take: impl FnOnce(&mut Machine, PeerId, Now) -> Option<R>,
+    ) -> Option<R>;
     /// Disconnects an engine. Returns whether one side could only read.
     fn detach(&mut self, peer: Self::Peer) -> bool;
     /// Calls [`Backlog::equal`] if the document still has this state hash.

@@ -10,16 +10,13 @@ use super::disk::{CLUSTER, FAULTLESS};
 use super::host::{Host, name_of_host};
 use crate::proto::eviction::{Capacity, admit};
 use crate::proto::keepers::context::HostContext;
+use crate::proto::output::take_turn;
 use crate::proto::policy::{self, Action, LinkContext, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::review;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{
-    Backlog, CloseReason, Digest, Key, Mux, Next, PeerError, PeerId, Report, Terms, deletion, in_frame,
-    key_of,
+    Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerError, PeerId, Report, Terms, deletion, key_of,
 };
-
-/// The size of a frame if the engine can choose it.
-const FRAME: usize = 1_200;
 
 /// The ways of a frame on a link. The roster and the named documents can overtake each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +85,7 @@ impl<T: Wire> Host<T> {
     }
 
     /// Returns the next frame for another host.
-    pub(super) fn next_frame(&mut self, to: usize) -> Option<(Stream, Vec<u8>)> {
+    pub(super) fn next_frame(&mut self, to: usize, budget: usize) -> Option<(Stream, Vec<u8>)> {
         let now = self.now;
         loop {
             let link = self.links.get_mut(&to)?;
@@ -96,31 +93,18 @@ impl<T: Wire> Host<T> {
                 return Some(frame);
             }
             if std::mem::take(&mut link.is_root_ready) {
-                let frames = std::iter::from_fn(|| self.root.poll_transmit(link.peer, FRAME, now));
+                let frames = std::iter::from_fn(|| self.root.poll_transmit(link.peer, budget, now));
                 link.outbox.extend(frames.map(|frame| (Stream::Roster, frame)));
                 link.outbox
                     .extend(self.root.poll_datagram(link.peer, now).map(|frame| (Stream::Datagram, frame)));
                 self.root_due = self.root.poll_timeout();
                 continue;
             }
-            let frame = match link.mux.next()? {
-                Next::Frame(frame) => frame,
-                Next::Tombstone(key) => deletion::report(&self.port(to), key, None).into_frame(),
-                Next::Engine(number, peer) => {
-                    let Some((_, name)) = self.substreams.get(&peer) else { continue };
-                    let Some(loaded) = self.loaded.get_mut(name) else { continue };
-                    let machine = loaded.machine.any_mut();
-                    while let Some(frame) = machine.poll_transmit(peer, FRAME, now) {
-                        link.outbox.push_back((Stream::Documents, in_frame(number, &frame, false)));
-                    }
-                    let datagram = machine.poll_datagram(peer, now);
-                    link.outbox
-                        .extend(datagram.map(|bytes| (Stream::Documents, in_frame(number, &bytes, true))));
-                    loaded.due = machine.poll_timeout();
-                    continue;
-                }
-            };
-            return Some((Stream::Documents, frame));
+            let mut frames = VecDeque::new();
+            if !take_turn(&mut self.port(to), budget, |frame| frames.push_back((Stream::Documents, frame))) {
+                return None;
+            }
+            self.port(to).link().outbox = frames;
         }
     }
 
@@ -350,6 +334,17 @@ impl<T: Wire> LinkContext for LinkPort<'_, T> {
         if let Some(loaded) = self.host.loaded.get_mut(name) {
             loaded.is_quiet = true;
         }
+    }
+
+    fn output<R>(
+        &mut self,
+        peer: &PeerId,
+        take: impl FnOnce(&mut Machine, PeerId, Now) -> Option<R>,
+    ) -> Option<R> {
+        let loaded = self.host.loaded.get_mut(&self.host.substreams.get(peer)?.1)?;
+        let output = take(loaded.machine.any_mut(), *peer, self.host.now);
+        loaded.due = loaded.machine.any().poll_timeout();
+        output
     }
 
     fn detach(&mut self, peer: PeerId) -> bool {

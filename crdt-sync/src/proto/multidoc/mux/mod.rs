@@ -134,7 +134,7 @@ pub(crate) enum Next<P> {
     /// A whole frame.
     Frame(Vec<u8>),
     /// Poll this engine, and put its frames behind [`in_frame`] with this number.
-    Engine(u64, P),
+    Engine(Arc<str>, u64, P),
     /// Send the tombstone of this document.
     Tombstone(Key),
 }
@@ -332,7 +332,7 @@ impl<P: Clone> Mux<P> {
                 return Some(Next::Frame(part));
             }
             if let Some(peer) = substream.peer.clone().filter(|_| substream.ours == Half::Open) {
-                return Some(Next::Engine(substream.number, peer));
+                return Some(Next::Engine(name, substream.number, peer));
             }
         }
         None

@@ -33,7 +33,7 @@ impl Side {
             self.sent.push_back(match next {
                 Next::Frame(frame) => frame,
                 Next::Tombstone(_) => unreachable!("no side has announced tombstones"),
-                Next::Engine(number, peer) => in_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
+                Next::Engine(_, number, peer) => in_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
             });
         }
     }

@@ -67,6 +67,10 @@ impl LinkContext for Side {
 
     fn watch(&mut self, _: &str) {}
 
+    fn output<R>(&mut self, (): &(), _: impl FnOnce(&mut Machine, PeerId, Now) -> Option<R>) -> Option<R> {
+        None
+    }
+
     fn detach(&mut self, (): ()) -> bool {
         false
     }

@@ -1,0 +1,42 @@
+//! Picks the next frames for the stream of the named documents. The driver and the simulator both call this (I17).
+
+use super::deletion;
+use super::mux::{Next, in_frame};
+use super::policy::LinkContext;
+
+/// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
+/// millisecond under its lock.
+pub(crate) const FRAME: usize = 16 << 10;
+/// The bytes of frames that a document may send in its turn before the last one.
+const SMALL_FRAMES: usize = 1 << 10;
+
+/// Passes the frames of one turn to `send`. Returns `false` if nothing waits. Call it only while the stream has room, because
+/// a frame in a buffer can no longer be overtaken. `budget` is the preferred size of a frame.
+pub(crate) fn take_turn(port: &mut impl LinkContext, budget: usize, mut send: impl FnMut(Vec<u8>)) -> bool {
+    let Some(next) = port.mux(|mux| mux.next()) else { return false };
+    match next {
+        Next::Frame(frame) => send(frame),
+        Next::Tombstone(key) => send(deletion::report(port, key, None).into_frame()),
+        Next::Engine(name, number, peer) => {
+            let last = port.output(&peer, |engine, id, now| {
+                if let Some(datagram) = engine.poll_datagram(id, now) {
+                    send(in_frame(number, &datagram, true));
+                }
+                let mut bytes = 0;
+                loop {
+                    let frame = engine.poll_transmit(id, budget, now)?;
+                    bytes += frame.len();
+                    if bytes > SMALL_FRAMES {
+                        return Some(frame);
+                    }
+                    send(in_frame(number, &frame, false));
+                }
+            });
+            if let Some(frame) = last.and_then(|frame| port.mux(|mux| mux.part(&name, frame))) {
+                send(in_frame(number, &frame, false));
+                port.mux(|mux| mux.wake(&name));
+            }
+        }
+    }
+    true
+}
