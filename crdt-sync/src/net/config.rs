@@ -32,7 +32,8 @@ pub struct NetConfig {
     /// the other side, that side sends keep-alives too.
     pub keep_alive: Duration,
 
-    /// How long a handshake may take, from 100 ms to 1 min. Default 5 s.
+    /// How long a handshake may take, from 100 ms to 1 min. An authenticated peer gets this time again for its first
+    /// bytes, plus three round trips. Default 5 s.
     pub handshake_timeout: Duration,
 
     /// The pause before the second attempt to dial a peer, from 1 ms. It doubles with each failure. The

@@ -54,6 +54,7 @@
 //!   update are lost.
 
 // The layers. Each one uses only those above it.
+// - `activity`: the progress of a link
 // - `backoff`: pauses between attempts
 // - `token_bucket`: rate limits
 // - `names`: checks of names and addresses
@@ -84,6 +85,8 @@
 // - `keepers`: the members that must answer about a name
 // - `duties`: the work that a host does without a request
 
+#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+pub(crate) mod activity;
 #[cfg(any(feature = "quic", feature = "sim"))]
 mod backoff;
 mod checked;

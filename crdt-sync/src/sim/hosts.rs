@@ -347,7 +347,12 @@ impl<T: Wire> Hosts<T> {
         let Some(&link) = self.links.get(&(from.min(to), from.max(to))) else { return };
         (self.frames, self.bytes) = (self.frames + 1, self.bytes + frame.len() as u64);
         let arrival = match self.queues.get_mut(&(from, to)) {
-            Some((queue, _)) => queue.push(frame.len(), self.now),
+            Some((queue, _)) => {
+                let arrival = queue.push(frame.len(), self.now);
+                let round_trip = arrival - self.now + queue.speed.round_trip / 2;
+                self.hosts[from].links[&to].mux.activity.set_round_trip(round_trip);
+                arrival
+            }
             None => self.now + Duration::from_millis(self.rng.random_range(LATENCY.0..=LATENCY.1)),
         };
         let last = self.arrivals.entry((from, to, stream == Stream::Documents)).or_default();

@@ -52,6 +52,7 @@ use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
 use crate::proto::Backlog;
 use crate::proto::PeerError;
+use crate::proto::activity::Flow;
 use crate::proto::{Machine, Now, PeerId};
 
 /// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
@@ -210,6 +211,11 @@ impl Hub {
             tracing::warn!(node = %self.name, by_ms, "this machine's clock was set");
         }
         now
+    }
+
+    /// Returns a function that counts bytes as the progress of a link.
+    pub(super) fn counter(&self, flow: &Flow) -> impl Fn(usize) {
+        |bytes| flow.add(bytes, || self.started.elapsed())
     }
 
     /// Reads the engine of the document of the empty name.

@@ -76,16 +76,9 @@ impl HostContext for &Hub {
 
     fn each_link(&mut self, mut each: impl FnMut(LinkParts<'_, Self::Peer>)) {
         Hub::each_link(self, |link| {
-            let may_be_host = link.may_be_host();
             let mut mux = link.substreams.mux();
             let mut backlog = link.substreams.backlog.lock();
-            each(LinkParts {
-                id: link.peer.0,
-                name: &link.name,
-                may_be_host,
-                mux: &mut mux,
-                backlog: &mut backlog,
-            });
+            each(LinkParts { id: link.peer.0, name: &link.name, mux: &mut mux, backlog: &mut backlog });
             if mux.has_frames() {
                 link.substreams.wake.notify_one();
             }

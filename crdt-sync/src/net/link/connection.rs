@@ -17,16 +17,15 @@ use crate::net::status::report::{LinkStatus, Traffic};
 use crate::net::transport::link_error::Close;
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
+use crate::proto::activity::Activity;
 use crate::proto::{PeerError, PeerId};
 
-/// An old connection has this long to answer before a new one replaces it.
+/// An old connection has this long to answer, plus three round trips, before a new one replaces it.
 pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
 /// The number of probes in that time, since datagrams can be lost.
 const PROBES: u32 = 4;
 /// The interval between checks for received packets.
 const LISTEN: Duration = Duration::from_secs(1);
-/// A peer without a hello on the second stream after this time is a node of version 0.1.0.
-const SECOND_HELLO: Duration = Duration::from_secs(3);
 /// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
 /// differs.
 const OURS: u8 = 0;
@@ -52,6 +51,7 @@ pub(in crate::net) struct Link {
     pub(in crate::net) waiting: AtomicUsize,
     /// The substreams for named documents.
     pub(in crate::net) substreams: Arc<Substreams>,
+    pub(in crate::net) activity: Arc<Activity>,
     heard: Mutex<Heard>,
     /// The number of the last probe. `answered` has the number of the last probe that the peer answered.
     asked: AtomicU64,
@@ -85,9 +85,12 @@ impl Link {
         (keeps_all, max_frame): (bool, usize),
     ) -> Arc<Self> {
         let dialled = connection.side().is_client();
+        let substreams = Substreams::new(&name, &connection, keeps_all, max_frame);
+        let activity = substreams.mux().activity.clone();
         Arc::new(Self {
             peer,
-            substreams: Substreams::new(&name, &connection, keeps_all, max_frame),
+            substreams,
+            activity,
             name,
             incarnation,
             dialled,
@@ -106,11 +109,6 @@ impl Link {
     /// Returns the address of the peer.
     pub(in crate::net) fn address(&self) -> SocketAddr {
         canonical(self.connection.remote_address())
-    }
-
-    /// Returns whether the peer exchanges named documents, or still has time to say so.
-    pub(in crate::net) fn may_be_host(&self) -> bool {
-        self.substreams.mux().peer_keeps_all().is_some() || self.since.elapsed() < SECOND_HELLO
     }
 
     pub(in crate::net) fn close(&self, reason: Close, words: &str) {
@@ -138,10 +136,11 @@ impl Link {
         heard.at
     }
 
-    /// Checks regularly for received packets. QUIC itself closes a silent connection.
+    /// Checks regularly for received packets, and measures the round trip. QUIC itself closes a silent connection.
     pub(in crate::net) async fn listen(self: Arc<Self>) {
         loop {
             self.heard();
+            self.activity.set_round_trip(self.connection.rtt());
             sleep(LISTEN).await;
         }
     }
@@ -166,10 +165,11 @@ impl Link {
     pub(in crate::net) async fn answers(&self) -> bool {
         let question = self.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut answered = self.answered.subscribe();
+        let pause = (PROBE + self.activity.allowance()) / PROBES;
         let heard = async {
             for _ in 0..PROBES {
                 let _ = self.connection.send_datagram(own_datagram(PING, question).into());
-                if timeout(PROBE / PROBES, answered.wait_for(|last| *last >= question)).await.is_ok() {
+                if timeout(pause, answered.wait_for(|last| *last >= question)).await.is_ok() {
                     return true;
                 }
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quinn::Incoming;
 use tokio::time::sleep;
 
-use super::handshake::{ExpectedPeer, HandshakeError, greet, in_time, serve};
+use super::handshake::{ExpectedPeer, HandshakeError, establish, serve};
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::report::Connections;
 use crate::net::transport::admission::{Answer, COOLING, Shaking};
@@ -43,10 +43,9 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
     let address = canonical(incoming.remote_address());
     let handshake = async {
         let connection = incoming.accept().map_err(|error| LinkError::handshake(&error))?;
-        let connection = connection.await.map_err(|error| LinkError::handshake(&error))?;
-        greet(connection, hub.incarnation, ExpectedPeer::Anybody).await
+        establish(&hub, connection, ExpectedPeer::Anybody).await
     };
-    match in_time(&hub, handshake).await {
+    match handshake.await {
         Ok(greeted) => {
             let _ = serve(&hub, greeted, Some(shaking)).await;
         }

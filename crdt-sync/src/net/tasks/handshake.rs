@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use quinn::{Connection, RecvStream, SendStream};
+use quinn::{Connecting, Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
 use super::stream;
@@ -48,7 +48,7 @@ pub(in crate::net) enum ExpectedPeer<'a> {
 }
 
 /// Exchanges the prefaces if the peer is the expected one.
-pub(in crate::net) async fn greet(
+async fn greet(
     connection: Connection,
     incarnation: [u8; 16],
     expected_peer: ExpectedPeer<'_>,
@@ -205,7 +205,9 @@ pub(in crate::net) async fn resolve_duplicates(
     greeted: Greeted,
 ) -> Result<(Kept, SendStream, RecvStream), Close> {
     let (name, connection) = (greeted.name.clone(), greeted.connection.clone());
-    let decided = timeout(hub.net.handshake_timeout + PROBE, decide(hub, greeted)).await;
+    // Each side may probe an older connection.
+    let limit = hub.net.handshake_timeout + PROBE + 6 * connection.rtt();
+    let decided = timeout(limit, decide(hub, greeted)).await;
     let unkept = match decided {
         Ok(Ok(kept)) => return Ok(kept),
         Ok(Err(unkept)) => unkept,
@@ -289,6 +291,7 @@ fn keep(hub: &Arc<Hub>, link: Arc<Link>) -> Result<Kept, Close> {
     let address = kept.link.address().to_string();
     hub.root.attach(hub, kept.link.peer, kept.link.clone(), |engine, now| {
         engine.connected(kept.link.peer, &kept.link.name, now);
+        engine.measure_link(kept.link.peer, kept.link.activity.clone());
         engine.saw(kept.link.peer, address, now);
     });
     hub.links_changed();
@@ -310,11 +313,16 @@ async fn objection(old: &Link, new: &Link, decides: bool) -> Option<Close> {
     Some(if same_start { Close::Redundant } else { Close::DuplicateName })
 }
 
-pub(in crate::net) async fn in_time(
+/// Completes the TLS handshake, and exchanges the prefaces. An authenticated peer gets new time for these.
+pub(in crate::net) async fn establish(
     hub: &Hub,
-    handshake: impl Future<Output = Result<Greeted, HandshakeError>>,
+    connecting: Connecting,
+    expected_peer: ExpectedPeer<'_>,
 ) -> Result<Greeted, HandshakeError> {
-    timeout(hub.net.handshake_timeout, handshake).await.unwrap_or(Err(LinkError::Timeout.into()))
+    let connected = timeout(hub.net.handshake_timeout, connecting).await.map_err(|_| LinkError::Timeout)?;
+    let connection = connected.map_err(|error| LinkError::handshake(&error))?;
+    let limit = hub.net.handshake_timeout + 3 * connection.rtt();
+    timeout(limit, greet(connection, hub.incarnation, expected_peer)).await.map_err(|_| LinkError::Timeout)?
 }
 
 /// Settles which connection to keep, and serves this one while it lasts. If it is not kept, returns the

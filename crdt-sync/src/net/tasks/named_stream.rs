@@ -56,7 +56,16 @@ async fn write_substreams(hub: &Hub, link: &Link, mut send: SendStream) {
             link.substreams.wake.notified().await;
             continue;
         }
-        if write_all(&link.connection, &link.substreams.waiting, &mut send, &batch).await.is_err() {
+        if write_all(
+            &link.connection,
+            &link.substreams.waiting,
+            &mut send,
+            &batch,
+            hub.counter(&link.activity.sent),
+        )
+        .await
+        .is_err()
+        {
             return;
         }
         batch.clear();
@@ -76,7 +85,13 @@ fn add_next(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> bool {
 async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStream) -> Result<(), LinkError> {
     let mut frame = Vec::new();
     loop {
-        next_frame(&mut receive, LEAST_FRAME.max(hub.max_frame + ENVELOPE), &mut frame).await?;
+        next_frame(
+            &mut receive,
+            LEAST_FRAME.max(hub.max_frame + ENVELOPE),
+            &mut frame,
+            hub.counter(&link.activity.received),
+        )
+        .await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.port(link), &frame).map_err(LinkError::Protocol)?;
         if let Action::Deletes(theirs) = action {
@@ -217,6 +232,7 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     // The engine knows the peer before the mux can pass on a frame of it, or end the substream.
     document.attach(hub, peer, substream.clone(), |engine, now| {
         policy::connect(engine, peer, &link.name, ours, now);
+        engine.measure_link(peer, link.activity.clone());
         if !takes_share {
             engine.withhold_share(peer);
         }

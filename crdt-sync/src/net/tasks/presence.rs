@@ -79,7 +79,7 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
                 put_frame(&encode(&record), &mut batch);
             }
         }
-        write_all(&link.connection, &AtomicUsize::new(0), &mut stream, &batch).await.ok()?;
+        write_all(&link.connection, &AtomicUsize::new(0), &mut stream, &batch, |_| {}).await.ok()?;
         if batch.len() < BATCH {
             sleep(PAUSE).await;
             changed.changed().await.ok()?;
@@ -92,7 +92,7 @@ async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), Link
     let mut reached: Reached = [link.name.clone()].into();
     let mut frame = Vec::new();
     loop {
-        next_frame(&mut stream, MAX_FRAME, &mut frame).await?;
+        next_frame(&mut stream, MAX_FRAME, &mut frame, |_| {}).await?;
         match frame.split_first() {
             Some((&PEERS, fields)) => {
                 let peers = texts(fields).filter(|peers| peers.len() <= MAX_PEERS).ok_or_else(invalid)?;

@@ -12,6 +12,7 @@ use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, Boxed};
 use crate::net::hub::Hub;
+use crate::net::link::connection::PROBE;
 use crate::net::status::report::DrainReport;
 use crate::proto::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
 use crate::proto::{Key, Machine, PeerState, PeerStatus};
@@ -63,8 +64,9 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
 
 /// Logs the members that have no link, or do not answer on it.
 async fn name_silent(hub: &Hub) {
-    let (mut members, silent) =
-        (hub.read(Machine::others), stock::silent_peers(hub, MIN_SHUTDOWN_TIME).await);
+    let mut limit = MIN_SHUTDOWN_TIME;
+    hub.each_link(|link| limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.allowance().min(PROBE)));
+    let (mut members, silent) = (hub.read(Machine::others), stock::silent_peers(hub, limit).await);
     members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {
         tracing::warn!(node = %hub.name, ?members, "members did not answer during the stop");
@@ -95,8 +97,10 @@ async fn flush_documents(hub: &Hub, drain: &mut Drain) {
     hub.root.copied(hub).await;
     for checks in 0_u32.. {
         hub.note_copies(drain);
-        let mut waits = false;
-        hub.each_link(|link| waits = waits || link.may_be_host() && drain.waits_for(&mut hub.port(link)));
+        let (mut waits, old) = (false, hub.read(Machine::first_release_peers));
+        hub.each_link(|link| {
+            waits = waits || !old.contains(&link.peer) && drain.waits_for(&mut hub.port(link))
+        });
         if !waits {
             return;
         }

@@ -71,7 +71,10 @@ async fn write(hub: Arc<Hub>, link: Arc<Link>, mut send: SendStream) {
             link.wake.notified().await;
             continue;
         }
-        if write_all(&link.connection, &link.waiting, &mut send, &batch).await.is_err() {
+        if write_all(&link.connection, &link.waiting, &mut send, &batch, hub.counter(&link.activity.sent))
+            .await
+            .is_err()
+        {
             return;
         } else if pace.is_too_fast(batch.len(), locked, hub.root.visits()) {
             sleep(COALESCE_WINDOW).await;
@@ -107,7 +110,7 @@ async fn read_frames(hub: Arc<Hub>, link: Arc<Link>, receive: RecvStream) {
 async fn handle_frames(hub: &Hub, link: &Link, mut receive: RecvStream) -> Result<(), LinkError> {
     let mut frame = Vec::new();
     loop {
-        next_frame(&mut receive, hub.max_frame, &mut frame).await?;
+        next_frame(&mut receive, hub.max_frame, &mut frame, hub.counter(&link.activity.received)).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let (taken, pause) = hub.input(|engine, now| {
             let taken = engine.handle_frame(link.peer, &frame, now);

@@ -12,7 +12,7 @@ use crate::proto::FrameError;
 /// receives a million entries in half the time, but a concurrent edit waits twice as long.
 pub(in crate::net) const BATCH: usize = 32 << 10;
 
-/// Writes all bytes, and counts the remaining ones in `waiting`.
+/// Writes all bytes, and counts the remaining ones in `waiting`. `count` gets the size of each written piece.
 ///
 /// The send window follows the congestion window before each partial write. A new connection starts with a
 /// small congestion window. Without the updates, a long frame would keep the small window until its end.
@@ -21,11 +21,13 @@ pub(in crate::net) async fn write_all(
     waiting: &AtomicUsize,
     send: &mut SendStream,
     mut bytes: &[u8],
+    count: impl Fn(usize),
 ) -> Result<(), WriteError> {
     while !bytes.is_empty() {
         connection.set_send_window(ahead(connection.stats().path.cwnd));
         waiting.store(bytes.len(), Ordering::Relaxed);
         let written = send.write(bytes).await?;
+        count(written);
         bytes = &bytes[written..];
     }
     waiting.store(0, Ordering::Relaxed);
@@ -38,18 +40,23 @@ fn ahead(under_way: u64) -> u64 {
     under_way.saturating_add(BATCH as u64).min(SEND_WINDOW)
 }
 
-/// Reads a whole frame. The buffer grows with the received bytes, not with the announced length.
+/// Reads a whole frame. The buffer grows with the received bytes, not with the announced length. `count` gets the size
+/// of each received piece.
 pub(in crate::net) async fn next_frame(
     receive: &mut RecvStream,
     max: usize,
     frame: &mut Vec<u8>,
+    count: impl Fn(usize),
 ) -> Result<(), LinkError> {
     let len = next_len(receive, max).await?;
     frame.clear();
     frame.shrink_to(2 * BATCH);
     while frame.len() < len {
         match receive.read_chunk(len - frame.len(), true).await {
-            Ok(Some(chunk)) => frame.extend_from_slice(&chunk.bytes),
+            Ok(Some(chunk)) => {
+                count(chunk.bytes.len());
+                frame.extend_from_slice(&chunk.bytes);
+            }
             Ok(None) | Err(_) => return Err(LinkError::StreamEnded),
         }
     }

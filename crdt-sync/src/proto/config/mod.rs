@@ -131,7 +131,7 @@ pub struct Config {
     pub max_donor_walks: usize,
 
     /// How long a state transfer may make no progress before its slot becomes free, at least 100 ms. A
-    /// shorter time frees log space sooner. A longer time tolerates slower links. Default 10 s.
+    /// shorter time frees log space sooner. Between nodes, other data on the same link counts as progress. Default 10 s.
     pub walk_timeout: Duration,
 
     /// How long a node waits before it requests an interrupted, refused or unanswered state transfer again,
@@ -165,8 +165,8 @@ pub struct Config {
     /// If the peer has not reported an update by then, the node sends it. It then sends later updates of
     /// that writer at once, until the peer reports duplicates. In a full mesh, a
     /// longer delay avoids duplicates. In other networks, a shorter delay finds the needed routes sooner.
-    /// With 0, the node holds nothing back. Default 200 ms, enough for the reports of a busy machine on
-    /// another continent.
+    /// With 0, the node holds nothing back. A `Node` adds three round trips of the link.
+    /// Default 200 ms, enough for the reports of a busy machine.
     #[doc(alias = "forwarding")]
     pub relay_delay: Duration,
 
@@ -185,7 +185,8 @@ pub struct Config {
     /// turn. Default 64: an update of a few kilobytes.
     pub rights_batch: usize,
 
-    /// How long a new connection may take to send its hello, at least 100 ms. Default 10 s.
+    /// How long a new connection may take to send its hello, at least 100 ms. Between nodes, the time starts again with
+    /// each received KiB. Default 10 s.
     pub hello_timeout: Duration,
 
     /// Connections at the same time, at least 1. Each one costs a version vector. Default 128: a full mesh of

@@ -41,8 +41,6 @@ pub(crate) struct LinkParts<'a, P> {
     /// Differs for each link since the start of the host.
     pub(crate) id: u64,
     pub(crate) name: &'a str,
-    /// Whether the peer exchanges named documents, or still has time to say so.
-    pub(crate) may_be_host: bool,
     pub(crate) mux: &'a mut Mux<P>,
     pub(crate) backlog: &'a mut Backlog,
 }

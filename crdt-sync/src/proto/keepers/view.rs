@@ -25,6 +25,7 @@ use crate::proto::machine::Machine;
 use crate::proto::machine::handover::Needs;
 use crate::proto::membership::list::MemberState;
 use crate::proto::multidoc::mux::notes::{Standing, Trust};
+use crate::proto::peer_id::PeerId;
 use crate::proto::placement::{Placement, Progress};
 use crate::proto::tombstones::MemberFlags;
 
@@ -118,8 +119,9 @@ impl ClusterView {
         if doubts_peers {
             survey.unreached.clone_from(&survey.dialling.unreached);
         }
+        let first_release = site.root(Machine::first_release_peers);
         site.each_link(|link| {
-            let linked = Linked::of(&link, &survey.placement);
+            let linked = Linked::of(&link, &survey.placement, &first_release);
             survey.is_in_doubt |= linked.trust().is_some_and(|theirs| theirs.is_in_doubt);
             survey.members.entry(link.name.to_owned()).or_default().link = Some(linked);
         });
@@ -279,10 +281,10 @@ impl Member {
 }
 
 impl Linked {
-    fn of<P: Clone>(link: &LinkParts<'_, P>, placement: &Arc<Placement>) -> Self {
+    fn of<P: Clone>(link: &LinkParts<'_, P>, placement: &Arc<Placement>, first_release: &[PeerId]) -> Self {
         let notes = &link.mux.notes;
         Self {
-            may_be_host: link.may_be_host,
+            may_be_host: !first_release.contains(&PeerId(link.id)),
             keeps_all: link.mux.peer_keeps_all(),
             shares_deletions: link.mux.shares_deletions(),
             is_compared: link.backlog.is_compared(),

@@ -1,8 +1,11 @@
 //! Connections: start, hello and end.
 
+use std::sync::Arc;
+
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
+use crate::proto::activity::Activity;
 use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
@@ -39,6 +42,22 @@ impl Machine {
         relay.keeps_order = self.state.doc().needs_order();
         let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
         self.peers.insert(peer, Peer::new((name, role), limits, deadline, self.state.log().start(), relay));
+    }
+
+    /// Lets the timers of a connected peer follow the measurements of its link.
+    pub(crate) fn measure_link(&mut self, peer: PeerId, activity: Arc<Activity>) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.activity = Some(activity);
+        }
+    }
+
+    /// Returns the peers whose hello shows version 0.1.0, which has no named documents.
+    pub(crate) fn first_release_peers(&self) -> Vec<PeerId> {
+        self.peers
+            .iter()
+            .filter(|(_, peer)| peer.greeted && !peer.limits_each_link)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {

@@ -116,6 +116,7 @@ impl Machine {
         (peer.share.writer, peer.share.leaving) = (Some(writer), leaving);
         // A handover can take several attempts. The peer would hand back a share in each.
         peer.share.is_withheld |= leaving;
+        peer.share.brings_earlier = true;
         self.rights.may_be_uneven |= self.may_have_stock();
         self.rights.share_at = self.rights.share_at.min(self.now.saturating_add(self.config.rights_pause));
         self.rights.grown = true;
@@ -417,8 +418,9 @@ impl Machine {
             } else {
                 self.rights.lacks(place, held.saturating_add(lacking.into()), now.mono);
             }
-            if !asked.is_empty() {
-                self.rights.asked(place, now.mono, pause);
+            let allowances = asked.iter().filter_map(|(id, _)| Some(self.peers.get(id)?.allowance()));
+            if let Some(allowance) = allowances.max() {
+                self.rights.asked(place, now.mono + allowance, pause);
             }
             for (peer, levels) in asked {
                 self.want(peer, Want { levels, place: place.clone() });
@@ -557,7 +559,12 @@ impl Machine {
         let has_clones = self.has_clones();
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
         let Some(inherited) = &mut self.rights.inherited else { return };
-        if has_clones || inherited.awaits_release {
+        // On a slow link, the updates that a peer had at its hello take any time.
+        let is_catching_up = |peer: &Peer| peer.is_member() && peer.share.brings_earlier;
+        if has_clones || inherited.awaits_release || self.peers.values().any(is_catching_up) {
+            for peer in self.peers.values_mut().filter(|peer| peer.share.brings_earlier) {
+                peer.share.brings_earlier = peer.holdings.beyond(self.state.held()) > 0;
+            }
             inherited.expect_late(now.mono);
         }
         if inherited.looks_for_late(now.mono, pause) {

@@ -9,8 +9,10 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::event::WalkOutcome;
 use crate::proto::frame::AbortReason;
+use crate::proto::log::Position;
 use crate::proto::peer::{Peer, Phase};
 use crate::proto::peer_id::PeerId;
+use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 
 impl Machine {
@@ -58,6 +60,9 @@ impl Machine {
         self.now = now.mono;
         self.state.read_clock(now, &self.config);
         self.tell_step();
+        if CAN_BE_MEMBER {
+            self.follow_links(now);
+        }
         self.refuse_silent_peers(now);
         self.drop_standing_transfers(now);
         if CAN_BE_MEMBER {
@@ -94,6 +99,31 @@ impl Machine {
             self.share_stock(now);
         }
         self.seek_transfer(now);
+    }
+
+    /// Moves the deadlines of hellos and state transfers whose frames may only be queued behind other data.
+    fn follow_links(&mut self, now: Now) {
+        let (stored, limit) =
+            (self.disk.as_ref().map_or(Position::MAX, Disk::cursor), self.config.walk_timeout);
+        for (id, peer) in self.peers.iter_mut() {
+            let Some(link) = &peer.activity else { continue };
+            let (sent, received) = (link.sent.progressed(), link.received.progressed());
+            if let Phase::Greeting { deadline } = &mut peer.phase {
+                *deadline = (received + self.config.hello_timeout).max(*deadline);
+            }
+            if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
+                let is_our_turn = peer.waiting.request.is_some() || peer.waiting.compared.is_some();
+                self.receiver.extend(*id, if is_our_turn { sent } else { received } + limit);
+            }
+            let Some(outgoing) = self.state.outgoing(*id).filter(|it| it.deadline <= now.mono) else {
+                continue;
+            };
+            // A busy link does not excuse a blocked store.
+            if peer.transfers.undurable_until <= stored {
+                let progressed = if outgoing.awaits_answer() { sent.max(received) } else { sent };
+                self.state.extend_outgoing(*id, progressed + limit);
+            }
+        }
     }
 
     fn refuse_silent_peers(&mut self, now: Now) {

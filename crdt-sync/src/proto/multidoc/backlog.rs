@@ -17,7 +17,7 @@ pub(super) const FENCE: Range = Range { depth: 8, prefix: u32::MAX };
 /// The largest number of ranges that one comparison asks for. A million documents need a sixteenth of it.
 const MAX_ASKED: usize = 1 << 20;
 /// If no missing document arrives for this long, the hosts compare again. The peer may have forgotten the document.
-const STALLED: Duration = Duration::from_secs(30);
+pub(super) const STALLED: Duration = Duration::from_secs(30);
 
 /// The documents that one peer lacks, and those that this host lacks. It outlives a link.
 #[derive(Debug, Default)]
@@ -277,9 +277,15 @@ impl Backlog {
     }
 
     /// Returns the missing documents if none has arrived for a long time.
+    pub(super) fn overdue(&self, now: Duration) -> Option<&BTreeSet<Key>> {
+        let is_overdue = self.is_compared() && !self.missing.is_empty() && now >= self.progressed + STALLED;
+        is_overdue.then_some(&self.missing)
+    }
+
+    /// Gives up the [overdue](Self::overdue) documents, and returns them.
     pub(super) fn stalled(&mut self, now: Duration) -> Option<BTreeSet<Key>> {
-        let is_stalled = self.is_compared() && !self.missing.is_empty() && now >= self.progressed + STALLED;
-        is_stalled.then(|| std::mem::take(&mut self.missing))
+        self.overdue(now)?;
+        Some(std::mem::take(&mut self.missing))
     }
 
     /// Returns whether all differences from the start of the link are known.

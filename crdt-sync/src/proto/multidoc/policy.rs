@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backlog::{Backlog, FENCE};
+use super::backlog::{Backlog, FENCE, STALLED};
 use super::mux::notes::Note;
 use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
 use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
@@ -248,6 +248,9 @@ pub(crate) fn tick(port: &mut impl LinkContext) {
     pursue(port);
     forget_purged(port);
     let now = port.now();
+    if port.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(port, now) {
+        return;
+    }
     let Some(missing) = port.backlog(|backlog| backlog.stalled(now)) else { return };
     if port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
         port.backlog(Backlog::compare_again);
@@ -260,6 +263,13 @@ pub(crate) fn tick(port: &mut impl LinkContext) {
             port.backlog(|backlog| backlog.host_lacks(key, false, now));
         }
     }
+}
+
+/// Returns whether one of the overdue documents has a substream. It is then long, or waits behind other data.
+fn is_receiving(port: &mut impl LinkContext, now: Duration) -> bool {
+    let overdue: Vec<Key> =
+        port.backlog(|backlog| backlog.overdue(now).into_iter().flatten().copied().collect());
+    overdue.iter().any(|key| port.name_of(key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))))
 }
 
 /// Compares the documents again if this host is not sure, and the peer has become sure. Call it about once a second.

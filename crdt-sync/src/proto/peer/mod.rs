@@ -15,6 +15,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId, Span};
 
+use super::activity::Activity;
 use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
 use super::frame::{AbortReason, Parts, Stems};
@@ -108,6 +109,8 @@ pub(super) struct Peer {
     pub(super) partial: bool,
     /// Changes of large member lists gather until this time.
     pub(super) gathers_until: Option<Duration>,
+    /// Set if the driver measures the link.
+    pub(super) activity: Option<Arc<Activity>>,
     pub(super) meter: Meter,
     pub(super) waiting: Waiting,
     pub(super) transfers: Transfers,
@@ -212,6 +215,8 @@ pub(super) struct Share {
     pub(super) leaving: bool,
     /// Whether the peer gets units of a stock only on request.
     pub(super) is_withheld: bool,
+    /// Whether this node has not caught up with the peer yet, which may have given rights to an earlier start.
+    pub(super) brings_earlier: bool,
 }
 
 /// The state transfers between this node and the peer.
@@ -289,6 +294,7 @@ impl Peer {
             reported: cursor,
             partial: false,
             gathers_until: None,
+            activity: None,
             meter: Meter::default(),
             waiting: Waiting { hello: true, ..Waiting::default() },
             transfers: Transfers::default(),
@@ -298,6 +304,11 @@ impl Peer {
 
     pub(super) fn is_live(&self) -> bool {
         self.phase == Phase::Live
+    }
+
+    /// Returns the time that the link adds to a wait for an answer.
+    pub(super) fn allowance(&self) -> Duration {
+        self.activity.as_deref().map_or(Duration::ZERO, Activity::allowance)
     }
 
     pub(super) fn is_member(&self) -> bool {
@@ -417,7 +428,7 @@ impl Peer {
     /// Returns whether to send an update now that the peer lacks.
     fn is_due(&self, place: Position, update: &Update<'_>, now: Duration) -> bool {
         let awaits_durable = update.own && place >= self.undurable_from;
-        !awaits_durable && self.relay.is_due(update, now)
+        !awaits_durable && self.relay.is_due(update, now.saturating_sub(self.allowance()))
     }
 
     /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
@@ -471,7 +482,11 @@ impl Peer {
 
     /// Returns when to send the waiting update at the cursor.
     pub(super) fn relay_due(&self, log: &Log) -> Option<Duration> {
-        if self.relay.woken { None } else { self.relay.due(&log.get(self.cursor)?.0) }
+        if self.relay.woken {
+            None
+        } else {
+            Some(self.relay.due(&log.get(self.cursor)?.0)? + self.allowance())
+        }
     }
 
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.

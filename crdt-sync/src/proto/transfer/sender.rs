@@ -118,6 +118,11 @@ impl OutgoingTransfer {
         self.frames >= PROGRESS
     }
 
+    /// Returns whether the receiver has not answered the last question.
+    pub(in crate::proto) fn awaits_answer(&self) -> bool {
+        self.asked.is_some()
+    }
+
     /// Returns whether the last frame was sent.
     pub(in crate::proto) fn is_ended(&self) -> bool {
         self.stage == Stage::Ended

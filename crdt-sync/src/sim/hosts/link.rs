@@ -66,9 +66,13 @@ impl<T: Wire> Host<T> {
             resume_at: None,
             retries: Vec::new(),
         };
+        let activity = link.mux.activity.clone();
         self.links.insert(to, link);
         if self.is_whole() {
-            self.input_root(|root, now| root.connected(peer, &name, now));
+            self.input_root(|root, now| {
+                root.connected(peer, &name, now);
+                root.measure_link(peer, activity);
+            });
             self.review();
         }
     }
@@ -90,6 +94,7 @@ impl<T: Wire> Host<T> {
         loop {
             let link = self.links.get_mut(&to)?;
             if let Some(frame) = link.outbox.pop_front() {
+                link.mux.activity.sent.add(frame.1.len(), || now.mono);
                 return Some(frame);
             }
             if std::mem::take(&mut link.is_root_ready) {
@@ -132,7 +137,8 @@ impl<T: Wire> LinkPort<'_, T> {
 
     /// Processes a frame of the peer.
     pub(super) fn handle(&mut self, stream: Stream, frame: &[u8]) {
-        let peer = self.link().peer;
+        let (peer, now) = (self.link().peer, self.now());
+        self.link().mux.activity.received.add(frame.len(), || now);
         let taken = match stream {
             Stream::Roster => self.host.input_root(|root, now| root.handle_frame(peer, frame, now)),
             Stream::Datagram => self.host.input_root(|root, now| root.handle_datagram(peer, frame, now)),
@@ -242,11 +248,12 @@ impl<T: Wire> LinkPort<'_, T> {
         if self.link().mux.begin(name, terms, peer) {
             self.host.substreams.insert(peer, (self.to, name.to_owned()));
             deletion::begun(self, name);
-            let other = self.link().name.clone();
+            let (other, activity) = (self.link().name.clone(), self.link().mux.activity.clone());
             let is_equal = self.link().mux.peer_keeps_all() == Some(self.host.settings.keeps_all);
             let takes_share = is_equal && self.peer_holds(name);
             self.host.input(name, |machine, now| {
                 policy::connect(machine, peer, &other, terms, now);
+                machine.measure_link(peer, activity);
                 if !takes_share {
                     machine.withhold_share(peer);
                 }

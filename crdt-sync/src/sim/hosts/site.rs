@@ -75,7 +75,7 @@ impl<T: Wire> HostContext for Host<T> {
     fn each_link(&mut self, mut each: impl FnMut(LinkParts<'_, PeerId>)) {
         for link in self.links.values_mut() {
             let (mux, backlog) = (&mut link.mux, &mut link.backlog);
-            each(LinkParts { id: link.peer.0, name: &link.name, may_be_host: true, mux, backlog });
+            each(LinkParts { id: link.peer.0, name: &link.name, mux, backlog });
         }
     }
 

@@ -10,7 +10,7 @@ use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::table::GOOD_LINK;
-use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, greet, in_time, serve};
+use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, establish, serve};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::proto::Backoff;
 
@@ -72,7 +72,7 @@ pub(in crate::net) async fn call(hub: Arc<Hub>, name: String, address: SocketAdd
         return;
     }
     let under_way = UnderWay::begin(&hub);
-    let greeted = in_time(&hub, reach(&hub, address, ExpectedPeer::Member(&name))).await;
+    let greeted = reach(&hub, address, ExpectedPeer::Member(&name)).await;
     drop(under_way);
     match greeted {
         Ok(greeted) => drop(serve(&hub, greeted, None).await),
@@ -93,7 +93,7 @@ async fn attempt(
     set_phase(hub, target, Phase::Dialling);
     let under_way = UnderWay::begin(hub);
     let expected_peer = expected.as_deref().map_or(ExpectedPeer::Anybody, ExpectedPeer::Configured);
-    let greeted = in_time(hub, reach(hub, address, expected_peer)).await;
+    let greeted = reach(hub, address, expected_peer).await;
     drop(under_way);
     match greeted {
         Ok(greeted) => {
@@ -120,8 +120,7 @@ pub(in crate::net) async fn reach(
         .endpoint
         .connect_with(hub.trust.client(), address, SERVER_NAME)
         .map_err(|error| LinkError::handshake(&error))?;
-    let connection = connecting.await.map_err(|error| LinkError::handshake(&error))?;
-    greet(connection, hub.incarnation, expected_peer).await
+    establish(hub, connecting, expected_peer).await
 }
 
 /// An attempt to dial. It is counted until this value is dropped.

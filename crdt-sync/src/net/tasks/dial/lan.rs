@@ -17,7 +17,7 @@ use super::configured::{UnderWay, reach};
 use super::dns::usable;
 use crate::net::env;
 use crate::net::hub::{Hub, spawn};
-use crate::net::tasks::handshake::{ExpectedPeer, in_time, serve};
+use crate::net::tasks::handshake::{ExpectedPeer, serve};
 use crate::net::transport::link_error::LinkError;
 
 const SERVICE: &str = "_crdt-sync._udp.local.";
@@ -130,7 +130,7 @@ async fn follow(hub: Arc<Hub>, addresses: Vec<SocketAddr>) -> Result<(), (Socket
                 return Ok(());
             }
             let _under_way = UnderWay::begin(&hub);
-            match in_time(&hub, reach(&hub, address, ExpectedPeer::Anybody)).await {
+            match reach(&hub, address, ExpectedPeer::Anybody).await {
                 Ok(greeted) => {
                     let linking = hub.clone();
                     spawn(&hub, async move { _ = serve(&linking, greeted, None).await });

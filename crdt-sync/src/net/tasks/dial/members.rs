@@ -18,7 +18,7 @@ use super::overlay::Upkeep;
 use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
 use crate::net::link::table::GOOD_LINK;
-use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, in_time, serve};
+use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, serve};
 use crate::net::transport::link_error::LinkError;
 use crate::proto::{Backoff, Calls, Member, PeerId, Plan};
 
@@ -152,7 +152,7 @@ async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, HandshakeE
         let (hub, name) = (hub.clone(), member.name.clone());
         let attempt = async move {
             sleep(NEXT_ADDRESS * place).await;
-            in_time(&hub, reach(&hub, address, ExpectedPeer::Member(&name))).await
+            reach(&hub, address, ExpectedPeer::Member(&name)).await
         };
         attempts.spawn(attempt.in_current_span());
     }

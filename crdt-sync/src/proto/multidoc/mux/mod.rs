@@ -44,6 +44,7 @@ use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::notes::{Note, Notes};
 use self::substream::{Half, Substream};
+use crate::proto::activity::Activity;
 use crate::proto::digest::{Answer, Digest, Key, MOST, Range};
 use crate::proto::error::PeerError;
 use crate::proto::tombstones::Horizon;
@@ -90,6 +91,7 @@ pub(crate) struct Mux<P> {
     parts: (usize, usize),
     deletions: Deletions,
     pub(crate) notes: Notes,
+    pub(crate) activity: Arc<Activity>,
 }
 
 /// The reaction of the driver to a frame of the peer.
@@ -159,6 +161,7 @@ impl<P: Clone> Mux<P> {
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
             deletions: Deletions::default(),
             notes: Notes::default(),
+            activity: Arc::default(),
         };
         mux.say(&Frame::Hello { keeps_all });
         mux

@@ -1,0 +1,48 @@
+//! The progress of a link, by which timers tell a slow peer from a dead one.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// A link progresses each time that it has moved this many bytes. A trickle therefore keeps no timer alive.
+const STEP: u64 = 1 << 10;
+
+/// The measurements of one link. The driver writes them, and all engines on the link read them when a timer is due.
+#[derive(Debug, Default)]
+pub(crate) struct Activity {
+    pub(crate) sent: Flow,
+    pub(crate) received: Flow,
+    round_trip_ms: AtomicU64,
+}
+
+/// The bytes of all streams in one direction.
+#[derive(Debug, Default)]
+pub(crate) struct Flow {
+    bytes: AtomicU64,
+    progressed_ms: AtomicU64,
+}
+
+impl Activity {
+    /// Sets the present round trip, which includes the queues of the network.
+    pub(crate) fn set_round_trip(&self, time: Duration) {
+        self.round_trip_ms.store(time.as_millis() as u64, Relaxed);
+    }
+
+    /// Returns the time that a wait for an answer on this link adds to its limit: three round trips.
+    pub(crate) fn allowance(&self) -> Duration {
+        3 * Duration::from_millis(self.round_trip_ms.load(Relaxed))
+    }
+}
+
+impl Flow {
+    /// Counts bytes, also those of an incomplete frame.
+    pub(crate) fn add(&self, bytes: usize, now: impl FnOnce() -> Duration) {
+        if self.bytes.fetch_add(bytes as u64, Relaxed) % STEP + bytes as u64 >= STEP {
+            self.progressed_ms.fetch_max(now().as_millis() as u64, Relaxed);
+        }
+    }
+
+    /// Returns the time of the last progress.
+    pub(crate) fn progressed(&self) -> Duration {
+        Duration::from_millis(self.progressed_ms.load(Relaxed))
+    }
+}
