@@ -117,6 +117,10 @@ impl After {
 
     /// Waits until this host has the state.
     pub(crate) async fn wait(&self, app: &App, name: &str) -> Result<(), Problem> {
+        app.documents.host().expedited(name, Box::pin(self.arrival(app, name))).await
+    }
+
+    async fn arrival(&self, app: &App, name: &str) -> Result<(), Problem> {
         let (host, end) = (app.documents.host(), Instant::now() + LIMIT);
         let Self::State { deletions, writers } = self else {
             return host.try_catch_up(name, LIMIT).await.map_err(|silent| late(&silent.to_string()));

@@ -52,6 +52,12 @@ impl Host {
         is_sole_holder(self.hub(), name, limit).await
     }
 
+    /// Runs a wait for data of a document. If that takes long, asks the peers to send it before other documents.
+    #[doc(hidden)]
+    pub async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
+        self.hub().expedited(name, wait).await
+    }
+
     /// Waits until each member that keeps all documents has answered, and this host has compared its documents with it.
     #[doc(hidden)]
     pub async fn hear_all(&self, limit: Duration) -> Result<(), Silent> {

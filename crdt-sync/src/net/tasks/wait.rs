@@ -10,12 +10,29 @@ use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::{NodeError, WaitError};
 use crate::net::hub::Hub;
-use crate::proto::{Machine, Token};
+use crate::proto::{Machine, Token, policy};
 
 /// A node with few links makes twice as many after each such time in which a call has not found enough replicas.
 const MORE_LINKS: Duration = Duration::from_secs(2);
 /// The interval between two requests to store updates for which a caller waits.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+/// After this time, a reader takes its document for queued behind others.
+const QUEUED: Duration = Duration::from_millis(250);
+
+impl Hub {
+    /// Waits for data of a document. If that takes long, asks the peers to send it before other documents.
+    pub(in crate::net) async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
+        let mut wait = std::pin::pin!(wait);
+        if let Some(result) = within(QUEUED, &mut wait).await {
+            return result;
+        }
+        if !name.is_empty() {
+            self.each_link(|link| policy::expedite(&mut self.port(link), name));
+        }
+        wait.await
+    }
+}
 
 impl Loaded {
     #[inline(never)]
@@ -26,7 +43,7 @@ impl Loaded {
         limit: Duration,
     ) -> Boxed<'a, Result<(), WaitError>> {
         hub.boxed(async move {
-            if self.wait(hub, limit, |engine| engine.covers(token)).await? {
+            if hub.expedited(&self.name, self.wait(hub, limit, |engine| engine.covers(token))).await? {
                 return Ok(());
             }
             let missing = self.ask(|engine| token.updates().difference(engine.vector()).len())?;

@@ -22,6 +22,8 @@ const AGAIN: Duration = Duration::from_millis(250);
 /// The number of answers for a question about all documents. After a deletion, a peer opens the substream for the next
 /// document of the name only when this host has ended the last one. That can be after its first answer.
 const LOOKS: u8 = 2;
+/// If such a question waits for at most this many documents, it probes them. The peer then sends them before others.
+const EXPEDITED: usize = 16;
 
 /// One question to all linked peers. It includes peers that link meanwhile.
 #[derive(Debug, Default)]
@@ -103,6 +105,10 @@ impl SyncBarrier {
             .document
             .as_deref()
             .map(|name| survey.keepers(site, name, None).map(|it| it.0.clone()).collect());
+        let few = self.asked.iter().filter(|(_, asked)| asked.exchanged.len() <= EXPEDITED);
+        let awaited: BTreeMap<u64, Vec<_>> = few
+            .map(|(id, asked)| (*id, asked.exchanged.iter().map(|name| site.key_of(name)).collect()))
+            .collect();
         let mut answered = Vec::new();
         site.each_link(|link| {
             let is_needed = keepers.as_ref().is_none_or(|names| names.contains(link.name));
@@ -125,7 +131,9 @@ impl SyncBarrier {
                 is_due &= asked.looks > 0 || now.mono >= asked.at + AGAIN;
             }
             if is_due && is_needed && is_compared && link.mux.shares_deletions() {
-                key.iter().for_each(|key| link.mux.probe(key, now.mono));
+                for key in key.iter().chain(awaited.get(&link.id).into_iter().flatten()) {
+                    link.mux.probe(key, now.mono);
+                }
                 link.mux.tell_standing(&ours, now);
                 let (last, looks) =
                     (link.mux.sync().unwrap_or_default(), if self.is_about_all { LOOKS } else { 0 });

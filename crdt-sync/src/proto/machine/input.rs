@@ -48,7 +48,11 @@ impl Machine {
 
     /// Counts a frame or datagram towards the sender's limit, unless it brought new data.
     fn count(&mut self, id: PeerId, brought: bool, bytes: usize) -> Result<(), PeerError> {
-        let Some(peer) = self.peers.get_mut(&id).filter(|_| !brought) else { return Ok(()) };
+        let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
+        peer.owes_answer = false;
+        if brought {
+            return Ok(());
+        }
         self.counters.chatter_in += 1;
         if peer.meter.count(bytes, self.now, &self.config) {
             let (allowed, patience) = (self.config.max_chatter, self.config.chatter_patience);
@@ -343,6 +347,7 @@ impl Machine {
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
             Frame::Roster(body) => return self.handle_roster(id, body, now),
+            Frame::Save(_) | Frame::Want(_) => peer.hurry(now.mono),
             _ => {}
         }
         match frame {

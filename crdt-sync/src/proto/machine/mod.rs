@@ -22,6 +22,7 @@ mod saved;
 mod stability;
 mod stock;
 mod stranded;
+pub(super) mod substreams;
 mod timers;
 mod transfers;
 mod warnings;

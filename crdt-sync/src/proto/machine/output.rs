@@ -167,6 +167,7 @@ impl Machine {
         } else if !waiting.prune.is_empty() {
             Frame::Prune(std::mem::take(&mut waiting.prune))
         } else if std::mem::take(&mut waiting.offer) {
+            peer.owes_answer = peer.is_substream;
             let lacking = self.state.walked(peer).difference(peer.holdings.known());
             Frame::Offer(vector::shortened(lacking, OFFERED_RUNS, OFFERED_RUNS))
         } else {
@@ -269,7 +270,9 @@ impl Machine {
 
     pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
         self.now = now.mono;
-        let answer = self.peers.get_mut(&peer).filter(|peer| peer.is_live())?.waiting.digest.take()?;
+        let peer = self.peers.get_mut(&peer).filter(|peer| peer.is_live())?;
+        let answer = peer.waiting.digest.take()?;
+        peer.owes_answer |= peer.is_substream && !answer;
         let digest = Digest {
             answer,
             partial: self.state.is_partial(),

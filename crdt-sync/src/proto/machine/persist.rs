@@ -117,8 +117,11 @@ impl Machine {
     /// Asks the peers to store these updates at once, because a caller waits for it.
     pub(crate) fn ask_to_save(&mut self, token: &Token, now: Now) {
         self.now = now.mono;
-        let members = self.peers.values_mut().filter(|peer| peer.is_live() && peer.is_member());
-        for peer in members.filter(|peer| peer.asks_to_save) {
+        for peer in self.peers.values_mut().filter(|peer| peer.is_member()) {
+            peer.hurry(now.mono);
+            if !peer.is_live() || !peer.asks_to_save {
+                continue;
+            }
             let lacking = token.updates().difference(peer.holdings.kept());
             peer.waiting.save.union_with(&vector::shortened(lacking, SAVED_RUNS, SAVED_RUNS));
         }

@@ -283,6 +283,7 @@ impl Machine {
     ) -> bool {
         let mut has_all = !self.state.is_partial();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_member() && is_asked(peer)) {
+            peer.hurry(self.now);
             if !peer.is_live() {
                 has_all = false;
                 continue;

@@ -53,7 +53,8 @@ impl Machine {
 
     /// Returns whether the peer needs a state transfer and has not started one.
     fn may_offer(&self, id: PeerId, peer: &Peer) -> bool {
-        peer.gap && peer.takes_updates && !peer.waiting.offer && self.state.outgoing(id).is_none()
+        let is_offered = peer.waiting.offer || peer.owes_answer;
+        peer.gap && peer.takes_updates && !is_offered && self.state.outgoing(id).is_none()
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Now) {
@@ -152,7 +153,7 @@ impl Machine {
 
     /// Starts an exchange with a random peer. Guests start it themselves.
     fn choose_partner(&mut self) {
-        let is_partner = |peer: &Peer| peer.is_live() && peer.is_member();
+        let is_partner = |peer: &Peer| peer.is_live() && peer.is_member() && !peer.owes_answer;
         let live = self.peers.values().filter(|peer| is_partner(peer)).count() as u64;
         if live == 0 {
             return;

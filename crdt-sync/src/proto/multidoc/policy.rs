@@ -159,6 +159,19 @@ pub(crate) fn open(port: &mut impl LinkContext, name: &str) {
     }
 }
 
+/// Asks the peer to send a document before others, because a caller here waits for it.
+pub(crate) fn expedite(port: &mut impl LinkContext, name: &str) {
+    let (key, now) = (port.key_of(name), port.now());
+    if port.may_see(name) && port.backlog(|backlog| backlog.is_compared()) {
+        port.mux(|mux| {
+            if mux.is_open(name) || mux.keeps_all() && mux.peer_keeps_all() == Some(true) {
+                mux.hurry(name);
+                mux.probe(&key, now);
+            }
+        });
+    }
+}
+
 /// Opens a substream for a changed document, if the peer has the document.
 pub(crate) fn changed(port: &mut impl LinkContext, name: &str) {
     if let Some(terms) = port.terms(name) {
@@ -173,6 +186,7 @@ pub(crate) fn connect(engine: &mut Machine, peer: PeerId, name: &str, ours: Term
     } else {
         engine.connected(peer, name, now);
     }
+    engine.share_link(peer);
 }
 
 /// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.
@@ -365,6 +379,15 @@ fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]) {
     let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
     let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
     let Some((first, last)) = first.zip(last) else { return };
+    if let [(probe, _)] = ranges
+        && probe.is_deepest()
+    {
+        // A caller at the peer waits for a document in this range.
+        for (key, _) in port.digests(probe.keys()) {
+            let Some(name) = port.name_of(&key) else { continue };
+            port.mux(|mux| mux.hurry(&name));
+        }
+    }
     let with_tombstones = port.mux(|mux| mux.shares_deletions());
     let mut answers = compare(&digests(port, first..=last, with_tombstones), ranges);
     let mut asked = Vec::new();

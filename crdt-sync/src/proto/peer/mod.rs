@@ -27,6 +27,9 @@ use super::peer::relay::Relay;
 use super::rights::Want;
 use super::wire::vector::{Buckets, Run};
 
+/// The time for which a request makes a document urgent. A caller that still waits repeats its request sooner.
+const URGENT: Duration = Duration::from_secs(2);
+
 /// One connection. A slow peer costs a cursor instead of a queue. Data that waits to be sent is only a flag
 /// or a position in the log. It is encoded when the stream can accept it.
 #[derive(Debug)]
@@ -111,6 +114,13 @@ pub(super) struct Peer {
     pub(super) gathers_until: Option<Duration>,
     /// Set if the driver measures the link.
     pub(super) activity: Option<Arc<Activity>>,
+    /// Whether other documents share the link, and datagrams travel on its stream.
+    pub(super) is_substream: bool,
+    /// Set for a substream from a digest or an offer until the next input. It gets no repeats, because those of thousands of
+    /// queued documents would fill a slow link.
+    pub(super) owes_answer: bool,
+    /// A caller on either side waits for this document until then.
+    pub(super) urgent_until: Duration,
     pub(super) meter: Meter,
     pub(super) waiting: Waiting,
     pub(super) transfers: Transfers,
@@ -295,6 +305,9 @@ impl Peer {
             partial: false,
             gathers_until: None,
             activity: None,
+            is_substream: false,
+            owes_answer: false,
+            urgent_until: Duration::ZERO,
             meter: Meter::default(),
             waiting: Waiting { hello: true, ..Waiting::default() },
             transfers: Transfers::default(),
@@ -309,6 +322,11 @@ impl Peer {
     /// Returns the time that the link adds to a wait for an answer.
     pub(super) fn allowance(&self) -> Duration {
         self.activity.as_deref().map_or(Duration::ZERO, Activity::allowance)
+    }
+
+    /// Notes that a caller waits for this peer, or at it.
+    pub(super) fn hurry(&mut self, now: Duration) {
+        self.urgent_until = now.saturating_add(URGENT);
     }
 
     pub(super) fn is_member(&self) -> bool {

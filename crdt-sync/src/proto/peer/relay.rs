@@ -47,7 +47,7 @@ pub(in crate::proto) struct Relay {
     /// The writers of which the peer sent duplicates.
     told: BTreeMap<ReplicaId, Streak>,
     /// The start of the connection. Older updates were not delayed for this peer.
-    since: Duration,
+    pub(in crate::proto) since: Duration,
     /// The peer has every update in the log between its cursor and this position, or the update waits.
     pub(in crate::proto) ahead: Position,
     /// Whether a waiting update is due and the peer has not been polled since.

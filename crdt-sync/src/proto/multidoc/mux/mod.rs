@@ -32,10 +32,11 @@
 mod deletions;
 mod frame;
 pub(crate) mod notes;
+mod schedule;
 mod substream;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use self::deletions::Deletions;
@@ -43,7 +44,9 @@ pub(crate) use self::deletions::Report;
 use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::notes::{Note, Notes};
+use self::schedule::Schedule;
 use self::substream::{Half, Substream};
+pub(crate) use self::turns::Next;
 use crate::proto::activity::Activity;
 use crate::proto::digest::{Answer, Digest, Key, MOST, Range};
 use crate::proto::error::PeerError;
@@ -57,8 +60,6 @@ const MAX_SUBSTREAMS: usize = 65_536;
 const MAX_COMPARED: usize = 4_096;
 /// How many documents send long frames in parts at the same time. The other side keeps the parts until the last one.
 const MAX_PARTED: usize = 4;
-/// The size of a part in bytes. Documents take turns after each.
-const PART: usize = 16 << 10;
 /// Bytes of answers that may wait for a peer that does not read them.
 const MAX_WAITING: usize = 64 << 20;
 
@@ -83,10 +84,13 @@ pub(crate) struct Mux<P> {
     /// Frames that are not part of a document, and their size.
     waiting: VecDeque<Vec<u8>>,
     waiting_bytes: usize,
-    /// The documents whose engines may have something to send, in the order of their turns.
+    /// The documents whose engines may have something new to send.
     ready: VecDeque<Arc<str>>,
-    /// The number of documents that are sending a frame in parts.
-    parted: usize,
+    /// How many of them still get their place before the next turn.
+    unmeasured: Option<usize>,
+    schedule: Schedule,
+    /// The documents that are sending a frame in parts.
+    parted: Vec<Arc<str>>,
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
     deletions: Deletions,
@@ -130,17 +134,6 @@ pub(crate) enum MuxEvent<'a, P> {
     Ended(Arc<str>, Option<P>, CloseReason<'a>),
 }
 
-/// The next output for the peer.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Next<P> {
-    /// A whole frame.
-    Frame(Vec<u8>),
-    /// Poll this engine, and put its frames behind [`in_frame`] with this number.
-    Engine(Arc<str>, u64, P),
-    /// Send the tombstone of this document.
-    Tombstone(Key),
-}
-
 impl<P: Clone> Mux<P> {
     /// `max_frame` is the size of the longest frame of an engine, in bytes.
     pub(crate) fn new(dialled: bool, keeps_all: bool, max_frame: usize) -> Self {
@@ -157,7 +150,9 @@ impl<P: Clone> Mux<P> {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             ready: VecDeque::new(),
-            parted: 0,
+            unmeasured: None,
+            schedule: Schedule::default(),
+            parted: Vec::new(),
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
             deletions: Deletions::default(),
             notes: Notes::default(),
@@ -269,7 +264,9 @@ impl<P: Clone> Mux<P> {
         substream.is_declined |= reason == CloseReason::Later;
         substream.has_failed = matches!(reason, CloseReason::Fault(_));
         let number = substream.number;
-        self.parted -= usize::from(substream.rest.take().is_some());
+        substream.rest = None;
+        self.parted.retain(|parted| **parted != *name);
+        self.schedule.remove(name);
         self.say(&Frame::Close { number, reason });
         true
     }
@@ -285,60 +282,6 @@ impl<P: Clone> Mux<P> {
         let fresh = Self::new(self.has_dialled(), self.keeps_all, self.parts.1 / MAX_PARTED);
         let ended = std::mem::replace(self, fresh);
         ended.substreams.into_values().filter_map(|substream| substream.peer).collect()
-    }
-
-    /// Notes that the engine may have something to send to the peer.
-    pub(crate) fn wake(&mut self, name: &str) {
-        let mut from_name = self.substreams.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
-        if let Some((key, substream)) =
-            from_name.next().filter(|(key, substream)| ***key == *name && !substream.is_ready)
-        {
-            substream.is_ready = true;
-            self.ready.push_back(key.clone());
-        }
-    }
-
-    /// Sends a frame of an engine. A long one goes in parts, so that other documents have their turns in between.
-    /// Returns the frame if this is not possible.
-    pub(crate) fn part(&mut self, name: &str, frame: Vec<u8>) -> Option<Vec<u8>> {
-        let substream = self
-            .substreams
-            .get_mut(name)
-            .filter(|substream| substream.ours == Half::Open && substream.rest.is_none());
-        let Some(substream) = substream.filter(|_| frame.len() > 2 * PART && self.parted < MAX_PARTED) else {
-            return Some(frame);
-        };
-        substream.rest = Some((frame, 0));
-        self.parted += 1;
-        self.wake(name);
-        None
-    }
-
-    /// Returns the next output. The documents take turns.
-    pub(crate) fn next(&mut self) -> Option<Next<P>> {
-        if let Some(frame) = self.waiting.pop_front() {
-            self.waiting_bytes -= frame.len();
-            return Some(Next::Frame(frame));
-        }
-        if let Some(key) = self.deletions.owed.pop_first() {
-            return Some(Next::Tombstone(key));
-        }
-        if let Some(number) = self.deletions.late_answer.take() {
-            return Some(Next::Frame(Frame::Synced(number).encode()));
-        }
-        while let Some(name) = self.ready.pop_front() {
-            let Some(substream) = self.substreams.get_mut(&name) else { continue };
-            substream.is_ready = false;
-            if let Some(part) = substream.next_part() {
-                self.parted -= usize::from(substream.rest.is_none());
-                self.wake(&name);
-                return Some(Next::Frame(part));
-            }
-            if let Some(peer) = substream.peer.clone().filter(|_| substream.ours == Half::Open) {
-                return Some(Next::Engine(name, substream.number, peer));
-            }
-        }
-        None
     }
 
     /// Processes a frame of the peer.
@@ -541,9 +484,9 @@ impl<P: Clone> Mux<P> {
         self.greeted == Some(true) || self.shared.contains(name)
     }
 
-    /// Returns whether frames wait that are not part of a document.
+    /// Returns whether there may be new output.
     pub(crate) fn has_frames(&self) -> bool {
-        !self.waiting.is_empty() || !self.deletions.owed.is_empty()
+        !self.waiting.is_empty() || !self.ready.is_empty() || !self.deletions.owed.is_empty()
     }
 
     /// Returns the documents of all substreams, and those that wait for one.

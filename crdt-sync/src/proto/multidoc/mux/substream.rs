@@ -1,6 +1,5 @@
 //! The state of one substream.
 
-use super::PART;
 use super::frame::{Frame, Terms};
 
 pub(super) struct Substream<P> {
@@ -13,6 +12,8 @@ pub(super) struct Substream<P> {
     /// Set while the engine is connected.
     pub(super) peer: Option<P>,
     pub(super) is_ready: bool,
+    /// Whether a caller at the peer waits for the pending data.
+    pub(super) is_awaited: bool,
     /// Whether one side had no room for the document.
     pub(super) is_declined: bool,
     /// Whether this side has refused the peer.
@@ -46,6 +47,7 @@ impl<P> Substream<P> {
             theirs,
             peer: None,
             is_ready: false,
+            is_awaited: false,
             is_declined: false,
             has_failed: false,
             rest: None,
@@ -57,10 +59,10 @@ impl<P> Substream<P> {
     }
 
     /// Returns the next part of a long frame.
-    pub(super) fn next_part(&mut self) -> Option<Vec<u8>> {
+    pub(super) fn next_part(&mut self, size: usize) -> Option<Vec<u8>> {
         let (frame, sent) = self.rest.as_mut()?;
         let (number, begin) = (self.number, *sent);
-        *sent = (begin + PART).min(frame.len());
+        *sent = (begin + size).min(frame.len());
         let bytes = &frame[begin..*sent];
         if *sent < frame.len() {
             return Some(Frame::Part { number, bytes }.encode());

@@ -29,9 +29,13 @@ impl Side {
 
     /// Sends everything that waits. Each engine sends the number of its substream.
     fn send(&mut self) {
-        while let Some(next) = self.mux.next() {
+        while let Some(next) = self.mux.next(1_000) {
             self.sent.push_back(match next {
                 Next::Frame(frame) => frame,
+                Next::Measure(name, _) => {
+                    self.mux.enqueue(&name, Default::default());
+                    continue;
+                }
                 Next::Tombstone(_) => unreachable!("no side has announced tombstones"),
                 Next::Engine(_, number, peer) => in_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
             });
@@ -99,7 +103,7 @@ fn settle(sides: &mut [Side; 2], next_peer: &mut u32, has: impl Fn(&str) -> bool
 #[test]
 fn frames_about_deletions_need_the_announcement_of_both_sides() {
     let pass = |from: &mut Mux<u32>, to: &mut Mux<u32>| {
-        let Some(Next::Frame(frame)) = from.next() else { return None };
+        let Some(Next::Frame(frame)) = from.next(1_000) else { return None };
         Some(to.handle(&frame).map(|event| event == MuxEvent::Sync(1)))
     };
     let (mut one, mut other) = (Mux::new(true, true, 1 << 20), Mux::new(false, true, 1 << 20));

@@ -94,7 +94,7 @@ fn linked() -> [Side; 2] {
 
 fn exchange(sides: &mut [Side; 2]) {
     while let Some(from) = (0..2).find(|from| sides[*from].mux.has_frames()) {
-        let Some(Next::Frame(frame)) = sides[from].mux.next() else { unreachable!("no engine is connected") };
+        let Some(Next::Frame(frame)) = sides[from].mux.next(1_000) else { continue };
         let receiver = &mut sides[1 - from];
         if let Action::Attach(..) = handle(receiver, &frame).unwrap() {
             receiver.asked += 1;

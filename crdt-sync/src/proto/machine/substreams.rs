@@ -1,0 +1,58 @@
+//! Peers on a link that the document shares with other documents.
+
+use std::time::Duration;
+
+use super::Machine;
+use crate::proto::peer_id::PeerId;
+
+/// The assumed size of a state transfer, if the log does not tell it.
+const STATE_BYTES: usize = 64 << 10;
+/// The estimate reads this many updates, and takes the others for as large.
+const SAMPLE: usize = 32;
+
+/// The data that an engine has for a peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Pending {
+    /// An estimate. Frames without updates do not count.
+    pub(crate) bytes: usize,
+    /// The time of the oldest unsent update, or else of the last update. It is not before the start of the substream.
+    pub(crate) since: Duration,
+    /// Whether a caller or a timer on either side waits for it.
+    pub(crate) is_urgent: bool,
+    /// Whether the hello of the peer is missing, so that the estimate is the whole document.
+    pub(crate) is_guess: bool,
+}
+
+impl Machine {
+    /// Notes that a connected peer is a substream, which loses no datagrams.
+    pub(crate) fn share_link(&mut self, peer: PeerId) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.is_substream = true;
+        }
+    }
+
+    /// Returns the data that waits for a peer, without encoding it.
+    pub(crate) fn pending(&self, id: PeerId, now: Duration) -> Option<Pending> {
+        let (peer, log) = (self.peers.get(&id)?, self.state.log());
+        let (known, from) = (peer.holdings.known(), peer.cursor.max(log.start()));
+        let (mut bytes, mut oldest) = (0, None);
+        for update in log.since(from).take(SAMPLE).filter(|update| !update.is_in(known)) {
+            bytes += update.bytes.len();
+            oldest.get_or_insert(update.at);
+        }
+        bytes = bytes.saturating_mul((log.end().saturating_sub(from) as usize).div_ceil(SAMPLE));
+        if !known.is_superset(self.state.lost()) {
+            (bytes, oldest) = (bytes.max(STATE_BYTES), Some(peer.relay.since));
+        }
+        let since = oldest.or_else(|| Some(log.get(log.end().checked_sub(1)?)?.0.at)).unwrap_or_default();
+        let waiting = &peer.waiting;
+        let holds_up_peer =
+            waiting.request.is_some() || waiting.compared.is_some() || waiting.abort.is_some();
+        Some(Pending {
+            bytes,
+            since: since.max(peer.relay.since),
+            is_urgent: now < peer.urgent_until || !waiting.wants.is_empty() || holds_up_peer && bytes > 0,
+            is_guess: !peer.is_live(),
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! The order in which documents use a busy link.
+//!
+//! Three quarters of the bytes go to the document with the best [`Rank`], so that small writes pass bulk. The rest goes to the
+//! one that has waited longest, so that none starves. A document keeps both places while it sends. Bulk therefore finishes
+//! document by document, and the handshake of the next one begins only when the link has room.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::proto::machine::substreams::Pending;
+
+/// A document with more pending bytes is bulk.
+const SMALL: usize = 4 << 10;
+/// All amounts below this have one rank.
+const TINY: usize = 512;
+/// The oldest document gets one byte for this many of the others.
+const SHARE: isize = 3;
+
+/// The place of a document. The lowest one goes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_bulk: bool,
+    can_wait: bool,
+    magnitude: u32,
+    /// The newest one goes first, because an import of small documents is bulk too.
+    since: Reverse<Duration>,
+}
+
+/// The documents that have something to send.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    ranks: BTreeMap<Arc<str>, Rank>,
+    by_rank: BTreeSet<(Rank, Arc<str>)>,
+    by_age: BTreeSet<(Duration, Arc<str>)>,
+    /// The oldest document has the turn while this is positive.
+    credit: isize,
+}
+
+impl Schedule {
+    /// Adds a document, or changes its place.
+    pub(super) fn insert(&mut self, name: &Arc<str>, pending: Pending) {
+        self.remove(name);
+        let rank = Rank {
+            is_bulk: pending.bytes > SMALL,
+            can_wait: !pending.is_urgent,
+            magnitude: pending.bytes.max(TINY - 1).ilog2(),
+            since: Reverse(pending.since),
+        };
+        self.ranks.insert(name.clone(), rank);
+        self.by_rank.insert((rank, name.clone()));
+        self.by_age.insert((pending.since, name.clone()));
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        if let Some((name, rank)) = self.ranks.remove_entry(name) {
+            self.by_age.remove(&(rank.since.0, name.clone()));
+            self.by_rank.remove(&(rank, name));
+        }
+    }
+
+    /// Counts the bytes of a turn.
+    pub(super) fn charge(&mut self, bytes: usize) {
+        if !self.is_empty() {
+            self.credit += if self.credit > 0 { -SHARE } else { 1 } * bytes as isize;
+        }
+    }
+
+    /// Returns the document that has the turn, and whether it is bulk.
+    pub(super) fn first(&self) -> Option<(&Arc<str>, bool)> {
+        let name = if self.credit > 0 { &self.by_age.first()?.1 } else { &self.by_rank.first()?.1 };
+        Some((name, self.ranks.get(name)?.is_bulk))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ranks.is_empty()
+    }
+}

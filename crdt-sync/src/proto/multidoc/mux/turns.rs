@@ -1,0 +1,142 @@
+//! The output of a [`Mux`]: first its own frames, then the turns of the documents.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::frame::{Frame, Terms};
+use super::substream::Half;
+use super::{MAX_PARTED, Mux};
+use crate::proto::digest::Key;
+use crate::proto::machine::substreams::Pending;
+
+/// The next output for the peer.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Next<P> {
+    /// A whole frame.
+    Frame(Vec<u8>),
+    /// Ask this engine for its pending data, and call [`Mux::enqueue`].
+    Measure(Arc<str>, P),
+    /// Poll this engine, put its frames behind [`in_frame`](super::in_frame) with this number, and call [`Mux::end_turn`].
+    Engine(Arc<str>, u64, P),
+    /// Send the tombstone of this document.
+    Tombstone(Key),
+}
+
+impl<P: Clone> Mux<P> {
+    /// Notes that the engine may have something to send to the peer.
+    pub(crate) fn wake(&mut self, name: &str) {
+        let mut from_name = self.substreams.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
+        if let Some((key, substream)) =
+            from_name.next().filter(|(key, substream)| ***key == *name && !substream.is_ready)
+        {
+            substream.is_ready = true;
+            self.ready.push_back(key.clone());
+        }
+    }
+
+    /// Lets a document pass others until it has sent its data, because a caller at the peer waits for it.
+    pub(crate) fn hurry(&mut self, name: &str) {
+        if let Some(terms) = self.later.get(name).copied().filter(|terms| !terms.is_used) {
+            self.later.remove(name);
+            self.open(name, Terms { is_used: true, ..terms });
+        }
+        if let Some(substream) = self.substreams.get_mut(name) {
+            substream.is_awaited = true;
+            self.wake(name);
+        }
+    }
+
+    /// Gives a document its place in the schedule.
+    pub(crate) fn enqueue(&mut self, name: &Arc<str>, mut pending: Pending) {
+        let Some(substream) = self.substreams.get_mut(name) else { return };
+        if pending.is_guess && (substream.is_used || substream.is_awaited) {
+            // Only the hello of the peer tells whether a change of a large document is small.
+            pending.bytes = 0;
+        }
+        pending.bytes += substream.rest.as_ref().map_or(0, |(frame, sent)| frame.len() - sent);
+        pending.is_urgent |= substream.is_awaited;
+        substream.is_awaited &= pending.is_guess || pending.bytes > 0;
+        self.schedule.insert(name, pending);
+    }
+
+    /// Returns the next output. A part of a long frame has `budget` bytes.
+    pub(crate) fn next(&mut self, budget: usize) -> Option<Next<P>> {
+        if let Some(frame) = self.waiting.pop_front() {
+            self.waiting_bytes -= frame.len();
+            return Some(Next::Frame(frame));
+        }
+        if let Some(key) = self.deletions.owed.pop_first() {
+            return Some(Next::Tombstone(key));
+        }
+        if let Some(number) = self.deletions.late_answer.take() {
+            return Some(Next::Frame(Frame::Synced(number).encode()));
+        }
+        // Documents that become ready meanwhile wait for the next turn, so that a busy writer cannot prevent it.
+        let mut unmeasured = self.unmeasured.take().unwrap_or(self.ready.len());
+        while (unmeasured > 0 || self.schedule.is_empty())
+            && let Some(name) = self.ready.pop_front()
+        {
+            unmeasured = unmeasured.saturating_sub(1);
+            let Some(substream) = self.substreams.get_mut(&name) else { continue };
+            substream.is_ready = false;
+            let Some(peer) = substream.peer.clone() else { continue };
+            if self.ready.is_empty() && self.schedule.is_empty() {
+                return self.turn_of(name, budget);
+            }
+            self.unmeasured = Some(unmeasured);
+            return Some(Next::Measure(name, peer));
+        }
+        while let Some((first, is_bulk)) = self.schedule.first() {
+            // A further long frame could not go in parts.
+            let must_wait = is_bulk && self.parted.len() >= MAX_PARTED && !self.parted.contains(first);
+            let name = if must_wait { &self.parted[0] } else { first }.clone();
+            self.schedule.remove(&name);
+            if let Some(next) = self.turn_of(name, budget) {
+                return Some(next);
+            }
+        }
+        if self.ready.is_empty() { None } else { self.next(budget) }
+    }
+
+    /// Ends a turn in which an engine has sent this many bytes. `last` is its further frame, if it has more. A long one goes
+    /// in parts, so that other documents can pass it. Returns the frame if it goes whole.
+    pub(crate) fn end_turn(
+        &mut self,
+        name: &Arc<str>,
+        bytes: usize,
+        last: Option<Vec<u8>>,
+        budget: usize,
+    ) -> Option<Vec<u8>> {
+        let Some(frame) = last else {
+            self.schedule.charge(bytes);
+            return None;
+        };
+        self.wake(name);
+        match self.substreams.get_mut(name) {
+            Some(open)
+                if open.ours == Half::Open && frame.len() > 2 * budget && self.parted.len() < MAX_PARTED =>
+            {
+                open.rest = Some((frame, 0));
+                self.parted.push(name.clone());
+                None
+            }
+            _ => {
+                self.schedule.charge(bytes + frame.len());
+                Some(frame)
+            }
+        }
+    }
+
+    fn turn_of(&mut self, name: Arc<str>, budget: usize) -> Option<Next<P>> {
+        let substream = self.substreams.get_mut(&name).filter(|substream| substream.ours == Half::Open)?;
+        let Some(part) = substream.next_part(budget) else {
+            return Some(Next::Engine(name, substream.number, substream.peer.clone()?));
+        };
+        if substream.rest.is_none() {
+            self.parted.retain(|parted| *parted != name);
+        }
+        self.schedule.charge(part.len());
+        self.wake(&name);
+        Some(Next::Frame(part))
+    }
+}
