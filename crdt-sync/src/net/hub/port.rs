@@ -87,6 +87,10 @@ impl LinkContext for LinkPort<'_> {
         self.hub.may_see(&self.link.name, name)
     }
 
+    fn links(&self) -> usize {
+        self.hub.links().live.len()
+    }
+
     fn now(&self) -> Duration {
         self.hub.started.elapsed()
     }

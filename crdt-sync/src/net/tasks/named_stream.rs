@@ -229,10 +229,10 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
     let document = &substream.document;
     let takes_share = hub.is_equal(link) && hub.placed.holds(&link.name, &document.name);
+    let connect = policy::connect(&mut hub.port(link), &document.name, (peer, &link.name), ours);
     // The engine knows the peer before the mux can pass on a frame of it, or end the substream.
     document.attach(hub, peer, substream.clone(), |engine, now| {
-        policy::connect(engine, peer, &link.name, ours, now);
-        engine.measure_link(peer, link.activity.clone());
+        connect(engine, now);
         if !takes_share {
             engine.withhold_share(peer);
         }

@@ -24,10 +24,12 @@ pub(crate) struct Pending {
 }
 
 impl Machine {
-    /// Notes that a connected peer is a substream, which loses no datagrams.
-    pub(crate) fn share_link(&mut self, peer: PeerId) {
+    /// Notes that a connected peer is a substream, which loses no datagrams. With `has_other_donors`, the engine offers
+    /// its backlog as a state transfer. The peer takes only one of those, whereas each donor would push its log.
+    pub(crate) fn share_link(&mut self, peer: PeerId, has_other_donors: bool) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.is_substream = true;
+            peer.transfers.has_other_donors = has_other_donors;
         }
     }
 

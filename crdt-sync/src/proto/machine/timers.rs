@@ -119,8 +119,9 @@ impl Machine {
             let Some(outgoing) = self.state.outgoing(*id).filter(|it| it.deadline <= now.mono) else {
                 continue;
             };
-            // A busy link does not excuse a blocked store.
-            if peer.transfers.undurable_until <= stored {
+            // A faster donor may take a transfer over if that wastes nothing. A busy link does not excuse a blocked store.
+            let may_yield = peer.transfers.has_other_donors && !outgoing.has_begun();
+            if !may_yield && peer.transfers.undurable_until <= stored {
                 let progressed = if outgoing.awaits_answer() { sent.max(received) } else { sent };
                 self.state.extend_outgoing(*id, progressed + limit);
             }

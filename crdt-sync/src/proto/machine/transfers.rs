@@ -27,6 +27,8 @@ const STUCK_PAUSE: Duration = Duration::from_secs(30);
 const SMALL_STATE: usize = 64;
 /// A peer that lacks fewer bytes of the log gets them, which saves a round trip.
 const SHORT_BACKLOG: usize = 64 << 10;
+/// The same if other donors would send these bytes too.
+const SHORT_DUPLICATE: usize = 512;
 
 /// The receiver's side.
 impl Machine {
@@ -37,7 +39,10 @@ impl Machine {
         }
         let applied = self.state.applied();
         let wanted = self.peers.iter().filter(|(_, peer)| peer.wants_transfer(applied));
-        let donors: Vec<PeerId> = wanted.map(|(id, _)| *id).collect();
+        let mut donors: Vec<PeerId> = wanted.map(|(id, _)| *id).collect();
+        if donors.len() > 1 {
+            donors.retain(|id| Some(*id) != self.receiver.stalled_donor);
+        }
         if donors.is_empty() {
             return;
         }
@@ -147,6 +152,7 @@ impl Machine {
         let goes_on = outcome == WalkOutcome::Overflow && self.receiver.made_progress();
         let pause = if goes_on { Duration::ZERO } else { pause };
         self.receiver.stop(now.mono, pause);
+        self.receiver.stalled_donor = donor.filter(|_| outcome == WalkOutcome::Cut);
         if let Some(donor) = donor.filter(|_| begun || outcome == WalkOutcome::Busy) {
             self.finish_transfer(donor, WalkRole::Receiver, outcome);
         }
@@ -165,11 +171,16 @@ impl Machine {
     pub(super) fn prefer_state(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.has_no_document) else { return };
         let (doc, known) = (self.state.doc(), peer.holdings.known());
-        if !known.is_empty() && !peer.takes_trees {
+        let has_other_donors = peer.transfers.has_other_donors;
+        if !known.is_empty() && !peer.takes_trees && !has_other_donors {
             return;
         }
         let is_new = known.is_empty() && (peer.takes_trees || !peer.is_member());
-        let mut room = doc.live_len().saturating_mul(2).max(SHORT_BACKLOG);
+        let mut room = match has_other_donors {
+            // A transfer scans the whole document.
+            true => (doc.live_len() / 2).max(SHORT_DUPLICATE),
+            false => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
+        };
         let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
         let is_long = lacking.any(|update| {
             room = room.saturating_sub(update.cost());

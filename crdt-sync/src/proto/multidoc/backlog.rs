@@ -55,6 +55,8 @@ struct Lag {
     updates: u64,
     /// Whether the peer does not take the document, so that waiting does not help.
     is_refused: bool,
+    /// Whether the comparison at the start of the link has found it.
+    is_old: bool,
 }
 
 /// The tombstones that the store of a peer may lack. The numbers are those of [`Mux::next_flush`](super::mux::Mux::next_flush).
@@ -130,7 +132,15 @@ impl Backlog {
 
     /// Notes that the peer may lack data of a document.
     pub(super) fn peer_lacks(&mut self, key: Key, now: Duration) {
-        self.lag_of(key, now).is_refused = false;
+        let is_comparing = !self.is_compared();
+        let lag = self.lag_of(key, now);
+        lag.is_refused = false;
+        lag.is_old |= is_comparing;
+    }
+
+    /// Returns whether the peer may lack data of a document from before the link.
+    pub(super) fn lacks_old(&self, key: &Key) -> bool {
+        !self.is_compared() || self.unconfirmed.get(key).is_some_and(|lag| lag.is_old)
     }
 
     /// Notes that this host may lack data of a document, or all of it.
@@ -368,7 +378,8 @@ impl Backlog {
 
     fn lag_of(&mut self, key: Key, now: Duration) -> &mut Lag {
         let is_refused = self.failed.contains_key(&key);
-        let new = self.earlier.remove(&key).unwrap_or(Lag { since: now, updates: 1, is_refused });
+        let new =
+            self.earlier.remove(&key).unwrap_or(Lag { since: now, updates: 1, is_refused, is_old: false });
         self.unconfirmed.entry(key).or_insert(new)
     }
 

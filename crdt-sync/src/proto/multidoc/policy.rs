@@ -35,6 +35,8 @@ pub(crate) trait LinkContext {
     fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R;
     fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R;
     fn may_see(&self, name: &str) -> bool;
+    /// Returns the number of links of the host, with this one.
+    fn links(&self) -> usize;
     fn now(&self) -> Duration;
     fn wall_ms(&self) -> u64;
     fn key_of(&self, name: &str) -> Key;
@@ -179,14 +181,25 @@ pub(crate) fn changed(port: &mut impl LinkContext, name: &str) {
     }
 }
 
-/// Connects the engine of a document to the peer, on the terms of this host.
-pub(crate) fn connect(engine: &mut Machine, peer: PeerId, name: &str, ours: Terms, now: Now) {
-    if ours.is_read_only {
-        engine.connected_guest(peer, name, false, now);
-    } else {
-        engine.connected(peer, name, now);
+/// Returns the input that connects the engine of a document to the peer of this name, on the terms of this host.
+pub(crate) fn connect<'a, H: LinkContext>(
+    port: &mut H,
+    document: &str,
+    (peer, name): (PeerId, &'a str),
+    ours: Terms,
+) -> impl FnOnce(&mut Machine, Now) + use<'a, H> {
+    let key = port.key_of(document);
+    let (activity, keeps_all) = port.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
+    let has_other_donors = keeps_all && port.backlog(|backlog| backlog.lacks_old(&key)) && port.links() > 1;
+    move |engine, now| {
+        if ours.is_read_only {
+            engine.connected_guest(peer, name, false, now);
+        } else {
+            engine.connected(peer, name, now);
+        }
+        engine.measure_link(peer, activity);
+        engine.share_link(peer, has_other_donors);
     }
-    engine.share_link(peer);
 }
 
 /// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.

@@ -232,6 +232,8 @@ pub(super) struct Share {
 /// The state transfers between this node and the peer.
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
+    /// Whether the peer catches up after an absence, and other members probably have the same data for it.
+    pub(super) has_other_donors: bool,
     /// When to offer a state transfer again, if the gap is still there.
     pub(super) offer_at: Duration,
     /// The updates that the peer's log has dropped and this node lacks, according to the last offer of the

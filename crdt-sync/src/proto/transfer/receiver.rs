@@ -22,6 +22,8 @@ pub(in crate::proto) struct Receiver {
     not_before: Duration,
     /// Boxed, because most engines receive nothing at most times.
     transfer: Option<Box<Incoming>>,
+    /// The donor of the last transfer that was cut. Another one gets the next request.
+    pub(in crate::proto) stalled_donor: Option<PeerId>,
     /// The guests that want to receive from this node.
     pub(in crate::proto) guest_places: GuestPlaces,
 }

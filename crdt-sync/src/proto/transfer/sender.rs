@@ -123,6 +123,11 @@ impl OutgoingTransfer {
         self.asked.is_some()
     }
 
+    /// Returns whether the first frame was sent.
+    pub(in crate::proto) fn has_begun(&self) -> bool {
+        self.stage != Stage::Begin
+    }
+
     /// Returns whether the last frame was sent.
     pub(in crate::proto) fn is_ended(&self) -> bool {
         self.stage == Stage::Ended

@@ -248,12 +248,12 @@ impl<T: Wire> LinkPort<'_, T> {
         if self.link().mux.begin(name, terms, peer) {
             self.host.substreams.insert(peer, (self.to, name.to_owned()));
             deletion::begun(self, name);
-            let (other, activity) = (self.link().name.clone(), self.link().mux.activity.clone());
+            let other = self.link().name.clone();
+            let connect = policy::connect(self, name, (peer, &other), terms);
             let is_equal = self.link().mux.peer_keeps_all() == Some(self.host.settings.keeps_all);
             let takes_share = is_equal && self.peer_holds(name);
             self.host.input(name, |machine, now| {
-                policy::connect(machine, peer, &other, terms, now);
-                machine.measure_link(peer, activity);
+                connect(machine, now);
                 if !takes_share {
                     machine.withhold_share(peer);
                 }
@@ -297,6 +297,10 @@ impl<T: Wire> LinkContext for LinkPort<'_, T> {
 
     fn may_see(&self, name: &str) -> bool {
         self.peer_holds(name)
+    }
+
+    fn links(&self) -> usize {
+        self.host.links.len()
     }
 
     fn now(&self) -> Duration {

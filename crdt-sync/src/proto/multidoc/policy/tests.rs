@@ -32,6 +32,10 @@ impl LinkContext for Side {
         true
     }
 
+    fn links(&self) -> usize {
+        1
+    }
+
     fn now(&self) -> Duration {
         Duration::ZERO
     }
