@@ -32,7 +32,7 @@ pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Pro
     let is_deletion = request.method() == Method::DELETE && parameters.at.is_empty();
     if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().is_listed(name) {
         // A deletion removes only what this host has. The document can be on its way here.
-        hear_links(app, name).await;
+        hear_links(app, name).await?;
     }
     let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
     let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };

@@ -10,6 +10,9 @@ use crate::net::tasks::keepers::until;
 use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::{Machine, Silent};
 
+/// A link counts as silent after this time without progress, plus three round trips.
+const SILENCE: Duration = Duration::from_secs(1);
+
 impl Host {
     /// Waits like [`try_catch_up`](Host::try_catch_up) for all names with this beginning, also for names that this host does not
     /// know yet. It asks only members that [keep all documents](crate::HostBuilder::keep_all), and takes two round trips or more.
@@ -20,7 +23,7 @@ impl Host {
         catch_up(self.hub(), prefix, false, limit).await
     }
 
-    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members without a link.
+    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members whose link is down or silent.
     #[doc(hidden)]
     pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
         catch_up(self.hub(), prefix, true, limit).await
@@ -64,9 +67,12 @@ fn catch_up<'a>(
     links_only: bool,
     limit: Duration,
 ) -> Boxed<'a, Result<(), Silent>> {
-    let mut question = SyncBarrier::below(prefix);
+    let (mut question, begun) = (SyncBarrier::below(prefix), hub.started.elapsed());
     hub.boxed(until(hub, limit, move |site| {
         let answers = question.poll(site);
-        if links_only && !answers.are_pending() { Ok(()) } else { answers.check_hosts_below(prefix) }
+        match answers.check_hosts_below(prefix) {
+            Err(_) if links_only => answers.check_links(site, begun, SILENCE),
+            result => result,
+        }
     }))
 }

@@ -11,7 +11,9 @@ use std::time::Duration;
 use super::context::HostContext;
 use super::review::standing;
 use super::view::{ClusterView, Member, Silent};
+use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
+use crate::proto::multidoc::mux::MAX_COMPARED;
 use crate::proto::peer_id::PeerId;
 use crate::proto::tombstones::Times;
 
@@ -109,12 +111,12 @@ impl SyncBarrier {
         let awaited: BTreeMap<u64, Vec<_>> = few
             .map(|(id, asked)| (*id, asked.exchanged.iter().map(|name| site.key_of(name)).collect()))
             .collect();
-        let mut answered = Vec::new();
+        let (caught_up, mut answered) = (self.caught_up(site), Vec::new());
         site.each_link(|link| {
             let is_needed = keepers.as_ref().is_none_or(|names| names.contains(link.name));
             // The comparison brings the tombstones from before the link.
             let is_compared =
-                link.backlog.is_compared() && link.backlog.missing() == 0 && !link.mux.owes_tombstones();
+                caught_up.contains(&link.id) && link.backlog.is_compared() && !link.mux.owes_tombstones();
             let mut is_due = true;
             if let Some(asked) = self.asked.get_mut(&link.id) {
                 if link.mux.is_synced(asked.first) {
@@ -153,6 +155,21 @@ impl SyncBarrier {
             answers.stored.push(name);
         }
         answers
+    }
+
+    /// Returns the links whose catch-up has ended, or brings only documents that the question is not about.
+    fn caught_up(&self, site: &mut impl HostContext) -> Vec<u64> {
+        let prefix = self.document.as_deref().unwrap_or(&self.prefix);
+        // Beyond this number, some documents have no substream yet, and a new one then has no name here.
+        let most = if prefix.is_empty() { 0 } else { MAX_COMPARED };
+        let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
+        site.each_link(|link| {
+            if link.backlog.is_compared() && link.backlog.missing() <= most {
+                links.push((link.id, link.backlog.missing_keys().collect()));
+            }
+        });
+        let is_other = |key: &Key| site.name_of(key).is_some_and(|name| !name.starts_with(prefix));
+        links.into_iter().filter(|(_, missing)| missing.iter().all(is_other)).map(|(id, _)| id).collect()
     }
 
     /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
@@ -223,6 +240,30 @@ impl Acks {
     /// Returns whether a further answer can come on the present links.
     pub(crate) fn are_pending(&self) -> bool {
         self.survey.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
+    }
+
+    /// Checks that no linked host is still sending its answer, or data before it. A link that has made no progress for
+    /// `patience` and three round trips counts as lost. The question was asked at `since`.
+    pub(crate) fn check_links(
+        &self,
+        site: &mut impl HostContext,
+        since: Duration,
+        patience: Duration,
+    ) -> Result<(), Silent> {
+        let (now, mut busy) = (site.now().mono, Vec::new());
+        site.each_link(|link| {
+            let activity = &link.mux.activity;
+            // If an answer cannot count, further data does not help.
+            let helps = link.mux.peer_keeps_all() == Some(true) && self.counts(link.name);
+            let last = if helps { activity.received.progressed().max(since) } else { since };
+            if link.mux.shares_deletions()
+                && !self.heard.contains(link.name)
+                && now < last + patience + activity.allowance()
+            {
+                busy.push(link.name.to_owned());
+            }
+        });
+        Silent::check(busy.iter())
     }
 
     /// Returns the answers if each linked peer gave one.

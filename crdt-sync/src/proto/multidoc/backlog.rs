@@ -308,6 +308,10 @@ impl Backlog {
         self.missing.len()
     }
 
+    pub(crate) fn missing_keys(&self) -> impl Iterator<Item = Key> {
+        self.missing.iter().copied()
+    }
+
     /// Returns whether this is one of the [missing](Self::missing) documents.
     pub(crate) fn is_missing(&self, key: &Key) -> bool {
         self.missing.contains(key)

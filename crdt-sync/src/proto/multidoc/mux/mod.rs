@@ -57,7 +57,7 @@ pub(crate) const MAX_NAME: usize = 255;
 /// How many substreams a peer may begin at the same time.
 const MAX_SUBSTREAMS: usize = 65_536;
 /// How many substreams only compare documents at the same time. Further ones wait for their end.
-const MAX_COMPARED: usize = 4_096;
+pub(crate) const MAX_COMPARED: usize = 4_096;
 /// How many documents send long frames in parts at the same time. The other side keeps the parts until the last one.
 const MAX_PARTED: usize = 4;
 /// Bytes of answers that may wait for a peer that does not read them.
