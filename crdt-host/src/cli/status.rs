@@ -19,7 +19,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
             "host".to_owned(),
             format!("{}, version {}, links on {}", field("name"), field("version"), field("address")),
         ],
-        ["state".to_owned(), if is_ready { "ready" } else { "not ready" }.to_owned()],
+        ["state".to_owned(), if is_ready { "ready" } else { "not ready" }.to_owned() + &progress(&status)],
         ["documents".to_owned(), format!("{}, in a file of {file}", field("documents"))],
         [
             "followers".to_owned(),
@@ -50,6 +50,16 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
     }
     print(&format!("{}\n{}\n{}\n", table(&summary), table(&members), problems.join("\n")))?;
     if is_ready { Ok(()) } else { Err("the host is not ready".to_owned()) }
+}
+
+/// Returns the progress of a join or a catch-up, as the end of a line.
+fn progress(status: &Value) -> String {
+    match (status["documents_missing"].as_u64(), status["documents_expected"].as_u64()) {
+        (Some(missing @ 1..), Some(expected)) => {
+            format!(", received {} of {}", expected.saturating_sub(missing), counted(expected, "document"))
+        }
+        _ => String::new(),
+    }
 }
 
 fn reason(reason: &Value) -> String {

@@ -45,7 +45,8 @@ pub(crate) async fn live(State(app): State<Arc<App>>) -> (StatusCode, &'static s
 pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
     let host = app.documents.host();
-    let mut status = health::status(&host.status(), &host.readiness());
+    let report = host.status();
+    let mut status = health::status(&report, &host.readiness());
     if let Some(reasons) = status["reasons"].as_array_mut() {
         reasons.extend(reload_warnings(&app));
         reasons.extend(
@@ -57,6 +58,8 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     status["pages"] = app.followers.count(Kind::Page).into();
     status["event_streams"] = app.followers.count(Kind::Stream).into();
     status["documents"] = host.document_count().into();
+    status["documents_missing"] = report.documents.missing.into();
+    status["documents_expected"] = report.documents.expected.into();
     status["documents_resting"] = host.resting().into();
     Ok(json_response(StatusCode::OK, &status))
 }

@@ -57,6 +57,8 @@ pub struct DocumentCounts {
     /// Documents of which a peer had more when it was linked, and that have not arrived yet. It is the highest number
     /// of one peer.
     pub missing: usize,
+    /// These documents, and those of the same peer that have arrived. It is 0 if none is missing.
+    pub expected: usize,
 }
 
 /// The result of [`Host::drain`](crate::Host::drain). Volatile documents do not count.

@@ -201,7 +201,12 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
 }
 
 fn count_documents(hub: &Hub) -> DocumentCounts {
-    let (total, evicted, mut missing) = (hub.documents.len(), hub.documents.evicted(), 0);
-    hub.each_link(|link| missing = missing.max(link.substreams.backlog.lock().missing()));
-    DocumentCounts { total, loaded: total.saturating_sub(evicted), missing }
+    let (total, evicted, mut most) = (hub.documents.len(), hub.documents.evicted(), (0, 0));
+    hub.each_link(|link| {
+        let backlog = link.substreams.backlog.lock();
+        if backlog.missing() > most.0 {
+            most = (backlog.missing(), backlog.expected());
+        }
+    });
+    DocumentCounts { total, loaded: total.saturating_sub(evicted), missing: most.0, expected: most.1 }
 }

@@ -32,6 +32,8 @@ pub(crate) struct Backlog {
     unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
     missing: BTreeSet<Key>,
+    /// The number of such documents that have arrived.
+    arrived: usize,
     /// Documents whose exchange ended with a fault, and whether they were missing then.
     failed: BTreeMap<Key, bool>,
     tombstones: TombstoneLag,
@@ -312,6 +314,11 @@ impl Backlog {
         self.missing.iter().copied()
     }
 
+    /// Returns that number with the documents that have arrived since.
+    pub(crate) fn expected(&self) -> usize {
+        self.missing.len() + self.arrived
+    }
+
     /// Returns whether this is one of the [missing](Self::missing) documents.
     pub(crate) fn is_missing(&self, key: &Key) -> bool {
         self.missing.contains(key)
@@ -396,6 +403,7 @@ impl Backlog {
     fn received(&mut self, key: &Key, now: Duration) {
         self.failed.remove(key);
         if self.missing.remove(key) {
+            self.arrived += 1;
             self.progressed = now;
         }
     }
