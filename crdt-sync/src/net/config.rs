@@ -63,7 +63,7 @@ pub struct NetConfig {
 
     /// How long a named document may be unused before it leaves memory, from 100 ms to 24 h. After the same time
     /// without changes, hosts stop their conversation about it. The next change starts another one, which takes one
-    /// and a half round trips longer. Default 30 s.
+    /// round trip longer, unless a caller waits for the copy of a small change. Default 30 s.
     pub rest_after: Duration,
 
     /// About how much memory named documents may take, in bytes. Beyond it, the host loads no further document for

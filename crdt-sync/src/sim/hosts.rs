@@ -33,8 +33,8 @@ use self::host::{Host, Settings};
 use self::link::Stream;
 use super::error::SimError;
 use super::speed::{LinkSpeed, Queue};
-use crate::proto::Written;
 use crate::proto::output::FRAME;
+use crate::proto::{Written, policy};
 
 /// The time of a frame from one host to another, at least and at most, on a link without a speed.
 const LATENCY: (u64, u64) = (5, 50);
@@ -229,7 +229,9 @@ impl<T: Wire> Hosts<T> {
     /// Asks the peers to store a document at once, as `Node::replicated` does. Returns how many have stored its present state.
     pub fn copies(&mut self, host: usize, name: &str) -> usize {
         self.act(host, |host| {
-            host.offer(name);
+            host.each_link(|port| {
+                policy::open_for_copy(port, name, |port| port.host.engine(name)?.early_data())
+            });
             let copies = host.input(name, |engine, now| {
                 engine.ask_to_save(&engine.token(), now);
                 engine.replicas_covering(&engine.token())

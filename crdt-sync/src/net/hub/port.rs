@@ -28,6 +28,15 @@ impl Hub {
         self.each_link(|link| policy::open(&mut self.port(link), name));
     }
 
+    /// Does the same for a caller that waits for copies.
+    pub(in crate::net) fn offer_for_copy(&self, name: &str) {
+        let early_data = |_: &LinkPort<'_>| {
+            let document = self.find(name).filter(|document| !document.is_unsettled())?;
+            document.look(Machine::early_data).ok()?
+        };
+        self.each_link(|link| policy::open_for_copy(&mut self.port(link), name, early_data));
+    }
+
     /// Applies the access rule to all substreams again.
     pub(in crate::net) fn recheck_access(&self) {
         self.each_link(|link| {

@@ -246,7 +246,11 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
         drop(mux);
         return document.detach(hub, peer);
     }
-    mux.wake(&document.name);
+    let early = mux.take_early(&document.name);
     drop(mux);
+    if let Some(bytes) = early {
+        document.input(hub, |engine, now| engine.handle_early(peer, &bytes, now));
+    }
+    link.substreams.mux().wake(&document.name);
     deletion::begun(&mut hub.port(link), &document.name);
 }

@@ -94,7 +94,7 @@ impl Loaded {
             loop {
                 let _demand = Demand::new(hub, links);
                 // Silent peers report their updates in a new conversation.
-                hub.offer(&self.name);
+                hub.offer_for_copy(&self.name);
                 let left = limit.saturating_sub(begun.elapsed());
                 if self.have_copies(hub, token, count, left.min(MORE_LINKS)).await? {
                     return Ok(());

@@ -122,7 +122,7 @@ impl Machine {
     }
 
     /// Processes updates. Returns whether any of them was new.
-    fn handle_updates(
+    pub(super) fn handle_updates(
         &mut self,
         id: PeerId,
         (kind, body): (Kind, Reader<'_>),

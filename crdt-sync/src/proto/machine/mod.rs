@@ -3,6 +3,7 @@
 //! `Engine` documents the methods. It adds the type of the document.
 
 mod clones;
+mod early;
 mod freeze;
 mod guest_changes;
 mod guests;

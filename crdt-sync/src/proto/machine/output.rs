@@ -13,7 +13,6 @@ use crate::proto::event::Event;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_UNSURE, LIMITS_EACH_LINK,
     OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group, is_told_by_short,
-    tree_features,
 };
 use crate::proto::log::Update;
 use crate::proto::peer::{Next, Peer, Phase, Role};
@@ -55,6 +54,7 @@ impl Machine {
         match peer.phase {
             Phase::Failed => return None,
             _ if std::mem::take(&mut peer.waiting.hello) => return self.hello(id),
+            Phase::Greeting { .. } if peer.reports_early() => return self.report(id),
             Phase::Greeting { .. } => return None,
             Phase::Live if self.awaits_listing => return None,
             Phase::Live => {}
@@ -95,10 +95,9 @@ impl Machine {
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
-        let doc = self.state.doc();
         let hello = Hello {
             features: self.features()
-                | if doc.is_compact() { tree_features(&doc.shape()) } else { 0 }
+                | self.format_features()
                 | self.member_features(id)
                 | self.roster_features()
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }

@@ -90,6 +90,7 @@ pub(crate) enum Action<'a, P> {
 pub(crate) enum Payload<'a> {
     Frame(&'a [u8]),
     Long(Vec<u8>),
+    Early(Vec<u8>),
     Datagram(&'a [u8]),
 }
 
@@ -98,6 +99,10 @@ impl Payload<'_> {
         match self {
             Self::Frame(bytes) => engine.handle_frame(peer, bytes, now),
             Self::Long(bytes) => engine.handle_frame(peer, bytes, now),
+            Self::Early(bytes) => {
+                engine.handle_early(peer, bytes, now);
+                Ok(())
+            }
             Self::Datagram(bytes) => engine.handle_datagram(peer, bytes, now),
         }
     }
@@ -145,6 +150,7 @@ pub(crate) fn handle<'a, H: LinkContext>(
         }
         MuxEvent::Frame(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Frame(bytes))),
         MuxEvent::Long(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Long(bytes))),
+        MuxEvent::Early(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Early(bytes))),
         MuxEvent::Datagram(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Datagram(bytes))),
         MuxEvent::Ended(name, peer, reason) => {
             let is_restricted = peer.is_some_and(|peer| port.detach(peer));
@@ -171,6 +177,27 @@ pub(crate) fn expedite(port: &mut impl LinkContext, name: &str) {
                 mux.probe(&key, now);
             }
         });
+    }
+}
+
+/// Opens a substream for a caller that waits for a copy. `early_data` returns [`Machine::early_data`] of the present document
+/// of the name, unless a deletion of it is in progress.
+pub(crate) fn open_for_copy<H: LinkContext>(
+    port: &mut H,
+    name: &str,
+    early_data: impl FnOnce(&H) -> Option<Vec<u8>>,
+) {
+    let Some(terms) = port.terms(name) else { return };
+    let unanswered = port.mux(|mux| {
+        mux.open(name, terms);
+        mux.hurry(name);
+        mux.unanswered(name)
+    });
+    if let Some(number) = unanswered
+        && let Some(bytes) = early_data(port)
+        && let Some(terms) = port.terms(name)
+    {
+        port.mux(|mux| mux.send_early(name, (number, terms.deletions), &bytes));
     }
 }
 
@@ -329,6 +356,7 @@ fn greet(port: &mut impl LinkContext) {
         let ours = port.tombstones(Tombstones::horizon);
         port.mux(|mux| mux.announce_deletions(ours));
     }
+    port.mux(Mux::announce_early_data);
     let loaded = port.loaded();
     // The peer has no substream for documents that do not differ. The next change opens one.
     for name in &loaded {

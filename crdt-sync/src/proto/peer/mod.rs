@@ -121,6 +121,8 @@ pub(super) struct Peer {
     pub(super) owes_answer: bool,
     /// A caller on either side waits for this document until then.
     pub(super) urgent_until: Duration,
+    /// Whether this node has accepted updates of the peer before its hello.
+    pub(super) sent_early_data: bool,
     pub(super) meter: Meter,
     pub(super) waiting: Waiting,
     pub(super) transfers: Transfers,
@@ -310,6 +312,7 @@ impl Peer {
             is_substream: false,
             owes_answer: false,
             urgent_until: Duration::ZERO,
+            sent_early_data: false,
             meter: Meter::default(),
             waiting: Waiting { hello: true, ..Waiting::default() },
             transfers: Transfers::default(),
@@ -329,6 +332,11 @@ impl Peer {
     /// Notes that a caller waits for this peer, or at it.
     pub(super) fn hurry(&mut self, now: Duration) {
         self.urgent_until = now.saturating_add(URGENT);
+    }
+
+    /// Returns whether a report about early data is due. It does not wait for the hello of the peer.
+    pub(super) fn reports_early(&self) -> bool {
+        self.sent_early_data && !self.owes_vector && (self.waiting.applied || self.waiting.durable)
     }
 
     pub(super) fn is_member(&self) -> bool {
@@ -513,7 +521,7 @@ impl Peer {
     pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration) -> bool {
         match self.phase {
             Phase::Failed => false,
-            Phase::Greeting { .. } => self.waiting.hello,
+            Phase::Greeting { .. } => self.waiting.hello || self.reports_early(),
             Phase::Live => {
                 let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
                 let waits = self.waiting.is_something() || self.parts.is_sending();

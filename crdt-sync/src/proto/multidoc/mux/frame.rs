@@ -32,6 +32,7 @@ pub(super) enum Frame<'a> {
     Members(Vec<String>),
     Sync(u64),
     Synced(u64),
+    Early { number: u64, bytes: &'a [u8] },
 }
 
 /// The terms on which one side takes part in a substream.
@@ -133,8 +134,8 @@ impl<'a> Frame<'a> {
                 to.u8(9);
                 keys.iter().for_each(|key| to.raw(key));
             }
-            Self::Part { number, bytes } => {
-                to.u8(10);
+            Self::Part { number, bytes } | Self::Early { number, bytes } => {
+                to.u8(if matches!(self, Self::Part { .. }) { 10 } else { 15 });
                 to.number(*number);
                 to.raw(bytes);
             }
@@ -188,6 +189,7 @@ impl<'a> Frame<'a> {
             12 => Self::Members(read_members(&mut from)?),
             13 => Self::Sync(from.number()?),
             14 => Self::Synced(from.number()?),
+            15 => Self::Early { number: from.number()?, bytes: from.rest() },
             other => return Err(FrameError::Kind(other).into()),
         };
         from.finish()?;
@@ -215,6 +217,7 @@ impl<'a> Frame<'a> {
             Self::Members(_) => "members",
             Self::Sync(_) => "sync",
             Self::Synced(_) => "synced",
+            Self::Early { .. } => "early",
         }
     }
 }

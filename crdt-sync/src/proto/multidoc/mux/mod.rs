@@ -20,6 +20,7 @@
 //! | 12 | members | the names of the members that keep tombstones |
 //! | 13 | sync | number |
 //! | 14 | synced | the number of a *sync*. The store has all tombstones from before it |
+//! | 15 | [early] | number, new updates of the document |
 //!
 //! The dialling side opens substreams with even numbers, and the other side with odd ones. If both open one
 //! about the same document, it has both numbers. Each side ends a substream with exactly one `close`, also if
@@ -30,6 +31,7 @@
 //! documents, and end as soon as these are equal.
 
 mod deletions;
+mod early;
 mod frame;
 pub(crate) mod notes;
 mod schedule;
@@ -93,6 +95,9 @@ pub(crate) struct Mux<P> {
     parted: Vec<Arc<str>>,
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
+    /// Whether the peer has announced the frame *early*, and the bytes of its frames that wait for their engines.
+    takes_early_data: bool,
+    early_bytes: usize,
     deletions: Deletions,
     pub(crate) notes: Notes,
     pub(crate) activity: Arc<Activity>,
@@ -127,6 +132,8 @@ pub(crate) enum MuxEvent<'a, P> {
     Frame(P, &'a [u8]),
     /// Pass the frame to the engine. It came in parts.
     Long(P, Vec<u8>),
+    /// Pass the early data to the engine.
+    Early(P, Vec<u8>),
     /// Pass the datagram to the engine.
     Datagram(P, &'a [u8]),
     /// The substream is over. Disconnect the engine, if it was connected. A fault without a text is one
@@ -154,6 +161,8 @@ impl<P: Clone> Mux<P> {
             schedule: Schedule::default(),
             parted: Vec::new(),
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
+            takes_early_data: false,
+            early_bytes: 0,
             deletions: Deletions::default(),
             notes: Notes::default(),
             activity: Arc::default(),
@@ -308,6 +317,11 @@ impl<P: Clone> Mux<P> {
                 range.into_iter().for_each(|range| self.notes.receive_digests(range, &digests));
                 Ok(MuxEvent::Digests(range, digests))
             }
+            Frame::Want(keys) if keys == [early::ANNOUNCEMENT] => {
+                self.takes_early_data = true;
+                Ok(MuxEvent::Nothing)
+            }
+            Frame::Early { number, bytes } => self.handle_early(number, bytes),
             Frame::Want(keys) => self.handle_want(keys),
             Frame::Tombstone(report) => Ok(MuxEvent::Tombstone(report)),
             Frame::Members(names) => Ok(MuxEvent::Members(names)),
@@ -429,6 +443,7 @@ impl<P: Clone> Mux<P> {
     }
 
     fn end(&mut self, name: &str) {
+        self.take_early(name);
         let Some(substream) = self.substreams.remove(name) else { return };
         self.compared -= usize::from(substream.is_compared);
         self.parts.0 -= substream.parts.len();

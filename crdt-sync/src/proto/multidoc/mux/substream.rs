@@ -12,7 +12,7 @@ pub(super) struct Substream<P> {
     /// Set while the engine is connected.
     pub(super) peer: Option<P>,
     pub(super) is_ready: bool,
-    /// Whether a caller at the peer waits for the pending data.
+    /// Whether a caller on either side waits for the pending data.
     pub(super) is_awaited: bool,
     /// Whether one side had no room for the document.
     pub(super) is_declined: bool,
@@ -22,6 +22,11 @@ pub(super) struct Substream<P> {
     pub(super) rest: Option<(Vec<u8>, usize)>,
     /// The first parts of a long frame from the peer.
     pub(super) parts: Vec<u8>,
+    /// The early data of the peer, until the engine is connected.
+    pub(super) early: Option<Vec<u8>>,
+    pub(super) has_sent_early: bool,
+    /// As in the terms of its *open*.
+    pub(super) deletions: u64,
     /// Whether a program uses the document, here or at the peer.
     pub(super) is_used: bool,
     /// Whether the substream counts as a comparison.
@@ -52,6 +57,9 @@ impl<P> Substream<P> {
             has_failed: false,
             rest: None,
             parts: Vec::new(),
+            early: None,
+            has_sent_early: false,
+            deletions: terms.deletions,
             is_used: terms.is_used,
             is_compared: !terms.is_used,
             again: None,

@@ -57,6 +57,7 @@ impl Side {
             | MuxEvent::Digests(..)
             | MuxEvent::Want(_)
             | MuxEvent::Note(_)
+            | MuxEvent::Early(..)
             | MuxEvent::Long(..) => {}
             MuxEvent::Asked(name, _) => {
                 *next_peer += 1;

@@ -34,7 +34,7 @@ impl<P: Clone> Mux<P> {
         }
     }
 
-    /// Lets a document pass others until it has sent its data, because a caller at the peer waits for it.
+    /// Lets a document pass others until it has sent its data, because a caller on either side waits for it.
     pub(crate) fn hurry(&mut self, name: &str) {
         if let Some(terms) = self.later.get(name).copied().filter(|terms| !terms.is_used) {
             self.later.remove(name);

@@ -1,0 +1,75 @@
+//! Early data: new updates that travel before the hellos of a substream, so that their copy takes one round trip.
+//!
+//! The fields are the features for the document's format, a hash of the version vector before the updates, and a frame
+//! *updates*. The sender assumes nothing about their fate. So a receiver may ignore them, and the hellos then bring the
+//! updates as usual, or report the fault.
+
+use crdt_core::clock::CausalContext;
+
+use super::Machine;
+use crate::proto::frame::{self, Kind, UpdatesWriter, tree_features};
+use crate::proto::peer::Phase;
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+use crate::proto::wire::{Reader, Writer, vector};
+
+/// The largest size of the updates, in bytes.
+const MAX_EARLY: usize = 32 << 10;
+
+impl Machine {
+    /// Returns the updates that a peer without a substream probably lacks: all of a new document, and otherwise the last one.
+    pub(crate) fn early_data(&self) -> Option<Vec<u8>> {
+        // Rights need the store (I18) and the roster first.
+        if self.moves_rights() || self.state.is_frozen() {
+            return None;
+        }
+        let (log, doc) = (self.state.log(), self.state.doc());
+        // A new replica must not see removed values.
+        let is_new = self.roster.others().next().is_none() && doc.context().len() == doc.live_len() as u64;
+        let (mut frame, mut numbers) = (UpdatesWriter::new(), CausalContext::default());
+        for update in log.since(if is_new { log.start() } else { log.end().checked_sub(1)? }) {
+            let is_plain = update.own && update.group.is_none() && update.bytes.len() <= MAX_EARLY;
+            if !is_plain || !frame.push(&update, MAX_EARLY, |_| false) {
+                return None;
+            }
+            update.add_to(&mut numbers);
+        }
+        if numbers.is_empty() {
+            return None;
+        }
+        let mut to = Writer::default();
+        to.number(self.format_features());
+        to.raw(&vector::hash(&self.state.applied().difference(&numbers)).to_le_bytes());
+        to.raw(&frame.finish());
+        Some(to.finish())
+    }
+
+    /// Applies and stores the early data of a member, if this node has exactly the updates before them (I15).
+    pub(crate) fn handle_early(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Option<()> {
+        self.now = now.mono;
+        let mut from = Reader::new(bytes);
+        let (format, before) = (from.number().ok()?, u64::from_le_bytes(from.array().ok()?));
+        let (kind, body) = frame::open(from.rest(), &self.config).ok()?;
+        let fits = kind == Kind::Updates
+            && [0, self.format_features()].contains(&format)
+            && before == self.state.hash();
+        let peer = self.peers.get_mut(&id)?;
+        if !fits || !peer.is_member() || !matches!(peer.phase, Phase::Greeting { .. }) {
+            return None;
+        }
+        peer.sent_early_data = true;
+        peer.hurry(now.mono);
+        // Agreements must include the writer, even if its hello never comes (I34).
+        self.roster.greeted(id, &peer.name, false, &self.config);
+        let taken = self.handle_updates(id, (kind, body), now);
+        self.peers.get_mut(&id)?.waiting.applied = true;
+        self.flush_store(&self.token(), now);
+        taken.ok().map(drop)
+    }
+
+    /// Returns the features of a hello that name the format of updates.
+    pub(super) fn format_features(&self) -> u64 {
+        let doc = self.state.doc();
+        if doc.is_compact() { tree_features(&doc.shape()) } else { 0 }
+    }
+}

@@ -1,0 +1,63 @@
+//! The frame *early*, which follows *open* before the peer has accepted. Only a peer that has announced it gets it.
+
+use super::frame::Frame;
+use super::substream::Half;
+use super::{Mux, MuxEvent};
+use crate::proto::digest::Key;
+use crate::proto::error::PeerError;
+
+/// A *want* with this key announces the frame. Versions up to 0.1.3 have no such document, and ignore it.
+pub(super) const ANNOUNCEMENT: Key = *b"takes early data";
+/// The bytes of early data that a link holds until their documents are loaded and checked. It drops further ones.
+const MAX_HELD: usize = 1 << 20;
+/// Early data does not follow the schedule. So none is added while this many bytes of other frames wait.
+const MAX_QUEUED: usize = 16 << 10;
+
+impl<P: Clone> Mux<P> {
+    pub(crate) fn announce_early_data(&mut self) {
+        self.say(&Frame::Want(vec![ANNOUNCEMENT]));
+    }
+
+    /// Returns the number of a substream that may get early data now.
+    pub(crate) fn unanswered(&self, name: &str) -> Option<u64> {
+        let substream = self.substreams.get(name)?;
+        let is_unanswered = (substream.ours, substream.theirs) == (Half::Open, Half::Nothing);
+        let has_room = !substream.has_sent_early && self.waiting_bytes < MAX_QUEUED;
+        // Only terms with the deletions of the name protect the receiver (I45).
+        let is_taken = self.takes_early_data && self.shares_deletions() && self.peer_takes(name);
+        (is_unanswered && has_room && is_taken).then_some(substream.number)
+    }
+
+    /// Sends early data, unless the [`unanswered`](Self::unanswered) substream has ended since, or its *open* has named other
+    /// deletions than the present ones.
+    pub(crate) fn send_early(&mut self, name: &str, (number, deletions): (u64, u64), bytes: &[u8]) {
+        if self.unanswered(name) == Some(number)
+            && let Some(substream) = self.substreams.get_mut(name)
+            && substream.deletions == deletions
+        {
+            substream.has_sent_early = true;
+            self.say(&Frame::Early { number, bytes });
+        }
+    }
+
+    /// Returns the early data that came before [`begin`](Self::begin).
+    pub(crate) fn take_early(&mut self, name: &str) -> Option<Vec<u8>> {
+        let bytes = self.substreams.get_mut(name)?.early.take()?;
+        self.early_bytes -= bytes.len();
+        Some(bytes)
+    }
+
+    pub(super) fn handle_early<'a>(
+        &mut self,
+        number: u64,
+        bytes: &[u8],
+    ) -> Result<MuxEvent<'a, P>, PeerError> {
+        let has_room = self.early_bytes + bytes.len() <= MAX_HELD;
+        let (_, substream) = self.substream(number, "early")?;
+        if substream.ours == Half::Nothing && substream.early.is_none() && has_room {
+            substream.early = Some(bytes.to_vec());
+            self.early_bytes += bytes.len();
+        }
+        self.peer(number, "early", |peer| MuxEvent::Early(peer, bytes.to_vec()))
+    }
+}
