@@ -111,12 +111,12 @@ mod net;
 
 #[cfg(feature = "quic")]
 pub use net::{
-    Access, Builder, ChangeKind, ConflictCounts, ConflictKind, ConflictRecord, Connections, DeleteError,
-    DeletionMark, DocumentCounts, DrainReport, Feed, FeedEntry, FeedError, FeedPage, FeedPosition, Health,
-    Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, NetConfig, Node,
-    NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError, Presence, PresenceChange, PresenceError,
-    Readiness, Reason, ReclaimReport, ReloadError, Replicated, StartError, Subscription, Traffic, TryError,
-    WaitError, Watch, certs,
+    Access, Builder, ChangeKind, ConflictCounts, ConflictKind, ConflictRecord, Congestion, Connections,
+    DeleteError, DeletionMark, DocumentCounts, DrainReport, Feed, FeedEntry, FeedError, FeedPage,
+    FeedPosition, Health, Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError, LinkState,
+    LinkStatus, NetConfig, Node, NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError, Presence,
+    PresenceChange, PresenceError, Readiness, Reason, ReclaimReport, ReloadError, Replicated, StartError,
+    Subscription, Traffic, TryError, WaitError, Watch, certs,
 };
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]

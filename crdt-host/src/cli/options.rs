@@ -147,6 +147,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             #[rare] "awake-bytes" "BYTES", net.awake_bytes = count, "memory for documents that peers use; default 1073741824";
             #[rare] "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
             #[rare] "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "concurrent handshakes of one address; default 16";
+            #[rare] "congestion" "NAME", net.congestion = congestion, "cubic, or bbr for long links that lose packets; default cubic";
             #[rare] "idle-timeout" "SECONDS", net.idle_timeout = seconds, "a silent link is lost after this time; default 10";
             #[rare] "keep-alive" "SECONDS", net.keep_alive = seconds, "at most half of --idle-timeout; default 5";
             #[rare] "missed-after" "SECONDS", config.missed_after = seconds, "a member without a link is missing after this; default 10";
@@ -208,6 +209,14 @@ fn store_format(value: &OsStr) -> Result<crdt_sync::StoreFormat, String> {
         Some("compact") => Ok(crdt_sync::StoreFormat::Compact),
         Some("old") => Ok(crdt_sync::StoreFormat::Old),
         _ => Err("the formats are compact and old".to_owned()),
+    }
+}
+
+fn congestion(value: &OsStr) -> Result<crdt_sync::Congestion, String> {
+    match value.to_str() {
+        Some("cubic") => Ok(crdt_sync::Congestion::Cubic),
+        Some("bbr") => Ok(crdt_sync::Congestion::Bbr),
+        _ => Err("the congestion controllers are cubic and bbr".to_owned()),
     }
 }
 

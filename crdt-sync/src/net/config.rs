@@ -83,6 +83,22 @@ pub struct NetConfig {
     /// member is away, or while the name has a new document. Afterwards, hosts refuse guests and restored stores that
     /// are older than it. Default 30 days.
     pub keep_tombstones: Duration,
+
+    /// The congestion controller for the data that this node sends. Peers may use another one. Default
+    /// [`Congestion::Cubic`].
+    pub congestion: Congestion,
+}
+
+/// The algorithm that adapts the rate of a connection to the network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Congestion {
+    /// CUBIC (RFC 9438), as in TCP on most systems. It takes each lost packet for congestion.
+    #[default]
+    Cubic,
+    /// BBR, for long links that lose packets at random, such as radio links. It can fill queues and take bandwidth from
+    /// other connections. The implementation in quinn is experimental.
+    Bbr,
 }
 
 impl Default for NetConfig {
@@ -101,6 +117,7 @@ impl Default for NetConfig {
             drain_timeout: Duration::from_secs(2),
             block_in_place: false,
             keep_tombstones: Duration::from_secs(30 * 24 * 3600),
+            congestion: Congestion::default(),
         }
     }
 }

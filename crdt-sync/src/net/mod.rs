@@ -59,7 +59,7 @@ pub use api::pipe::{Pipe, PipeError};
 pub use api::presence::{Presence, PresenceChange, PresenceError};
 pub use api::subscription::Subscription;
 pub use api::watch::Watch;
-pub use config::NetConfig;
+pub use config::{Congestion, NetConfig};
 pub use document::access::Access;
 pub use error::{DeleteError, NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
 pub use replicated::Replicated;

@@ -36,7 +36,6 @@ use crate::net::tasks::{accept, evict, handover, stock, timers};
 use crate::net::tasks::{expiry, keepers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
-use crate::net::transport::quic::Liveness;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
 use crate::proto::keepers::completeness::{Completeness, Start};
@@ -275,8 +274,8 @@ impl Settings {
 
     async fn start_hub(self, engine: Arc<SharedMachine>, has_root: bool) -> Result<Arc<Hub>, StartError> {
         let (listen, identity) = needed(self.listen, self.identity)?;
-        let liveness = Liveness { idle_timeout: self.net.idle_timeout, keep_alive: self.net.keep_alive };
-        let (trust, quic, server) = Trust::new(&identity, self.revoked, liveness)
+
+        let (trust, quic, server) = Trust::new(&identity, self.revoked, self.net.clone())
             .map_err(|error| StartError::Identity { reason: explain(&error) })?;
         let allowed = networks(&self.allowed)?;
         let store = match self.store {

@@ -17,7 +17,7 @@ use crate::net::env::spread_below;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::net::transport::framing::{BATCH, next_frame, write_all};
+use crate::net::transport::framing::{BATCH, Sender, next_frame};
 use crate::net::transport::link_error::{LinkError, readable};
 use crate::proto::output::{FRAME, take_turn};
 use crate::proto::policy::{self, Action, Payload, RESUME_AFTER, RETRY_AFTER};
@@ -48,24 +48,16 @@ pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
     }
 }
 
-async fn write_substreams(hub: &Hub, link: &Link, mut send: SendStream) {
+async fn write_substreams(hub: &Hub, link: &Link, send: SendStream) {
+    let mut send = Sender::new(&link.connection, send);
     let mut batch = Vec::new();
     loop {
-        while batch.len() < BATCH && add_next(hub, link, &mut batch) {}
+        while batch.len() < send.batch && add_next(hub, link, FRAME.min(send.batch), &mut batch) {}
         if batch.is_empty() {
             link.substreams.wake.notified().await;
             continue;
         }
-        if write_all(
-            &link.connection,
-            &link.substreams.waiting,
-            &mut send,
-            &batch,
-            hub.counter(&link.activity.sent),
-        )
-        .await
-        .is_err()
-        {
+        if send.write_all(&batch, &link.substreams.waiting, hub.counter(&link.activity.sent)).await.is_err() {
             return;
         }
         batch.clear();
@@ -74,8 +66,8 @@ async fn write_substreams(hub: &Hub, link: &Link, mut send: SendStream) {
 }
 
 /// Adds the next frames to the batch. Returns `false` if there was no frame.
-fn add_next(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> bool {
-    take_turn(&mut hub.port(link), FRAME, |frame| {
+fn add_next(hub: &Hub, link: &Link, budget: usize, batch: &mut Vec<u8>) -> bool {
+    take_turn(&mut hub.port(link), budget, |frame| {
         put_frame(&frame, batch);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
     })

@@ -20,7 +20,7 @@ use crate::net::document::presence::{REFRESH, Reached, Record};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
-use crate::net::transport::framing::{BATCH, next_frame, write_all};
+use crate::net::transport::framing::{BATCH, Sender, next_frame};
 use crate::net::transport::link_error::LinkError;
 use crate::proto::{FrameError, put_frame};
 
@@ -63,7 +63,9 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
     while hub.presences.lock().is_empty() {
         changed.changed().await.ok()?;
     }
-    let mut stream = link.connection.open_uni().await.ok()?;
+    let stream = link.connection.open_uni().await.ok()?;
+    stream.set_priority(1).ok()?;
+    let mut stream = Sender::new(&link.connection, stream);
     let (mut position, mut told) = (0, Vec::new());
     loop {
         let mut batch = Vec::new();
@@ -79,7 +81,7 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
                 put_frame(&encode(&record), &mut batch);
             }
         }
-        write_all(&link.connection, &AtomicUsize::new(0), &mut stream, &batch, |_| {}).await.ok()?;
+        stream.write_all(&batch, &AtomicUsize::new(0), |_| {}).await.ok()?;
         if batch.len() < BATCH {
             sleep(PAUSE).await;
             changed.changed().await.ok()?;

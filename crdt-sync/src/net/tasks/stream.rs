@@ -13,7 +13,7 @@ use super::{named_stream, presence};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
-use crate::net::transport::framing::{BATCH, next_frame, write_all};
+use crate::net::transport::framing::{BATCH, Sender, next_frame};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::proto::output::FRAME;
 use crate::proto::{Machine, Now, put_frame};
@@ -59,10 +59,11 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
 
 /// Sends the engine's frames whenever the stream accepts them. An idle link sends at once, and a busy
 /// link sends batches.
-async fn write(hub: Arc<Hub>, link: Arc<Link>, mut send: SendStream) {
+async fn write(hub: Arc<Hub>, link: Arc<Link>, send: SendStream) {
+    let mut send = Sender::new(&link.connection, send);
     let (mut batch, mut pace) = (Vec::new(), Pace::new());
     loop {
-        let (datagram, locked) = fill(&hub, &link, &mut batch);
+        let (datagram, locked) = fill(&hub, &link, send.batch, &mut batch);
         if let Some(datagram) = datagram {
             // Digests may be lost, so it is fine if a full buffer drops one.
             let _ = link.connection.send_datagram(datagram.into());
@@ -71,10 +72,7 @@ async fn write(hub: Arc<Hub>, link: Arc<Link>, mut send: SendStream) {
             link.wake.notified().await;
             continue;
         }
-        if write_all(&link.connection, &link.waiting, &mut send, &batch, hub.counter(&link.activity.sent))
-            .await
-            .is_err()
-        {
+        if send.write_all(&batch, &link.waiting, hub.counter(&link.activity.sent)).await.is_err() {
             return;
         } else if pace.is_too_fast(batch.len(), locked, hub.root.visits()) {
             sleep(COALESCE_WINDOW).await;
@@ -87,13 +85,13 @@ async fn write(hub: Arc<Hub>, link: Arc<Link>, mut send: SendStream) {
 
 /// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
 /// between. Returns the next datagram, and how long the engine was locked.
-fn fill(hub: &Hub, link: &Link, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
+fn fill(hub: &Hub, link: &Link, size: usize, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
     let mut locked = Duration::ZERO;
     let mut datagram = None;
     while hub.root.output(hub, |engine, now| {
         datagram = datagram.take().or_else(|| engine.poll_datagram(link.peer, now));
         let begun = env::instant();
-        let has_more = poll(engine, link, (now, begun), batch);
+        let has_more = poll(engine, link, (now, begun), size, batch);
         locked += begun.elapsed();
         has_more
     }) {}
@@ -146,13 +144,19 @@ async fn read_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
 }
 
 /// Takes frames for up to [`MAX_LOCK_TIME`]. Returns whether the batch has room and the engine may have more frames.
-fn poll(engine: &mut Machine, link: &Link, (now, begun): (Now, Instant), batch: &mut Vec<u8>) -> bool {
-    while batch.len() < BATCH {
-        let Some(frame) = engine.poll_transmit(link.peer, FRAME, now) else { return false };
+fn poll(
+    engine: &mut Machine,
+    link: &Link,
+    (now, begun): (Now, Instant),
+    size: usize,
+    batch: &mut Vec<u8>,
+) -> bool {
+    while batch.len() < size {
+        let Some(frame) = engine.poll_transmit(link.peer, FRAME.min(size), now) else { return false };
         put_frame(&frame, batch);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
         if begun.elapsed() > MAX_LOCK_TIME {
-            return batch.len() < BATCH;
+            return batch.len() < size;
         }
     }
     false

@@ -19,6 +19,9 @@ use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+/// The requested buffer of the system for received packets. A full one drops packets, which the sender takes for congestion.
+/// Linux grants at most `net.core.rmem_max`.
+const RECEIVE_BUFFER: usize = 4 << 20;
 /// A socket counts as lost if it reports data this many times in a row and each read fails.
 const VAIN: u32 = 32;
 /// How often the node tries to get its address back before it takes another port.
@@ -145,6 +148,9 @@ impl Socket {
     fn new(socket: std::net::UdpSocket, lost: &Arc<Notify>) -> io::Result<Arc<Self>> {
         // This call also makes the socket non-blocking.
         let state = UdpSocketState::new((&socket).into())?;
+        if let Err(error) = state.set_recv_buffer_size((&socket).into(), RECEIVE_BUFFER) {
+            tracing::debug!(%error, "receive buffer not enlarged");
+        }
         let io = RwLock::new(Some(Arc::new(UdpSocket::from_std(socket)?)));
         let address = io.read().as_ref().map_or(Err(ErrorKind::NotFound.into()), |io| io.local_addr())?;
         Ok(Arc::new(Self { address, state, io, lost: lost.clone() }))
@@ -274,7 +280,7 @@ mod tests {
 
     use super::*;
     use crate::certs::Ca;
-    use crate::net::transport::quic::Liveness;
+    use crate::net::config::NetConfig;
     use crate::net::transport::trust::Trust;
 
     fn loopback() -> SocketAddr {
@@ -313,9 +319,9 @@ mod tests {
 
     /// Returns an endpoint of a member, and the socket below it.
     fn member(ca: &Ca, name: &str) -> (Endpoint, Trust, Replacement, std::net::UdpSocket) {
-        let liveness = Liveness { idle_timeout: RETURN, keep_alive: PAUSE };
+        let net = NetConfig { idle_timeout: RETURN, keep_alive: PAUSE, ..NetConfig::default() };
         let identity = ca.issue(name).unwrap();
-        let (trust, config, server) = Trust::new(&identity, BTreeSet::new(), liveness).unwrap();
+        let (trust, config, server) = Trust::new(&identity, BTreeSet::new(), net).unwrap();
         let raw = std::net::UdpSocket::bind(loopback()).unwrap();
         let (endpoint, replacement) = with(raw.try_clone().unwrap(), true, config, server).unwrap();
         (endpoint, trust, replacement, raw)

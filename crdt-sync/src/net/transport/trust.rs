@@ -8,14 +8,15 @@ use quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, ServerConfig};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 
-use super::quic::{Liveness, quic};
+use super::quic::quic;
 use super::stateless_reset;
+use crate::net::config::NetConfig;
 use crate::net::tls::certs::Identity;
 use crate::net::tls::verifier::{Check, Revoked, Tls};
 
 /// The certificate and the authorities of a node. Both can change while it runs.
 pub(in crate::net) struct Trust {
-    liveness: Liveness,
+    net: NetConfig,
     revoked: Revoked,
     current: Mutex<Current>,
 }
@@ -29,7 +30,7 @@ impl Trust {
     pub(in crate::net) fn new(
         identity: &Identity,
         revoked: BTreeSet<String>,
-        liveness: Liveness,
+        net: NetConfig,
     ) -> Result<(Self, EndpointConfig, ServerConfig), Error> {
         let revoked = Arc::new(RwLock::new(revoked));
         // A node also starts if its certificate has expired or is not valid yet. Its user can still read and
@@ -39,16 +40,16 @@ impl Trust {
         } else {
             believed(identity, &revoked)?
         };
-        let (server, client) = quic(&tls, liveness);
+        let (server, client) = quic(&tls, &net);
         let endpoint = stateless_reset::endpoint(identity.key().secret_der());
         let current = Mutex::new(Current { client, check: tls.check });
-        Ok((Self { liveness, revoked, current }, endpoint, server))
+        Ok((Self { net, revoked, current }, endpoint, server))
     }
 
     /// Replaces the identity.
     pub(in crate::net) fn replace(&self, identity: &Identity, endpoint: &Endpoint) -> Result<(), Error> {
         let tls = believed(identity, &self.revoked)?;
-        let (server, client) = quic(&tls, self.liveness);
+        let (server, client) = quic(&tls, &self.net);
         // Set both under one lock, so that two concurrent calls cannot mix their identities.
         let mut current = self.current();
         endpoint.set_server_config(Some(server));
