@@ -12,10 +12,10 @@ sites        Site 1 is 80 ms from site 2 and 150 ms from site 3, which are 220 m
              does, so each of its writes waits for all sites. TCP shows an echo and a download from the nearest site.
              Single writes are medians. The hot counter has 8 clients at each site, with up to 20 writes a second each.
              Site 3 joins, and is later cut off for 25 s. A join lasts from the start of the process until it is ready.
-             Galera copies its whole data directory with rsync for that.
-links        One link, beside TCP. The ratio compares equal congestion controllers. A size in MB is a join with one
-             document. A copy is a write with `copies=1`, or for TCP an echo on a connection of its own. Behind bulk,
-             the longest copy of 6 s counts, and otherwise the median. Bytes include headers and lost packets.
+             Galera copies its whole data directory with rsync, which takes long even with little data.
+links        One link, beside TCP. The ratio refers to TCP CUBIC, and with loss to TCP BBR. The rows long, late and loss
+             are joins with one document. A copy is a write with `copies=1`, or for TCP an echo on a second connection.
+             Behind bulk, the longest copy of 6 s counts, and otherwise the median. Bytes include lost packets.
 controllers  The same rows and four more, with each congestion controller. The trickle has 40 kB/s.
 
 The command compares the documents and counters at the receivers with the written ones, except in the row `competing`,
@@ -31,9 +31,10 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import traceback
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
@@ -60,15 +61,22 @@ class Figure:
 class Bench:
     """One run. Tables share the measurements that they have in common."""
 
-    def __init__(self, stack: ExitStack, host: Path, options: argparse.Namespace) -> None:
-        self.stack = stack
+    def __init__(self, host: Path, options: argparse.Namespace) -> None:
+        self.stack = ExitStack()
         self.host = host
         self.options = options
         self.cases = links.cases(options.quick, options.documents)
         self.figures: dict[Job, Figure] = {}
         self.has_failed = False
-        self.relay = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "relay"
+        # A thread holds it while it creates or ends a network.
+        self.lock = threading.Lock()
+        self.relay = Path(self.stack.enter_context(tempfile.TemporaryDirectory())) / "relay"
         subprocess.run(["cc", "-O2", "-o", self.relay, HERE / "relay.c"], check=True)
+
+    def close(self) -> None:
+        """Ends the networks of all threads, and keeps the lock so that none follows."""
+        self.lock.acquire()
+        self.stack.close()
 
     def sites_table(self) -> Iterator[list[str]]:
         columns = {name: self._column(name) for name in ("ours", "Galera", "TCP")}
@@ -84,7 +92,7 @@ class Bench:
         for name, _, controller in jobs:
             case = self.cases[name]
             ours = self.figures[name, "ours", controller]
-            ratio = ours.value / self.figures[name, "TCP", controller].value
+            ratio = ours.value / self.figures[name, "TCP", case.congestion].value
             judged, unit = (ratio, " × TCP") if case.unit == "s" else (ours.value, "")
             verdict = "met" if 0 < judged <= (case.target or 0) else "**missed**"
             yield [
@@ -142,14 +150,17 @@ class Bench:
 
     @contextmanager
     def _network(self) -> Iterator[Network]:
-        """Reports an error, so that the other measurements continue. An interrupt ends the networks of all threads."""
-        with self.stack.enter_context(ExitStack()) as stack:
+        """Reports an error, so that the other measurements continue."""
+        with self.lock:
+            stack = self.stack.enter_context(ExitStack())
             net = Network(stack, self.relay)
-            try:
-                yield net
-            except Exception:
-                traceback.print_exc()
-                self.has_failed = True
+        try:
+            yield net
+        except Exception:
+            traceback.print_exc()
+            self.has_failed = True
+        with self.lock:
+            stack.close()
 
 
 def dagger(net: Network) -> str:
@@ -194,8 +205,7 @@ def main() -> None:
         subprocess.run(build.split(), cwd=ROOT, check=True)
     host = Path(options.host or ROOT / "target/release-lto/crdt-host").resolve()
     versions = [subprocess.check_output([host, "--version"], text=True).strip()]
-    with ExitStack() as stack:
-        bench = Bench(stack, host, options)
+    with closing(Bench(host, options)) as bench:
         if "sites" in options.tables:
             versions.append("MariaDB " + subprocess.check_output(["mariadbd", "--version"], text=True).split()[2])
             show("sites", bench.sites_table())

@@ -8,7 +8,7 @@ from functools import partial
 from multiprocessing.pool import ThreadPool
 
 from contenders import Documents, Flow, Hosts, echo, expect, pages, size
-from network import Network, Unfinished, timed, wait
+from network import Network, timed, wait
 
 RTT_MS = 150
 
@@ -34,9 +34,13 @@ class OverHosts:
         self.target = self.hosts.client(site)
 
     def copy(self, name: str = "orders") -> None:
-        self.counters[name] = self.counters.get(name, 0) + 1
-        if not self.source.add(name, copies=1):
-            raise Unfinished("over 10 s")
+        """Writes again if the host stops waiting for the copy, which it does after ten seconds."""
+
+        def is_copied() -> bool:
+            self.counters[name] = self.counters.get(name, 0) + 1
+            return self.source.add(name, copies=1)
+
+        wait(is_copied, 60)
 
     def has_arrived(self) -> bool:
         return self.target.count() == len(self.documents)
