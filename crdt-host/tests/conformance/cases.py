@@ -7,7 +7,20 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from rig import Failure, Proxy, as_browser, before, cut_answer, drip, freeze, lose_answer, lose_request, status, until
+from rig import (
+    Failure,
+    Proxy,
+    as_browser,
+    before,
+    crawl,
+    cut_answer,
+    drip,
+    freeze,
+    lose_answer,
+    lose_request,
+    status,
+    until,
+)
 
 TOGETHER, ALONE = [], []
 
@@ -52,7 +65,22 @@ def at_once(function, count):
         return list(pool.map(function, range(count)))
 
 
-# This case waits longest, so it starts first.
+# These three cases wait longest, so they start first.
+@case(php=False)
+def a_large_request_gets_more_time(rig):
+    slow = Proxy(rig.tokyo, PUT=[before(lambda: time.sleep(12.5))])
+    assert rig.visitor(slow, timeout=80).create("slow/up", "x" * 50_000)
+    equal(len(slow.seen), 1)
+
+
+@case(php=False)
+def a_slow_answer_continues_and_a_trickling_one_does_not(rig):
+    rig.tokyo.write("PUT", "slow/down", 1)
+    for fault, attempts in (crawl, 1), (drip, 2):
+        proxy = Proxy(rig.tokyo, GET=[fault])
+        equal([rig.visitor(proxy, timeout=10).get("slow/down"), len(proxy.seen)], [1, attempts])
+
+
 @case(php=False)
 def a_frozen_host_goes_last_until_it_answers_a_probe(rig):
     frozen, second = Proxy(rig.tokyo, PUT=[freeze], GET=[freeze] * 99), Proxy(rig.oslo)

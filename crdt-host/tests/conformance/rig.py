@@ -139,6 +139,16 @@ def drip(passage):
         time.sleep(0.05)
 
 
+def crawl(passage):
+    """Takes five seconds for an answer, at 10 kB/s."""
+    body = passage.forward().read()
+    passage.reply(200, None, {"content-type": "application/json"})
+    for _ in range(50):
+        passage.wfile.write(b" " * 1000)
+        time.sleep(0.1)
+    passage.wfile.write(body)
+
+
 def status(number, body=None, **headers):
     """Answers like a host with a body, and like a proxy without one."""
     kind = {"content-type": "application/json" if body else "text/html", "retry-after": "0"}

@@ -16,6 +16,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 CONNECT_SECONDS = 2
 ATTEMPT_SECONDS = 12  # a host waits up to ten seconds for other hosts
+BYTE_SECONDS = 0.001  # a transfer below 1 kB/s counts as dead
 FAILED_SECONDS = 5
 IDLE_SECONDS = 30
 IDLE_CONNECTIONS = 32
@@ -133,8 +134,7 @@ class Hosts:
         has_all = request.unsure and request.needs_all
         if has_all:
             request.headers["crdt-after"] = "all"
-        # A frozen host must leave time for the others.
-        end = min(end, time.monotonic() + min(ATTEMPT_SECONDS, 0.4 * self.timeout))
+        end = min(end, time.monotonic() + self.patience(len(request.body or b"")))
         url = base + request.path
         try:
             for _ in range(4):
@@ -158,6 +158,10 @@ class Hosts:
         if url == base + request.path:
             self.failed[base] = time.monotonic() + FAILED_SECONDS
         return f"{urlsplit(url).netloc}: {cause}"
+
+    def patience(self, sent_bytes: int = 0) -> float:
+        """Returns the longest silence. Buffers hide an upload, and a frozen host must leave time for the others."""
+        return min(ATTEMPT_SECONDS + sent_bytes * BYTE_SECONDS, 0.4 * self.timeout)
 
     @staticmethod
     def judge(request: Request, answer: Answer, has_all: bool) -> Answer | str:
@@ -191,7 +195,9 @@ class Hosts:
             body = bytearray()
             while not response.isclosed() and response.length != 0:
                 socket.settimeout(remaining(end))
-                body += response.read1(1 << 16)
+                part = response.read1(1 << 16)
+                body += part
+                end = min(end + len(part) * BYTE_SECONDS, time.monotonic() + self.patience(), request.end or end)
             if response.length:
                 raise IncompleteRead(b"", response.length)
             response.close()

@@ -4,6 +4,7 @@ import { type Json, decode, isObject } from "./values.js";
 
 const PROBE_MS = 2_000;
 const ATTEMPT_MS = 12_000; // a host waits up to ten seconds for other hosts
+const BYTE_MS = 1; // a transfer below 1 kB/s counts as dead
 const FAILED_MS = 5_000;
 const SILENCE_MS = 35_000; // a quiet event stream has a comment every 15 seconds
 /** The errors of Node.js, Deno and Bun for a request that was never sent. A browser does not tell. */
@@ -140,8 +141,7 @@ export class Hosts {
   async #attempt(base: string, request: Request, callEnd: number): Promise<Answer | string> {
     const hasAll = Boolean(request.unsure && request.needsAll);
     if (hasAll) request.headers = { ...request.headers, "crdt-after": "all" };
-    // A frozen host must leave time for the others.
-    const end = Math.min(callEnd, performance.now() + Math.min(ATTEMPT_MS, 0.4 * this.timeoutMs));
+    const end = Math.min(callEnd, performance.now() + this.#patience(request.body?.length));
     let url = base + request.path;
     for (let hop = 0; hop < 4; hop++) {
       const answer = await this.#exchange(url, request, end).catch(describe);
@@ -167,10 +167,16 @@ export class Hosts {
     return `${base}: too many redirects`;
   }
 
-  async #exchange(url: string, { method, body, headers: own, stream }: Request, end: number): Promise<Answer> {
+  /** Returns the longest silence. Buffers hide an upload, and a frozen host must leave time for the others. */
+  #patience(sentBytes = 0): number {
+    return Math.min(ATTEMPT_MS + sentBytes * BYTE_MS, 0.4 * this.timeoutMs);
+  }
+
+  async #exchange(url: string, request: Request, end: number): Promise<Answer> {
+    const { method, body, headers: own, stream } = request;
     const abort = new AbortController();
     const stop = () => abort.abort(new Error("timed out"));
-    const timer = setTimeout(stop, end - performance.now());
+    let timer = setTimeout(stop, end - performance.now());
     stream?.addEventListener("abort", stop, { signal: abort.signal });
     try {
       const init = { method, body, headers: { ...this.#headers, ...own }, signal: abort.signal };
@@ -182,7 +188,11 @@ export class Hosts {
       if (stream && type === "text/event-stream" && response.body) {
         return { status, headers, events: events(response.body.getReader(), stop) };
       }
-      const text = await response.text();
+      const text = await readText(response, (bytes) => {
+        end = Math.min(end + bytes * BYTE_MS, performance.now() + this.#patience(), request.end ?? end);
+        clearTimeout(timer);
+        timer = setTimeout(stop, end - performance.now());
+      });
       if (stream) stop();
       return { status, headers, body: type === "application/json" ? decode(text) : undefined };
     } catch (error) {
@@ -192,6 +202,18 @@ export class Hosts {
       clearTimeout(timer);
     }
   }
+}
+
+async function readText(response: Response, onPart: (bytes: number) => void): Promise<string> {
+  const reader = response.body?.getReader();
+  if (!reader) return response.text();
+  const decoder = new TextDecoder();
+  let text = "";
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    onPart(part.value.length);
+    text += decoder.decode(part.value, { stream: true });
+  }
+  return text + decoder.decode();
 }
 
 /** A refusal of a repeat does not prove that the first attempt has failed. */
