@@ -14,10 +14,14 @@ use super::messages::{self, Incoming};
 use super::outbox::{Event, Outbox};
 use super::room::{PAUSE, Room, Update};
 use super::rooms::refusal;
+use super::update::encode::split;
 use crate::access::{Right, User};
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::problem::Problem;
+
+/// Clients close a socket after 30 seconds without a whole message. These bytes take 21 seconds at 100 kbit/s.
+const PIECE: usize = 256 << 10;
 
 pub(super) struct Session {
     pub(super) outbox: Outbox,
@@ -60,7 +64,7 @@ impl Session {
         match message {
             Incoming::Vector(known) => {
                 let (difference, vector) = room.difference(&known, &share).await.map_err(refusal)?;
-                outbox.send(messages::difference(&difference));
+                self.send_difference(difference).map_err(refusal)?;
                 outbox.send(messages::vector(&vector));
                 self.send_awareness();
             }
@@ -81,6 +85,18 @@ impl Session {
             Incoming::Token(_) | Incoming::Leave | Incoming::Unknown => {}
         }
         Ok(share)
+    }
+
+    fn send_difference(&self, mut difference: Vec<u8>) -> Result<(), Problem> {
+        if difference.len() > PIECE {
+            let (pieces, last) = heavy::run(true, || split(&difference, PIECE))?;
+            difference = last;
+            for piece in pieces {
+                self.outbox.send(messages::update(&piece));
+            }
+        }
+        self.outbox.send(messages::difference(&difference));
+        Ok(())
     }
 
     fn send_awareness(&self) {

@@ -1,10 +1,12 @@
-//! Writes a union as one update.
+//! Writes a union as one update, and splits a large update.
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::bytes::put_numbers;
+use super::bytes::{Reader, Result, put_numbers};
 use super::ranges::{Ranges, Vector, covering, pieces};
 use super::run::{Cutter, GAP, GONE, Id, Place, Run};
+
+const NO_REMOVALS: &[u8] = &[0];
 
 /// The treatment of removed content. Snapshots of Yjs need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,22 +50,12 @@ impl Ranges {
                     piece if self.is_orphan(*id, &mut orphans) => Run::placeless(GONE, piece.len),
                     piece => piece.without_content(),
                 };
-                match sections.last_mut().filter(|section| section.first.client == id.client) {
-                    Some(section) => section.push(start, piece),
-                    None => {
-                        sections.push(Section { first: start, end, count: 1, bytes: Vec::new(), last: piece })
-                    }
-                }
+                append(&mut sections, start, piece);
             }
         }
-        let mut to = Vec::new();
-        put_numbers(&mut to, &[sections.len() as u64]);
         // Yjs writes the highest client first.
-        for Section { first, count, bytes, last, .. } in sections.into_iter().rev() {
-            put_numbers(&mut to, &[count, first.client, first.clock]);
-            to.extend(bytes);
-            last.write(&mut to);
-        }
+        sections.reverse();
+        let mut to = write(sections, &[]);
         self.write_removals(&mut to);
         to
     }
@@ -114,4 +106,68 @@ impl Section {
             self.count += 1;
         }
     }
+}
+
+/// Splits a difference into pieces of about `most` bytes, and a last update. A single value stays whole.
+///
+/// An editor must not see half a change, because y-prosemirror deletes a node that lacks required content. So the last
+/// update has the start of each client and all removals, and later clocks go first. Yjs keeps the pieces aside until then,
+/// and applies everything in one transaction.
+pub(crate) fn split(difference: &[u8], most: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>)> {
+    let mut from = Reader(difference);
+    let mut starts = Vec::new();
+    let mut pieces = Vec::new();
+    let mut sections = Vec::new();
+    let mut written = Vec::new();
+    for _ in 0..from.count()? {
+        let runs = from.count()?;
+        let first = Id { client: from.number()?, clock: from.number()? };
+        let mut id = first;
+        for _ in 0..runs {
+            let run = Run::read(&mut from, id)?;
+            let end = id.end(run.len)?;
+            let mut cutter = Cutter::new(id, &run);
+            while id.clock < end && run.kind != GAP {
+                let part = cutter.cut_bytes(if id == first { 1 } else { most.div_ceil(16) })?;
+                let before = written.len();
+                part.write(&mut written);
+                if written.len() > most && !sections.is_empty() {
+                    pieces.push(write(std::mem::take(&mut sections), NO_REMOVALS));
+                    written.drain(..before);
+                }
+                let next = id.at(id.clock + part.len);
+                append(if id == first { &mut starts } else { &mut sections }, id, part);
+                id = next;
+            }
+            id.clock = end;
+        }
+    }
+    pieces.push(write(sections, NO_REMOVALS));
+    pieces.reverse();
+    Ok((pieces, write(starts, from.0)))
+}
+
+fn append(sections: &mut Vec<Section>, id: Id, run: Run) {
+    match sections.last_mut().filter(|section| section.first.client == id.client) {
+        Some(section) => section.push(id, run),
+        None => sections.push(Section {
+            first: id,
+            end: id.clock + run.len,
+            count: 1,
+            bytes: Vec::new(),
+            last: run,
+        }),
+    }
+}
+
+fn write(sections: Vec<Section>, removals: &[u8]) -> Vec<u8> {
+    let mut to = Vec::new();
+    put_numbers(&mut to, &[sections.len() as u64]);
+    for Section { first, count, bytes, last, .. } in sections {
+        put_numbers(&mut to, &[count, first.client, first.clock]);
+        to.extend(bytes);
+        last.write(&mut to);
+    }
+    to.extend_from_slice(removals);
+    to
 }

@@ -14,7 +14,7 @@
 // - `run`: one run, with its cuts and joins
 // - `ranges`: the union of updates
 // - `causal`: the runs that wait for their dependencies
-// - `encode`: a union as one update, without removed content
+// - `encode`: a union as one update, without removed content, and its pieces
 
 pub(crate) mod bytes;
 pub(crate) mod causal;

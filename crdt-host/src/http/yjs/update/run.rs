@@ -165,6 +165,27 @@ impl<'a> Cutter<'a> {
         Run { len, place, content, ..*run }
     }
 
+    /// Returns the next piece, which ends with the character or value that reaches `bytes` of content.
+    pub(super) fn cut_bytes(&mut self, bytes: usize) -> Result<Run> {
+        let kind = self.run.kind;
+        if self.rest.0.len() <= bytes || !matches!(kind, TEXT | VALUES | OLD_VALUES) {
+            return Ok(self.cut(self.id.clock + self.run.len));
+        }
+        let mut ahead = self.rest;
+        let mut end = self.clock;
+        while ahead.since(self.rest).len() < bytes {
+            if kind == TEXT {
+                let len = ahead.0[0].leading_ones().max(1) as usize;
+                ahead.0 = &ahead.0[len..];
+                end += u64::from(len == 4);
+            } else {
+                skip_values(&mut ahead, kind, 1)?;
+            }
+            end += 1;
+        }
+        Ok(self.cut(end))
+    }
+
     fn text(&mut self, mut units: u64) -> Vec<u8> {
         const HALF: &[u8] = "\u{fffd}".as_bytes();
         let before = if self.has_half { HALF } else { &[] };
