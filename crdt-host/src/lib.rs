@@ -12,6 +12,7 @@
 // - `health`: the state of a node as text and JSON
 // - `certificates`: the certificates for the links between hosts
 // - `tls`: the certificate for HTTPS
+// - `pace`: tells a slow transfer from a dead one
 // - `client`: requests to another server
 // - `placement`: the file that says which hosts hold which names
 // - `access`: access tokens, and the rights that they give
@@ -34,6 +35,8 @@ pub mod file;
 pub mod health;
 pub mod http;
 pub mod jwt;
+#[doc(hidden)]
+pub mod pace;
 pub mod placement;
 mod prefix;
 mod query;

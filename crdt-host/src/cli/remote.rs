@@ -3,18 +3,19 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::http::{Method, Request, Response, Uri, header, request};
 use crdt_host::client::exchange;
 use crdt_host::file::read_text;
 use crdt_host::health::one_line;
+use crdt_host::pace;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::settings::Settings;
-use super::{block_on, print, text};
+use super::{block_on, print};
 
-/// The longest wait for the host. It reads all documents before it begins a backup.
+/// The longest silence of the host. It reads all documents before it begins a backup.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 /// The largest JSON answer in bytes.
 const MAX_ANSWER: usize = 32 << 20;
@@ -77,10 +78,7 @@ pub(crate) fn prepare(settings: &Settings, path: &str) -> Result<(Uri, request::
 }
 
 async fn json(body: Body) -> Result<Value, String> {
-    let bytes = timeout(PATIENCE, to_bytes(body, MAX_ANSWER))
-        .await
-        .map_err(|_| "the answer timed out")?
-        .map_err(text)?;
+    let bytes = pace::read_answer(body, MAX_ANSWER, PATIENCE).await?;
     serde_json::from_slice(&bytes).map_err(|_| "the answer is not from crdt-host".to_owned())
 }
 

@@ -34,6 +34,7 @@ mod routes;
 mod rules;
 mod sign_in;
 mod sizes;
+mod slow_links;
 mod status;
 mod stop;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, StatusCode, header};
-use crdt_host::client;
+use crdt_host::{client, pace};
 use hyper::client::conn::http1::SendRequest;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -91,6 +91,7 @@ impl<'a> Source<'a> {
 
     async fn ask(&mut self, method: Method, path: &str, body: Body) -> Result<(StatusCode, Bytes), Failure> {
         let settings = self.settings;
+        let patience = HEAD + pace::time_for(body.size_hint().lower() as usize);
         // This reads the file of the token again.
         let (uri, request) = remote::prepare(settings, path).map_err(Failure::lasting)?;
         let request = request.method(method).header(header::CONTENT_TYPE, "application/json").body(body);
@@ -105,9 +106,9 @@ impl<'a> Source<'a> {
             sender.send_request(request).await.map_err(text)
         };
         let answer = async {
-            let answer = timeout(HEAD, head).await.map_err(|_| "timed out")??;
-            let (status, body) = (answer.status(), to_bytes(Body::new(answer.into_body()), MAX_ANSWER));
-            Ok((status, timeout(remote::PATIENCE, body).await.map_err(|_| "timed out")?.map_err(text)?))
+            let answer = timeout(patience, head).await.map_err(|_| "timed out")??;
+            let (status, body) = (answer.status(), Body::new(answer.into_body()));
+            Ok((status, pace::read_answer(body, MAX_ANSWER, remote::PATIENCE).await?))
         };
         let answer: Result<_, String> = answer.await;
         let answer = answer.map_err(|error| {

@@ -7,16 +7,16 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use futures_util::StreamExt;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
 
 use super::media::{self, invalid};
 use super::numbers;
 use super::problem::Problem;
 use crate::http::limits::heavy::{self, Measured};
 use crate::http::limits::memory::Share;
+use crate::pace::Pace;
 
-/// The time for the body of a request.
-const BODY: Duration = Duration::from_secs(30);
+/// The longest silence in the body of a request.
+const SILENCE: Duration = Duration::from_secs(30);
 /// Deflate packs up to this many bytes into one.
 const DEFLATE: usize = 1032;
 /// `serde_json` gives up at this depth, which is twice that of a document.
@@ -46,9 +46,7 @@ pub(crate) async fn unpacked(
     too_large: impl Fn(&str) -> Problem,
 ) -> Result<Bytes, Problem> {
     let is_gzip = media::is_gzip(request.headers())?;
-    let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time");
-    let bytes = timeout(BODY, receive(request.into_body(), most, share)).await.map_err(late)??;
-    let bytes = bytes.ok_or_else(|| too_large(""))?;
+    let bytes = receive(request.into_body(), most, share).await?.ok_or_else(|| too_large(""))?;
     if !is_gzip {
         return Ok(bytes);
     }
@@ -65,11 +63,14 @@ async fn receive(body: Body, most: usize, share: &Share) -> Result<Option<Bytes>
         return Ok(None);
     }
     let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
-    while let Some(part) = parts.next().await {
+    let mut pace = Pace::new(SILENCE);
+    let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time");
+    while let Some(part) = pace.wait(parts.next()).await.map_err(late)? {
         let part = part.map_err(|error| invalid(error.to_string()))?;
         if part.len() > most - bytes.len() {
             return Ok(None);
         }
+        pace.count(part.len());
         share.resize(bytes.len() + part.len()).await?;
         bytes.extend_from_slice(&part);
     }

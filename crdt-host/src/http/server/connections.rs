@@ -113,6 +113,9 @@ async fn attend(
 ) -> hyper::Result<()> {
     // Otherwise a small frame waits for the acknowledgement of the one before. A failure shows at the next read.
     let _ = stream.tcp().set_nodelay(true);
+    // Otherwise Linux queues megabytes, and accepts more only after a third has left. A slow client would seem stalled.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(&*stream.tcp()).set_tcp_notsent_lowat(BUFFER as u32 / 2);
     let allowance = stream.allowance.clone();
     let Some(acceptor) = acceptor else {
         let is_http2 = tokio::select! {

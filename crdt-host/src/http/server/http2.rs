@@ -28,8 +28,8 @@ use crate::http::limits::connection::{BUFFER, HEAD, STALLED};
 
 /// The number of concurrent requests of one connection, with event streams.
 const STREAMS: u32 = 256;
-/// The bytes of request bodies that a connection may send ahead.
-const WINDOW: u32 = 256 << 10;
+/// The bytes of request bodies that a connection may send ahead. This allows 28 Mbit/s at a round trip of 300 ms.
+const WINDOW: u32 = 1 << 20;
 /// An answer is passed on in pieces of this size.
 const PIECE: usize = 16 << 10;
 /// A client without TLS begins with these bytes. No method of HTTP/1.1 has this name.

@@ -22,10 +22,10 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
-/// The host drops data for at most this time, until the client pauses for [`PAUSE`], and up to [`MOST_BYTES`].
-const LONGEST: Duration = Duration::from_secs(30);
+use crate::pace::Pace;
+
+/// The host drops data until the client trickles or pauses for this time, and up to [`MOST_BYTES`].
 const PAUSE: Duration = Duration::from_secs(5);
 const MOST_BYTES: usize = 256 << 20;
 /// A connection with HTTP/1.1 stays open if at most this much of a body is unread.
@@ -71,15 +71,13 @@ pub(crate) async fn close(mut stream: TcpStream) {
 /// Takes parts of these sizes until they end or reach a limit.
 async fn discard(parts: impl Stream<Item = usize>) {
     let (mut parts, mut sum) = (pin!(parts), 0);
-    let all = async {
-        while sum < MOST_BYTES
-            && let Ok(Some(bytes)) = timeout(PAUSE, parts.next()).await
-        {
-            sum += bytes;
-        }
-    };
-    // The connection ends in both cases.
-    let _ = timeout(LONGEST, all).await;
+    let mut pace = Pace::new(PAUSE);
+    while sum < MOST_BYTES
+        && let Ok(Some(bytes)) = pace.wait(parts.next()).await
+    {
+        pace.count(bytes);
+        sum += bytes;
+    }
 }
 
 /// A body that returns to its owner if a route drops it before its end.

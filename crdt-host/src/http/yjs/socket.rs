@@ -25,6 +25,7 @@ use crate::http::limits::followers::SocketPlaces;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::routes::replica::GREETING_BYTES;
+use crate::pace;
 
 const TICK: Duration = Duration::from_secs(5);
 /// Clients ignore pings, and close a socket after 30 seconds without a message.
@@ -72,7 +73,7 @@ struct Socket {
     out_of_sync: HashSet<Bytes>,
     resync_at: Instant,
     sent_at: Instant,
-    /// The ticks since the last message of the client. A long download counts as one.
+    /// The ticks since the last message of the client, less the time for its bytes since. A long download counts as one.
     silence: Duration,
     /// The last time at which it had a document.
     used_at: Instant,
@@ -262,8 +263,13 @@ impl Socket {
         match event {
             Event::End(refusal) => self.refuse(&address, refusal),
             Event::Send(body, _room) => {
+                let is_long = pace::time_for(body.len()) > SILENCE;
                 let message = if address.is_empty() { body } else { [address, body].concat().into() };
                 self.stream.feed(Message::Binary(message)).await.map_err(|_| None)?;
+                // A proxy can hold minutes of a download, and a later ping would wait behind all of it.
+                if is_long {
+                    self.stream.feed(Message::Ping(Bytes::new())).await.map_err(|_| None)?;
+                }
                 self.sent_at = Instant::now();
                 Ok(())
             }
@@ -281,7 +287,8 @@ impl Socket {
         if self.used_at.elapsed() >= ADMISSION {
             return Err(Some(Refusal::new(4408, "the socket has had no document for 30 seconds")));
         }
-        self.silence += TICK;
+        let received = self.target.allowance.as_ref().map_or(0, Allowance::take_received);
+        self.silence = self.silence.saturating_sub(pace::time_for(received)) + TICK;
         if self.silence >= SILENCE {
             return Err(None);
         }
