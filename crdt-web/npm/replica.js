@@ -12,7 +12,7 @@ import { Siblings } from "./siblings.js";
 import { Channel } from "./socket.js";
 import { openStorage } from "./storage.js";
 
-/** The milliseconds in which a server confirms the changes that it has from an earlier link. */
+/** The milliseconds in which a server can still get the changes of an earlier link, for example from its peers. */
 const CONFIRMATION = 500;
 /** The close codes for a copy that the server cannot take, and for a copy of a deleted document. */
 const [CONFLICT, DELETED] = [4409, 4410];
@@ -545,7 +545,8 @@ export class Replica {
       [this.#after, this.#dialer.attempts] = [undefined, 0];
       this.#settle?.();
     }
-    if (this.#access === "read" && core.unsent() > 0) {
+    // A Rust type of version 0.1.3 lacks `hasArrived`.
+    if (this.#access === "read" && core.unsent() > 0 && !core.hasArrived?.()) {
       this.#timers.refusal ??= setTimeout(this.#refuseEdits, CONFIRMATION);
     } else if (mayWrite !== undefined) {
       this.#cancel("refusal");

@@ -21,6 +21,8 @@ const HANDSHAKE = 20_000;
 const [QUIET_BUSY, QUIET_IDLE] = [3, 8];
 /** The seconds in which a server must then send any message. */
 const ANSWER = 5;
+/** A server closes a socket with this reason after ten seconds. A channel tries this many sockets while it waits for its token. */
+const [NO_GREETING, GREETINGS] = ["the first message did not arrive in time", 6];
 
 /**
  * @typedef {object} Owner the document of a channel
@@ -73,6 +75,8 @@ export class Channel {
   sent = 0;
   /** @type {Uint8Array[]} */
   pieces = [];
+  /** @type {Promise<object>[]} one for each socket so far; the fastest counts */
+  greetings = [];
 
   /**
    * @param {typeof WebSocket} Class
@@ -244,8 +248,11 @@ class Socket {
    */
   #greet(channel, send) {
     const isHere = () => channel.socket === this && this.#state !== "closed";
-    channel.owner
-      ?.greeting()
+    if (!channel.owner) {
+      return;
+    }
+    channel.greetings.push(channel.owner.greeting());
+    Promise.race(channel.greetings)
       .then((greeting) => isHere() && send(greeting))
       .catch((error) => isHere() && channel.end({ error }));
   }
@@ -490,6 +497,9 @@ class Socket {
       channel.socket = undefined;
       if (isOfFirst && channel !== this.#first) {
         queueMicrotask(() => channel.isClosed || channel.attach());
+      } else if (isOfFirst && end.reason === NO_GREETING && channel.greetings.length < GREETINGS) {
+        // The other channels go first, so that they do not wait for this token again.
+        setTimeout(() => channel.isClosed || channel.attach());
       } else {
         channel.end(end);
       }

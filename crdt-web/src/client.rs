@@ -348,6 +348,12 @@ impl<T: Wire> Client<T> {
         Some(changes + if self.are_updates_saved(&self.written) { 0 } else { lag.max(1) })
     }
 
+    /// Returns whether the node has received all changes of this replica. The report of its store can come much later.
+    #[must_use]
+    pub fn has_arrived(&self) -> bool {
+        self.offers.len() == 0 && self.link.and_then(|link| self.lag(link)) == Some(0)
+    }
+
     /// Returns the number of updates that the node lacks.
     fn lag(&self, link: PeerId) -> Option<u64> {
         self.linked().status().peers.iter().find(|peer| peer.peer == link)?.lag_updates

@@ -169,6 +169,11 @@ macro_rules! replica {
                 self.page.0.unsent().map(|updates| updates as f64)
             }
 
+            #[wasm_bindgen(js_name = hasArrived)]
+            pub fn has_arrived(&self) -> bool {
+                self.page.0.has_arrived()
+            }
+
             pub fn checkpoint(&mut self) {
                 self.page.0.checkpoint();
             }

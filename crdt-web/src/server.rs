@@ -322,7 +322,7 @@ async fn close(mut socket: WebSocket, Refusal { code, reason }: Refusal) {
 
 async fn greeting(socket: &mut WebSocket) -> Result<Greeting, Refusal> {
     let first = timeout(GREETING, socket.recv()).await;
-    // A slow network is no reason to give up, so the page connects again.
+    // A slow network is no reason to give up, so the page connects again. `npm/socket.js` matches this text.
     let first =
         first.map_err(|_| Refusal::new(close_code::AGAIN, "the first message did not arrive in time"))?;
     match &first {

@@ -156,6 +156,12 @@ fn a_change_counts_as_sent_when_the_server_has_stored_it() {
     world.run(&mut [&mut tab]);
     assert!(world.server.doc().contains("tea"));
     assert_eq!(tab.client.unsent(), Some(1), "a crash of the server would lose it");
+    world.disconnect(&mut tab);
+    world.connect(&mut tab, false);
+    world.step(&mut [&mut tab]);
+    assert_eq!((tab.client.unsent(), tab.client.has_arrived()), (Some(1), true), "a reader needs no refusal");
+    world.disconnect(&mut tab);
+    world.connect(&mut tab, true);
 
     while world.server.poll_persist().is_some() {
         world.server.persisted(world.now);
@@ -179,7 +185,7 @@ fn a_reader_sees_everything_and_its_edits_stay_with_it() {
     world.run(&mut [&mut reader, &mut writer]);
     assert_eq!((reader.client.may_write(), writer.client.may_write()), (Some(false), Some(true)));
     assert_eq!((reader.elements(), writer.elements()), (set(&["news", "scribble"]), set(&["news"])));
-    assert_eq!(reader.client.unsent(), Some(1));
+    assert_eq!((reader.client.unsent(), reader.client.has_arrived()), (Some(1), false));
 
     // The reader gets write access later.
     world.disconnect(&mut reader);

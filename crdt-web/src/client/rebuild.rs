@@ -19,8 +19,9 @@ use super::chain::Chains;
 use super::checked::merge_item;
 use super::outbox::{Item, Name};
 
-/// A rebuild needs its link within this time. A later link must first show that the document still exists.
-const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
+/// A rebuild needs its link within this time. A later link must first show that the document still exists. A
+/// socket can take 20 seconds to open, and its greeting 10.
+const REBUILD_PATIENCE: Duration = Duration::from_secs(30);
 
 const LOST: &str = "the servers have lost data that this page had, for example by a restore";
 

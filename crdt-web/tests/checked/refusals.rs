@@ -1,5 +1,7 @@
 //! Groups of changes, and the changes that build on a refused one.
 
+use std::time::Duration;
+
 use crdt_core::json::{Content, Error, Value};
 use crdt_core::{Doc, Json, JsonEditor, Replica};
 use crdt_sync::proto::{Answer, Checks, GuestKey};
@@ -61,6 +63,21 @@ fn assert_arrives(expected: &str, edits: impl Fn(&mut World, usize)) {
         world.assert_all(expected);
         assert_eq!(world.pages[page].refused.len(), usize::from(spoiler.is_some()));
     }
+}
+
+#[test]
+fn a_rebuild_waits_for_a_slow_socket() {
+    let (mut world, page) = board();
+    world.edit(page, SPOIL);
+    world.connect(page, A);
+    world.opening = Duration::from_secs(25);
+    while !world.opening.is_zero() {
+        assert!(world.step());
+    }
+    let link = world.pages[page].link;
+    world.run(2);
+    world.assert_all(START);
+    assert_eq!(world.pages[page].link, link, "the rebuild needs no further link");
 }
 
 #[test]

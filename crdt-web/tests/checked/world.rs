@@ -55,6 +55,8 @@ pub(super) struct World {
     pub(super) max_update_bytes: usize,
     /// The host for the links of rebuilds, if it is another one.
     pub(super) detour: Option<usize>,
+    /// The time that the link of the next rebuild takes to open.
+    pub(super) opening: Duration,
     is_linked: bool,
     count: u64,
 }
@@ -79,6 +81,7 @@ impl World {
             now,
             max_update_bytes,
             detour: None,
+            opening: Duration::ZERO,
             is_linked: false,
             count: 0,
         };
@@ -265,6 +268,7 @@ impl World {
             is_busy |= page.exchange(&mut self.hosts[host].engine, link, now);
             if page.client.wants_rebuild().is_some() {
                 page.client.begin_rebuild(page.clock(now));
+                self.now = self.now.after(std::mem::take(&mut self.opening));
                 self.connect(index, self.detour.unwrap_or(host));
                 is_busy = true;
             }
