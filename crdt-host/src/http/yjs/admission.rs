@@ -87,7 +87,7 @@ pub(super) async fn wait_for_document(app: &App, name: &str) -> Result<(), Probl
     let joining = || later("this host still gets the documents of its peers");
     host.wait_until_sure(name, CERTAINTY).await.map_err(|_| joining())?;
     if !host.is_listed(name) {
-        hear_links(app, name).await;
+        hear_links(app, name).await.map_err(|_| joining())?;
         if host.readiness().reasons.iter().any(|reason| matches!(reason, Reason::Joining)) {
             return Err(joining());
         }
