@@ -109,7 +109,7 @@ pub(crate) fn note_horizon(
 /// Returns the note about this host.
 pub(crate) fn standing(site: &mut impl HostContext, survey: &ClusterView, times: Times) -> Standing {
     let trust = site.certainty(|ours| ours.trust());
-    Standing { wall_ms: site.now().wall_ms, times, roster: survey.roster, trust }
+    Standing { wall_ms: site.now().wall_ms, times, roster: survey.roster, trust, takes_early_data: true }
 }
 
 /// Ends doubts. Returns the members that have not delivered their data.

@@ -356,7 +356,6 @@ fn greet(port: &mut impl LinkContext) {
         let ours = port.tombstones(Tombstones::horizon);
         port.mux(|mux| mux.announce_deletions(ours));
     }
-    port.mux(Mux::announce_early_data);
     let loaded = port.loaded();
     // The peer has no substream for documents that do not differ. The next change opens one.
     for name in &loaded {

@@ -3,28 +3,22 @@
 use super::frame::Frame;
 use super::substream::Half;
 use super::{Mux, MuxEvent};
-use crate::proto::digest::Key;
 use crate::proto::error::PeerError;
 
-/// A *want* with this key announces the frame. Versions up to 0.1.3 have no such document, and ignore it.
-pub(super) const ANNOUNCEMENT: Key = *b"takes early data";
 /// The bytes of early data that a link holds until their documents are loaded and checked. It drops further ones.
 const MAX_HELD: usize = 1 << 20;
 /// Early data does not follow the schedule. So none is added while this many bytes of other frames wait.
 const MAX_QUEUED: usize = 16 << 10;
 
 impl<P: Clone> Mux<P> {
-    pub(crate) fn announce_early_data(&mut self) {
-        self.say(&Frame::Want(vec![ANNOUNCEMENT]));
-    }
-
     /// Returns the number of a substream that may get early data now.
     pub(crate) fn unanswered(&self, name: &str) -> Option<u64> {
         let substream = self.substreams.get(name)?;
         let is_unanswered = (substream.ours, substream.theirs) == (Half::Open, Half::Nothing);
         let has_room = !substream.has_sent_early && self.waiting_bytes < MAX_QUEUED;
+        let is_announced = self.notes.standing.as_ref().is_some_and(|(theirs, _)| theirs.takes_early_data);
         // Only terms with the deletions of the name protect the receiver (I45).
-        let is_taken = self.takes_early_data && self.shares_deletions() && self.peer_takes(name);
+        let is_taken = is_announced && self.shares_deletions() && self.peer_takes(name);
         (is_unanswered && has_room && is_taken).then_some(substream.number)
     }
 

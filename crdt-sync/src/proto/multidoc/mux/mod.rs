@@ -95,8 +95,7 @@ pub(crate) struct Mux<P> {
     parted: Vec<Arc<str>>,
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
-    /// Whether the peer has announced the frame *early*, and the bytes of its frames that wait for their engines.
-    takes_early_data: bool,
+    /// The bytes of early data that wait for their engines.
     early_bytes: usize,
     deletions: Deletions,
     pub(crate) notes: Notes,
@@ -161,7 +160,6 @@ impl<P: Clone> Mux<P> {
             schedule: Schedule::default(),
             parted: Vec::new(),
             parts: (0, max_frame.saturating_mul(MAX_PARTED)),
-            takes_early_data: false,
             early_bytes: 0,
             deletions: Deletions::default(),
             notes: Notes::default(),
@@ -316,10 +314,6 @@ impl<P: Clone> Mux<P> {
             Frame::Digests { range, digests } => {
                 range.into_iter().for_each(|range| self.notes.receive_digests(range, &digests));
                 Ok(MuxEvent::Digests(range, digests))
-            }
-            Frame::Want(keys) if keys == [early::ANNOUNCEMENT] => {
-                self.takes_early_data = true;
-                Ok(MuxEvent::Nothing)
             }
             Frame::Early { number, bytes } => self.handle_early(number, bytes),
             Frame::Want(keys) => self.handle_want(keys),

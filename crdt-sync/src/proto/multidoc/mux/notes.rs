@@ -42,6 +42,8 @@ pub(crate) struct Standing {
     /// A hash of the names on its roster.
     pub(crate) roster: u64,
     pub(crate) trust: Trust,
+    /// Whether it accepts the frame *early*. Version 0.1.3 does not, and ignores this flag.
+    pub(crate) takes_early_data: bool,
 }
 
 /// How far other hosts can rely on the data of a host.
@@ -204,7 +206,7 @@ impl Note {
 impl Standing {
     fn to_bytes(&self) -> Vec<u8> {
         let Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, unsure } = &self.trust;
-        let flags = [is_sure, is_in_doubt, doubts_peers, has_fixed_peers];
+        let flags = [is_sure, is_in_doubt, doubts_peers, has_fixed_peers, &self.takes_early_data];
         let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum();
         let Times { agreed_ms, covered_ms, purged_ms } = self.times;
         let numbers = [self.wall_ms, agreed_ms, covered_ms, purged_ms, self.roster, flags];
@@ -220,7 +222,13 @@ impl Standing {
         let lines = lines.as_chunks().0.iter().map(|line| u32::from_le_bytes(*line));
         let unsure = lines.filter(|line| *line != 0).collect();
         let trust = Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, unsure };
-        Some(Self { wall_ms, times: Times { agreed_ms, covered_ms, purged_ms }, roster, trust })
+        Some(Self {
+            wall_ms,
+            times: Times { agreed_ms, covered_ms, purged_ms },
+            roster,
+            trust,
+            takes_early_data: flags & 16 != 0,
+        })
     }
 }
 
@@ -236,7 +244,7 @@ mod tests {
             Note::Setting("eu/ = paris oslo\n* = tokyo".parse().unwrap()),
             Note::Progress(Progress::Delivered),
             Note::Progress(Progress::Clear),
-            Note::Standing(Standing { wall_ms: 1, times, roster: 5, trust }),
+            Note::Standing(Standing { wall_ms: 1, times, roster: 5, trust, takes_early_data: true }),
         ] {
             assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
         }
