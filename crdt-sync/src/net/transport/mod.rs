@@ -3,6 +3,7 @@
 //! - `link_error`: why a connection failed or ended
 //! - `socket`: the UDP socket, and its replacement
 //! - `stateless_reset`: ends the connections of an earlier start
+//! - `slow_start`: the default congestion controller
 //! - `quic`: the settings of QUIC
 //! - `framing`: frames on a stream
 //! - `trust`: the trusted peers, and the own certificate
@@ -14,6 +15,7 @@ pub(super) mod allowlist;
 pub(super) mod framing;
 pub(super) mod link_error;
 pub(super) mod quic;
+mod slow_start;
 pub(super) mod socket;
 pub(super) mod stateless_reset;
 pub(super) mod trust;

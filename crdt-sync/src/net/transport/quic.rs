@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quinn::congestion::BbrConfig;
 use quinn::{ClientConfig, ConnectionId, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 
+use super::slow_start;
 use crate::net::config::{Congestion, NetConfig};
 use crate::net::env;
 use crate::net::tls::verifier::Tls;
@@ -64,8 +65,9 @@ fn transport(net: &NetConfig) -> TransportConfig {
         // Only time declares a packet lost. A count would take reordering for loss, and quinn never undoes that.
         .packet_threshold(u32::MAX)
         .max_idle_timeout(IdleTimeout::try_from(net.idle_timeout).ok());
-    if net.congestion == Congestion::Bbr {
-        config.congestion_controller_factory(Arc::new(BbrConfig::default()));
-    }
+    config.congestion_controller_factory(match net.congestion {
+        Congestion::Cubic => Arc::new(slow_start::Factory),
+        Congestion::Bbr => Arc::new(BbrConfig::default()),
+    });
     config
 }
