@@ -430,12 +430,15 @@ fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]) {
     }
     let with_tombstones = port.mux(|mux| mux.shares_deletions());
     let mut answers = compare(&digests(port, first..=last, with_tombstones), ranges);
-    let mut asked = Vec::new();
+    let (mut asked, mut lacking) = (Vec::new(), Vec::new());
     for answer in &answers {
         if let Answer::Digests(range, own) = answer
             && port.backlog(|backlog| backlog.ask(*range))
         {
             asked.push((*range, range.hash(own)));
+            if ranges.contains(&(*range, range.hash(&[]))) {
+                lacking.extend(own.iter().map(|(key, _)| *key).filter(|key| port.name_of(key).is_some()));
+            }
         }
     }
     if !asked.is_empty() {
@@ -444,6 +447,10 @@ fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]) {
     let continues =
         ranges[0].0 == Range::ALL || answers.iter().any(|answer| matches!(answer, Answer::Ranges(_)));
     port.mux(|mux| mux.answer(answers));
+    // The peer has nothing in their ranges, so its *want* would only cost a round trip.
+    for key in lacking {
+        open_differing(port, key);
+    }
     if continues && !port.backlog(|backlog| backlog.is_compared()) {
         fence(port);
     }
