@@ -49,7 +49,7 @@ fn a_deletion_removes_a_document_that_is_on_its_way() {
         writer.change(&format!("PUT {path}?commit=gathered"), "1");
         let begun = Instant::now();
         deleter.change(&format!("DELETE {path}"), "");
-        // The host waits for at most a second.
+        // After a second, the host takes a stalled peer for lost.
         let has_heard = begun.elapsed() < Duration::from_secs(1);
         assert!(!has_heard || writer.ask_with(&format!("GET {path}"), ALL, "").0 != 200, "{round}");
     }

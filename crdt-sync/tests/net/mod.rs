@@ -4,6 +4,7 @@
 
 mod admission;
 mod deletions;
+mod distance;
 mod documents;
 mod donor;
 mod drains;

@@ -62,7 +62,7 @@ pub(crate) struct Proxy {
 
 struct Network {
     state: Mutex<State>,
-    far: mpsc::UnboundedSender<Far>,
+    far: [mpsc::UnboundedSender<Far>; 2],
     /// Notified when the socket towards the server must be replaced.
     moved: Notify,
 }
@@ -91,8 +91,11 @@ impl Proxy {
         let address = front.local_addr().unwrap();
         let (rng, now) = (SimRng::seed_from_u64(seed), Instant::now());
         let state = State { server, weather: FAIR, rng, free: [now; 2], longest_seen: 0, bytes_seen: [0; 2] };
-        let (far, arriving) = mpsc::unbounded_channel();
-        tokio::spawn(arrive(arriving));
+        let far = [(); 2].map(|()| {
+            let (far, arriving) = mpsc::unbounded_channel();
+            tokio::spawn(arrive(arriving));
+            far
+        });
         let network = Arc::new(Network { state: Mutex::new(state), far, moved: Notify::new() });
         tokio::spawn(network.clone().run(front));
         Self { address, network }
@@ -154,10 +157,11 @@ impl Network {
             let mut state = self.state();
             (state.fate(way, packet.len()), state.weather.distance)
         };
-        for delay in fate {
+        for (wait, late) in fate {
             let (socket, packet) = (socket.clone(), packet.to_vec());
-            if !distance.is_zero() {
-                let _ = self.far.send(Far { due: Instant::now() + distance, packet, socket, to });
+            let delay = distance + wait + late;
+            if !distance.is_zero() && late.is_zero() {
+                let _ = self.far[way as usize].send(Far { due: Instant::now() + delay, packet, socket, to });
                 continue;
             }
             if delay.is_zero() {
@@ -181,8 +185,8 @@ async fn arrive(mut arriving: mpsc::UnboundedReceiver<Far>) {
 }
 
 impl State {
-    /// Returns one delay for each time that the packet arrives.
-    fn fate(&mut self, way: Way, len: usize) -> Vec<Duration> {
+    /// Returns the wait in the queue and the further delay, for each time that the packet arrives.
+    fn fate(&mut self, way: Way, len: usize) -> Vec<(Duration, Duration)> {
         let Weather { lost, doubled, late, longest, cut_there, cut_back, bytes_per_second, .. } =
             self.weather;
         self.longest_seen = self.longest_seen.max(len);
@@ -198,7 +202,7 @@ impl State {
             true => Duration::from_millis(self.rng.random_range(1..20)),
             false => Duration::ZERO,
         };
-        (0..copies).map(|_| wait + delay()).collect()
+        (0..copies).map(|_| (wait, delay())).collect()
     }
 
     /// Returns the delay until all earlier packets have passed, or `None` if too many wait.

@@ -3,6 +3,7 @@
 mod clocks;
 mod collect;
 mod deletions;
+mod distance;
 mod documents;
 mod few;
 mod history;

@@ -230,6 +230,10 @@ impl World {
         let mark = |json: JsonEditor<'_>| json.entry(&number.to_string())?.set(true).map(|()| true);
         let written = self.hosts.try_write(host, name, |json| Ok(change(json)? && mark(json)?));
         let result = written.expect("a small update");
+        if number % 3 == 2 {
+            // The write travels as early data.
+            self.hosts.copies(host, name);
+        }
         self.hosts.close(host, name);
         if result == Ok(true) {
             self.tell(format!("  is run {number}, after {basis:?}"));

@@ -1,0 +1,152 @@
+//! Real packets on long, slow and lossy links. The clock is paused, so the load of the machine changes no duration.
+
+use std::time::Duration;
+
+use crdt_sync::certs::Ca;
+use crdt_sync::proto::Config;
+use crdt_sync::store::FaultyStore;
+use crdt_sync::{Access, Congestion, Host, HostBuilder};
+use tokio::time::{Instant, sleep};
+
+use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::support::{LIMIT, Set, add, builder, eager, has, loopback, pace, until};
+
+const SECOND: Duration = Duration::from_secs(1);
+const ROUND_TRIP: Duration = Duration::from_millis(200);
+const FAR: Weather = Weather { distance: Duration::from_millis(100), ..FAIR };
+const SLOW: Weather = Weather { bytes_per_second: 125_000.0, ..FAR };
+
+fn server(ca: &Ca, name: &str) -> HostBuilder {
+    let mut config = Config::new("test");
+    config.walk_timeout = 2 * SECOND;
+    let host = Host::builder().listen(loopback()).identity(ca.issue(name).unwrap());
+    host.net(eager()).config(config).store(FaultyStore::default()).keep_all_as::<Set>()
+}
+
+async fn join(new: HostBuilder, old: &Host, weather: Weather) -> (Host, Proxy) {
+    let proxy = Proxy::before(old.local_addr(), 1).await;
+    proxy.weather(weather);
+    (new.peers([proxy.address]).start().await.unwrap(), proxy)
+}
+
+fn body(at: usize, size: usize) -> String {
+    format!("{at:05}").repeat(size / 5)
+}
+
+async fn import(host: &Host, count: usize, size: usize) {
+    for at in 0..count {
+        add(&host.open(&format!("pages/{at}")).await.unwrap(), &body(at, size));
+    }
+}
+
+/// Returns the round trips until a peer has stored a write.
+async fn copy(host: &Host, name: &str) -> f64 {
+    let (begun, node) = (Instant::now(), host.open(name).await.unwrap());
+    node.replicated(&add(&node, "tea"), 1, LIMIT).await.unwrap();
+    begun.elapsed().div_duration_f64(ROUND_TRIP)
+}
+
+/// Returns the time in which a new node gets a document of this many times 10 kB.
+async fn fetch(rows: usize, weather: Weather, congestion: Congestion) -> Duration {
+    let (ca, mut net) = (Ca::generate("test").unwrap(), eager());
+    net.congestion = congestion;
+    let old = builder(&ca, "old").net(net).start().await.unwrap();
+    for at in 0..rows {
+        add(&old, &body(at, 10_000));
+    }
+    let (begun, proxy) = (Instant::now(), Proxy::before(old.local_addr(), 1).await);
+    proxy.weather(weather);
+    let new = builder(&ca, "new").peers([proxy.address]).start().await.unwrap();
+    new.wait_for(&old.token().unwrap(), LIMIT).await.unwrap();
+    assert!((0..rows).all(|at| has(&new, &body(at, 10_000))));
+    assert_eq!(new.status().unwrap().connections.made, 1);
+    begun.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_ends_on_a_slow_link_with_loss_and_shows_its_progress() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = server(&ca, "old").start().await.unwrap();
+    import(&old, 12, 70_000).await;
+    let (new, proxy) = join(server(&ca, "new"), &old, Weather { lost: 0.01, ..SLOW }).await;
+    let progress = || Some(new.status().documents).map(|documents| (documents.missing, documents.expected));
+    until("half has arrived", || matches!(progress(), Some((4..=8, 12)))).await;
+    assert!(!new.readiness().is_ready());
+    until("it is ready", || new.readiness().is_ready()).await;
+    assert_eq!(progress(), Some((0, 0)));
+    assert!(proxy.bytes_seen()[1] < 12 * 70_000 * 5 / 4, "{:?}", proxy.bytes_seen());
+    for at in 0..12 {
+        assert!(has(&new.open(&format!("pages/{at}")).await.unwrap(), &body(at, 70_000)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_host_is_not_ready_while_its_new_link_stalls() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = server(&ca, "old").start().await.unwrap();
+    import(&old, 20, 100).await;
+    let (new, proxy) = join(server(&ca, "new"), &old, FAR).await;
+    until("the link is up", || new.status().links.len() == 1).await;
+    proxy.weather(Weather { cut_there: true, cut_back: true, ..FAR });
+    sleep(6 * SECOND).await;
+    assert_eq!((new.readiness().is_ready(), new.document_count()), (false, 0));
+    proxy.weather(FAR);
+    until("it is ready", || new.readiness().is_ready()).await;
+    assert_eq!(new.document_count(), 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_and_lists_pass_a_join() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = server(&ca, "old").start().await.unwrap();
+    import(&old, 150, 20_000).await;
+    let (new, proxy) = join(server(&ca, "new"), &old, SLOW).await;
+    sleep(5 * SECOND).await;
+    for _ in 0..2 {
+        let rounds = copy(&old, "orders").await;
+        assert!(rounds < 10.0, "{rounds} round trips");
+    }
+    let post = body(0, 100_000);
+    add(&old.open("posts/1").await.unwrap(), &post);
+    new.hear_links_below("posts/", 8 * SECOND).await.unwrap();
+    assert!(has(&new.open("posts/1").await.unwrap(), &post));
+    let busy = new.hear_links_below("pages/", 3 * SECOND).await.unwrap_err();
+    assert_eq!(busy.names, ["old"]);
+    proxy.weather(Weather { cut_back: true, ..SLOW });
+    new.hear_links_below("pages/", 4 * SECOND).await.expect("a silent link holds up no list");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_document_gets_its_copy_in_one_round_trip_if_the_writer_has_access() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let rule = |_: &str, name: &str| if name == "prices" { Access::Read } else { Access::Write };
+    let old = server(&ca, "old").access(rule).start().await.unwrap();
+    let (new, _proxy) = join(server(&ca, "new"), &old, FAR).await;
+    sleep(2 * SECOND).await;
+    let rounds = copy(&new, "orders").await;
+    assert!(rounds < 1.5, "{rounds} round trips");
+    assert!(has(&old.open("orders").await.unwrap(), "tea"));
+
+    let prices = new.open("prices").await.unwrap();
+    assert!(prices.replicated(&add(&prices, "free"), 1, SECOND).await.is_err());
+    assert!(!has(&old.open("prices").await.unwrap(), "free"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_packets_do_not_slow_a_node_down() {
+    pace();
+    let took = fetch(200, Weather { late: 0.02, ..FAR }, Congestion::Cubic).await;
+    assert!(took < 7 * SECOND, "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn bbr_keeps_its_rate_if_packets_are_lost() {
+    pace();
+    let took =
+        fetch(300, Weather { lost: 0.01, bytes_per_second: 1_250_000.0, ..FAR }, Congestion::Bbr).await;
+    assert!(took < 12 * SECOND, "{took:?}");
+}
