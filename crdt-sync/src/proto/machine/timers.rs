@@ -15,6 +15,9 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 
+/// On a busy link, a donor waits this many further times `walk_timeout` for an answer.
+const ANSWER_TIMEOUTS: u32 = 5;
+
 impl Machine {
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         let peers = self.peers.iter().filter_map(|(id, peer)| self.peer_due(*id, peer));
@@ -122,7 +125,11 @@ impl Machine {
             // A faster donor may take a transfer over if that wastes nothing. A busy link does not excuse a blocked store.
             let may_yield = peer.transfers.has_other_donors && !outgoing.has_begun();
             if !may_yield && peer.transfers.undurable_until <= stored {
-                let progressed = if outgoing.awaits_answer() { sent.max(received) } else { sent };
+                let progressed = match outgoing.awaits_answer() {
+                    // A receiver that has given the transfer up never answers.
+                    true => sent.max(received).min(peer.transfers.sent_at + limit * ANSWER_TIMEOUTS),
+                    false => sent,
+                };
                 self.state.extend_outgoing(*id, progressed + limit);
             }
         }

@@ -259,6 +259,9 @@ impl Machine {
         }
         let piece = self.state.next_piece(id, budget, now, &self.config);
         let outgoing = self.state.outgoing(id)?;
+        if piece.is_some() {
+            self.peers.get_mut(&id)?.transfers.sent_at = now.mono;
+        }
         if outgoing.is_overflown(self.state.doc()) {
             self.abort(id, AbortReason::Overflow);
         } else if outgoing.is_ended() {

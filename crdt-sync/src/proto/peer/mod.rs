@@ -236,6 +236,8 @@ pub(super) struct Share {
 pub(super) struct Transfers {
     /// Whether the peer catches up after an absence, and other members probably have the same data for it.
     pub(super) has_other_donors: bool,
+    /// The time of the last frame of a state transfer to the peer.
+    pub(super) sent_at: Duration,
     /// When to offer a state transfer again, if the gap is still there.
     pub(super) offer_at: Duration,
     /// The updates that the peer's log has dropped and this node lacks, according to the last offer of the
