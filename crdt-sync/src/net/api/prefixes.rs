@@ -10,9 +10,6 @@ use crate::net::tasks::keepers::until;
 use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::{Machine, Silent};
 
-/// A link counts as silent after this time without progress, plus three round trips.
-const SILENCE: Duration = Duration::from_secs(1);
-
 impl Host {
     /// Waits like [`try_catch_up`](Host::try_catch_up) for all names with this beginning, also for names that this host does not
     /// know yet. It asks only members that [keep all documents](crate::HostBuilder::keep_all), and takes two round trips or more.
@@ -71,7 +68,7 @@ fn catch_up<'a>(
     hub.boxed(until(hub, limit, move |site| {
         let answers = question.poll(site);
         match answers.check_hosts_below(prefix) {
-            Err(_) if links_only => answers.check_links(site, begun, SILENCE),
+            Err(_) if links_only => question.check_links(site, &answers, begun),
             result => result,
         }
     }))

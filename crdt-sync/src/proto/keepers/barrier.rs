@@ -24,6 +24,10 @@ const AGAIN: Duration = Duration::from_millis(250);
 /// The number of answers for a question about all documents. After a deletion, a peer opens the substream for the next
 /// document of the name only when this host has ended the last one. That can be after its first answer.
 const LOOKS: u8 = 2;
+/// A caller that can do without a peer waits this long for a link without progress.
+const SILENCE: Duration = Duration::from_secs(1);
+/// It waits this long for the answer to a *sync*, which passes all documents. The store of the peer may have failed.
+const SYNC: Duration = Duration::from_secs(5);
 /// If such a question waits for at most this many documents, it probes them. The peer then sends them before others.
 const EXPEDITED: usize = 16;
 
@@ -157,10 +161,48 @@ impl SyncBarrier {
         answers
     }
 
+    /// Checks that no linked host is still sending its answer, or data before it. A link that has made no progress for
+    /// [`SILENCE`] and three round trips counts as lost. The question was asked at `since`.
+    pub(crate) fn check_links(
+        &self,
+        site: &mut impl HostContext,
+        answers: &Acks,
+        since: Duration,
+    ) -> Result<(), Silent> {
+        let (now, mut busy, mut late) = (site.now().mono, Vec::new(), Vec::new());
+        site.each_link(|link| {
+            if !link.mux.shares_deletions() || answers.heard.contains(link.name) {
+                return;
+            }
+            let (activity, asked) = (&link.mux.activity, self.asked.get(&link.id));
+            let is_within = |begin: Duration, limit| now < begin + limit + activity.allowance();
+            let can_answer = link.mux.peer_keeps_all() == Some(true)
+                && answers.counts(link.name)
+                && asked.is_none_or(|asked| link.mux.is_synced(asked.last) || is_within(asked.at, SYNC));
+            if is_within(since, SILENCE) {
+                busy.push(link.name.to_owned());
+            } else if can_answer && is_within(activity.received.progressed(), SILENCE) {
+                late.push((
+                    link.name.to_owned(),
+                    asked,
+                    link.backlog.missing_keys().take(MAX_COMPARED).collect::<Vec<_>>(),
+                ));
+            }
+        });
+        for (peer, asked, mut keys) in late {
+            keys.extend(asked.iter().flat_map(|asked| &asked.exchanged).map(|name| site.key_of(name)));
+            let mut is_stuck =
+                |key| site.name_of(key).and_then(|name| site.input(&name, |engine, _| engine.is_stuck()));
+            if keys.is_empty() || keys.iter().any(|key| is_stuck(key) != Some(true)) {
+                busy.push(peer);
+            }
+        }
+        Silent::check(busy.iter())
+    }
+
     /// Returns the links whose catch-up has ended, or brings only documents that the question is not about.
     fn caught_up(&self, site: &mut impl HostContext) -> Vec<u64> {
         let prefix = self.document.as_deref().unwrap_or(&self.prefix);
-        // Beyond this number, some documents have no substream yet, and a new one then has no name here.
         let most = if prefix.is_empty() { 0 } else { MAX_COMPARED };
         let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
         site.each_link(|link| {
@@ -168,8 +210,16 @@ impl SyncBarrier {
                 links.push((link.id, link.backlog.missing_keys().collect()));
             }
         });
-        let is_other = |key: &Key| site.name_of(key).is_some_and(|name| !name.starts_with(prefix));
-        links.into_iter().filter(|(_, missing)| missing.iter().all(is_other)).map(|(id, _)| id).collect()
+        let other = |key: &Key| site.name_of(key).filter(|name| !name.starts_with(prefix));
+        let named = |(id, keys): (u64, Vec<Key>)| Some((id, keys.iter().map(other).collect::<Option<_>>()?));
+        let mut links: BTreeMap<u64, Vec<String>> = links.into_iter().filter_map(named).collect();
+        // If a document waits for room at the peer, a new one can wait there too.
+        site.each_link(|link| {
+            if links.get(&link.id).is_some_and(|names| !names.iter().all(|name| link.mux.is_open(name))) {
+                links.remove(&link.id);
+            }
+        });
+        links.into_keys().collect()
     }
 
     /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
@@ -240,30 +290,6 @@ impl Acks {
     /// Returns whether a further answer can come on the present links.
     pub(crate) fn are_pending(&self) -> bool {
         self.survey.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
-    }
-
-    /// Checks that no linked host is still sending its answer, or data before it. A link that has made no progress for
-    /// `patience` and three round trips counts as lost. The question was asked at `since`.
-    pub(crate) fn check_links(
-        &self,
-        site: &mut impl HostContext,
-        since: Duration,
-        patience: Duration,
-    ) -> Result<(), Silent> {
-        let (now, mut busy) = (site.now().mono, Vec::new());
-        site.each_link(|link| {
-            let activity = &link.mux.activity;
-            // If an answer cannot count, further data does not help.
-            let helps = link.mux.peer_keeps_all() == Some(true) && self.counts(link.name);
-            let last = if helps { activity.received.progressed().max(since) } else { since };
-            if link.mux.shares_deletions()
-                && !self.heard.contains(link.name)
-                && now < last + patience + activity.allowance()
-            {
-                busy.push(link.name.to_owned());
-            }
-        });
-        Silent::check(busy.iter())
     }
 
     /// Returns the answers if each linked peer gave one.

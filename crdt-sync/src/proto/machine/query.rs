@@ -122,6 +122,12 @@ impl Machine {
         self.state.is_partial()
     }
 
+    /// Returns whether the document has parts of updates whose rest no connected member has.
+    pub(crate) fn is_stuck(&self) -> bool {
+        let has_no_more = |peer: &Peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0;
+        self.is_partial() && self.peers.values().filter(|peer| peer.is_member()).all(has_no_more)
+    }
+
     pub(crate) fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
         self.peers.get(&peer)?.meter.pause(now.mono)
     }
