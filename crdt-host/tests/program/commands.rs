@@ -21,6 +21,7 @@ fn a_wrong_argument_is_named() {
         ("--max-documents 0", "at least 1"),
         ("--max-request 1MB", "without a unit"),
         ("--idle-timeout 4", "--keep-alive takes up to half of --idle-timeout"),
+        ("--congestion reno", "the congestion controllers are cubic and bbr"),
         (
             "--max-replicas 30000 --max-frame 2000000",
             "--max-frame is too small for --max-update-bytes, --max-replicas and",

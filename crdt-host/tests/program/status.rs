@@ -1,6 +1,8 @@
 //! The command `status`.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 
 use crate::{Dir, Host, expect, finish, program, token, until};
 
@@ -63,4 +65,25 @@ fn a_failed_reload_is_a_problem_until_the_next_one_succeeds() {
             expect(&["status", "--url", &host.url(), "--token", &secret], 0, "").contains(problem)
         });
     }
+}
+
+#[test]
+fn a_running_join_shows_its_progress() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let mut report = host.get("/status");
+    assert!(report["documents_missing"] == 0 && report["documents_expected"] == 0);
+    assert!(!status(&host).contains("received"));
+
+    // A join on loopback ends too soon, so a mock gives the numbers.
+    (report["documents_missing"], report["documents_expected"]) = (880.into(), 1_500.into());
+    let mock = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", mock.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let ((mut stream, _), body) = (mock.accept().unwrap(), report.to_string());
+        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+        write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+    });
+    let text = expect(&["status", "--url", &url], 0, "");
+    assert!(text.contains(", received 620 of 1500 documents\n"), "{text}");
 }
