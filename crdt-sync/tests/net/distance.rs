@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use crdt_core::BoundedCounter;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
-use crdt_sync::store::FaultyStore;
+use crdt_sync::store::{DiskFault, FaultyStore};
 use crdt_sync::{Access, Congestion, Host, HostBuilder};
 use tokio::time::{Instant, sleep};
 
@@ -149,4 +150,42 @@ async fn bbr_keeps_its_rate_if_packets_are_lost() {
     let took =
         fetch(300, Weather { lost: 0.01, bytes_per_second: 1_250_000.0, ..FAR }, Congestion::Bbr).await;
     assert!(took < 12 * SECOND, "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frozen_host_confirms_a_catch_up_from_two_peers() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let a = server(&ca, "a").start().await.unwrap();
+    let b = server(&ca, "b").peers([a.local_addr()]).start().await.unwrap();
+    let node = a.open("orders").await.unwrap();
+    let token = add(&node, &body(0, 5_000));
+    node.replicated(&token, 1, LIMIT).await.unwrap();
+    sleep(SECOND).await;
+    let c = server(&ca, "c").start().await.unwrap();
+    let frozen = c.open::<Set>("orders").await.unwrap();
+    frozen.freeze().unwrap();
+    c.add_peer(a.local_addr()).unwrap();
+    c.add_peer(b.local_addr()).unwrap();
+    node.replicated(&token, 2, 5 * SECOND).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sale_does_not_leave_as_early_data_before_its_store_has_it() {
+    pace();
+    let (ca, disk, mut config) = (Ca::generate("test").unwrap(), FaultyStore::default(), Config::new("test"));
+    config.move_rights = false;
+    let old = server(&ca, "old").keep_all_as::<BoundedCounter>().start().await.unwrap();
+    let (new, _proxy) = join(server(&ca, "new").config(config).store(disk.clone()), &old, FAR).await;
+    sleep(2 * SECOND).await;
+    let seats = new.open::<BoundedCounter>("seats").await.unwrap();
+    disk.fail(Some(DiskFault::Full));
+    let token = seats
+        .try_update(|seats| {
+            seats.add(5);
+            seats.sub(1)
+        })
+        .unwrap()
+        .token;
+    assert!(seats.replicated(&token, 1, SECOND).await.is_err());
 }

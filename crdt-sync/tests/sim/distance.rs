@@ -240,6 +240,26 @@ fn a_join_continues_with_the_other_donor_if_one_dies() {
 }
 
 #[test]
+fn the_only_donor_of_a_catch_up_leaves_whole_updates_if_it_dies() {
+    let mut world = World::with_two_donors(1, 10);
+    world.hosts.link(2, 1);
+    world.hosts.run_for(10 * SECOND);
+    world.hosts.cut(0, 1);
+    for field in 0..6 {
+        world.import(&field.to_string(), 1, 10_000);
+    }
+    world.link(0, 1, MBIT / 10);
+    world.link(0, 2, MBIT / 10);
+    world.hosts.run_for(3 * SECOND);
+    world.hosts.crash(0);
+    world.hosts.retire(0);
+    world.hosts.run_for(30 * SECOND);
+    assert_eq!(world.hosts.awake(1), 0, "a document with parts of updates would not rest");
+    world.hosts.open(1, "pages/0").unwrap();
+    assert!((2..7).contains(&world.hosts.doc(1, "pages/0").unwrap().fields.len()));
+}
+
+#[test]
 fn a_slow_donor_leaves_its_documents_to_a_fast_one() {
     let mut world = World::with_two_donors(100, 20_000);
     world.link(2, 0, MBIT / 4);

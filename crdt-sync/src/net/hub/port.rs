@@ -96,8 +96,14 @@ impl LinkContext for LinkPort<'_> {
         self.hub.may_see(&self.link.name, name)
     }
 
-    fn links(&self) -> usize {
-        self.hub.links().live.len()
+    fn any_other(&mut self, name: &str, test: impl Fn(&Mux<Self::Peer>, &Backlog) -> bool) -> bool {
+        let mut holds = false;
+        self.hub.each_link(|link| {
+            if !holds && link.peer != self.link.peer && self.hub.may_see(&link.name, name) {
+                holds = test(&link.substreams.mux(), &link.substreams.backlog.lock());
+            }
+        });
+        holds
     }
 
     fn now(&self) -> Duration {

@@ -25,6 +25,7 @@
 //! - 131072: accepts the frame *changes* from the receiver
 //! - 262144: started from an empty or copied store, and may still lack data
 //! - 524288: accepts groups of changes from the receiver
+//! - 1048576: has frozen this named document, and requests no state transfer
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -70,6 +71,8 @@ pub(crate) const CHECKS_CHANGES: u64 = 131_072;
 pub(crate) const IS_UNSURE: u64 = 262_144;
 /// The receiver of the hello may offer several changes for one verdict.
 pub(crate) const CHECKS_GROUPS: u64 = 524_288;
+/// The node has frozen this named document.
+pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_TREES: u64 = 32768;
@@ -92,6 +95,7 @@ const KNOWN: u64 = MOVES_RIGHTS
     | CHECKS_CHANGES
     | IS_UNSURE
     | CHECKS_GROUPS
+    | IS_FROZEN
     | TAKES_TREES
     | TYPE_HASH;
 

@@ -11,7 +11,7 @@ use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::Frame;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE, IS_UNTYPED,
     LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::relay::Relay;
@@ -133,6 +133,7 @@ impl Machine {
         peer.checks_groups = hello.features & CHECKS_GROUPS != 0;
         peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
         peer.is_unsure = hello.features & IS_UNSURE != 0;
+        peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
         peer.partial = hello.partial;
         peer.takes_groups = hello.features & TAKES_GROUPS != 0;
         peer.takes_trees = self.state.doc().is_compact() && hello.takes_trees(&self.state.doc().shape());

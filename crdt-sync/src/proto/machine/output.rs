@@ -11,8 +11,9 @@ use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_UNSURE, LIMITS_EACH_LINK,
-    OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group, is_told_by_short,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_FROZEN, IS_UNSURE,
+    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group,
+    is_told_by_short,
 };
 use crate::proto::log::Update;
 use crate::proto::peer::{Next, Peer, Phase, Role};
@@ -95,6 +96,7 @@ impl Machine {
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
+        let frozen = if peer.is_substream && self.state.is_frozen() { IS_FROZEN } else { 0 };
         let hello = Hello {
             features: self.features()
                 | self.format_features()
@@ -107,6 +109,7 @@ impl Machine {
                 | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
                 | if self.guests.is_unsure { IS_UNSURE } else { 0 }
                 | checks
+                | frozen
                 | follows
                 | access,
             nonce: self.nonce,

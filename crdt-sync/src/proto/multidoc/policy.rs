@@ -35,8 +35,8 @@ pub(crate) trait LinkContext {
     fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R;
     fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R;
     fn may_see(&self, name: &str) -> bool;
-    /// Returns the number of links of the host, with this one.
-    fn links(&self) -> usize;
+    /// Returns whether a test holds for another link whose peer may see a document.
+    fn any_other(&mut self, name: &str, test: impl Fn(&Mux<Self::Peer>, &Backlog) -> bool) -> bool;
     fn now(&self) -> Duration;
     fn wall_ms(&self) -> u64;
     fn key_of(&self, name: &str) -> Key;
@@ -217,7 +217,12 @@ pub(crate) fn connect<'a, H: LinkContext>(
 ) -> impl FnOnce(&mut Machine, Now) + use<'a, H> {
     let key = port.key_of(document);
     let (activity, keeps_all) = port.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
-    let has_other_donors = keeps_all && port.backlog(|backlog| backlog.lacks_old(&key)) && port.links() > 1;
+    // If the only donor of a transfer dies, the receiver keeps parts of updates. A log leaves whole ones.
+    let has_copy = |mux: &Mux<_>, backlog: &Backlog| {
+        mux.peer_keeps_all() == Some(true) && backlog.is_compared() && !backlog.lacks(&key)
+    };
+    let has_other_donors =
+        keeps_all && port.backlog(|backlog| backlog.lacks_old(&key)) && port.any_other(document, has_copy);
     move |engine, now| {
         if ours.is_read_only {
             engine.connected_guest(peer, name, false, now);

@@ -234,7 +234,7 @@ pub(super) struct Share {
 /// The state transfers between this node and the peer.
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
-    /// Whether the peer catches up after an absence, and other members probably have the same data for it.
+    /// Whether the peer catches up after an absence, and another member has the same data for it.
     pub(super) has_other_donors: bool,
     /// The time of the last frame of a state transfer to the peer.
     pub(super) sent_at: Duration,

@@ -299,8 +299,11 @@ impl<T: Wire> LinkContext for LinkPort<'_, T> {
         self.peer_holds(name)
     }
 
-    fn links(&self) -> usize {
-        self.host.links.len()
+    fn any_other(&mut self, name: &str, test: impl Fn(&Mux<Self::Peer>, &Backlog) -> bool) -> bool {
+        let mut others = self.host.links.iter().filter(|(to, _)| **to != self.to).map(|(_, link)| link);
+        others.any(|link| {
+            self.host.settings.placement.holds(&link.name, name) && test(&link.mux, &link.backlog)
+        })
     }
 
     fn now(&self) -> Duration {

@@ -32,8 +32,8 @@ impl LinkContext for Side {
         true
     }
 
-    fn links(&self) -> usize {
-        1
+    fn any_other(&mut self, _: &str, _: impl Fn(&Mux<Self::Peer>, &Backlog) -> bool) -> bool {
+        false
     }
 
     fn now(&self) -> Duration {
