@@ -1,6 +1,6 @@
 //! A frozen node: it stores and forwards updates of others, and applies nothing.
 
-use super::Machine;
+use super::{Content, Machine};
 use crate::proto::event::WalkOutcome;
 use crate::proto::log::Update;
 use crate::proto::peer_id::PeerId;
@@ -48,7 +48,8 @@ impl Machine {
     /// Defers an update if there is room for it.
     pub(super) fn defer(&mut self, update: Update<'_>, from: PeerId) {
         let news = update.group.map_or(1, |numbers| numbers.difference(self.state.held()).len());
-        if self.state.defer(update, from, &self.config) {
+        let room = if self.content == Content::Nothing { 0 } else { self.config.held_bytes };
+        if self.state.defer(update, from, room) {
             self.counters.held += news;
         } else {
             self.counters.not_held += news;

@@ -188,7 +188,7 @@ impl Machine<Nothing> {
     /// Returns a machine that only keeps the member list. It defers every update and has no room for any,
     /// so peers continue to count them as missing here.
     pub(crate) fn without_document(config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
-        let mut machine = Self::of(Nothing, Config { held_bytes: 0, ..config }, seed, now)?;
+        let mut machine = Self::of(Nothing, config, seed, now)?;
         machine.content = Content::Nothing;
         let any: &mut Machine = &mut machine;
         any.freeze(now);

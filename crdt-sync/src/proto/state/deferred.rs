@@ -51,9 +51,9 @@ impl State {
 
     /// Defers a new update, and adds it to the end of the log. Returns whether there was room for it. If not,
     /// the node ignores the update.
-    pub(in crate::proto) fn defer(&mut self, update: Update<'_>, from: PeerId, config: &Config) -> bool {
+    pub(in crate::proto) fn defer(&mut self, update: Update<'_>, from: PeerId, room: usize) -> bool {
         let Some(frozen) = &mut self.frozen else { return false };
-        frozen.full |= frozen.bytes.saturating_add(update.cost()) > config.held_bytes;
+        frozen.full |= frozen.bytes.saturating_add(update.cost()) > room;
         if frozen.full {
             return false;
         }
