@@ -109,7 +109,9 @@ impl World {
 
 #[test]
 fn a_join_of_edited_documents_takes_about_the_time_of_their_bytes() {
-    for (rate, count) in [(MBIT / 10, 40), (MBIT, 200), (4 * MBIT, crate::size(400, 1_500))] {
+    for (rate, count) in
+        [(MBIT / 10, 40), (MBIT, crate::size(120, 1_500)), (4 * MBIT, crate::size(120, 1_500))]
+    {
         let mut world = World::new(2);
         world.import("body", count, 20_000);
         world.import("status", count, 5);
