@@ -176,16 +176,18 @@ async fn a_sale_does_not_leave_as_early_data_before_its_store_has_it() {
     let (ca, disk, mut config) = (Ca::generate("test").unwrap(), FaultyStore::default(), Config::new("test"));
     config.move_rights = false;
     let old = server(&ca, "old").keep_all_as::<BoundedCounter>().start().await.unwrap();
-    let (new, _proxy) = join(server(&ca, "new").config(config).store(disk.clone()), &old, FAR).await;
-    sleep(2 * SECOND).await;
-    let seats = new.open::<BoundedCounter>("seats").await.unwrap();
+    let mut net = eager();
+    net.rest_after = SECOND / 2;
+    let shop = || server(&ca, "shop").net(net.clone()).config(config.clone()).store(disk.clone());
+    let first = shop().start().await.unwrap();
+    first.open::<BoundedCounter>("seats").await.unwrap().update(|seats| seats.add(5)).unwrap();
+    assert!(first.shutdown().await);
+
+    let (second, _proxy) = join(shop(), &old, FAR).await;
+    let seats = second.open::<BoundedCounter>("seats").await.unwrap();
+    seats.replicated(&seats.update(|seats| seats.add(5)).unwrap().token, 1, LIMIT).await.unwrap();
+    until("the substream has ended", || seats.status().unwrap().engine.peers.is_empty()).await;
     disk.fail(Some(DiskFault::Full));
-    let token = seats
-        .try_update(|seats| {
-            seats.add(5);
-            seats.sub(1)
-        })
-        .unwrap()
-        .token;
-    assert!(seats.replicated(&token, 1, SECOND).await.is_err());
+    let sale = seats.try_update(|seats| seats.sub(1)).unwrap().token;
+    assert!(seats.replicated(&sale, 1, SECOND).await.is_err());
 }

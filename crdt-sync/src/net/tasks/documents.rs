@@ -179,7 +179,7 @@ fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
     hub.documents.contains(key)
         || hub.documents.has_forgotten.load(Ordering::SeqCst)
         || hub.tombstones.lock().contains(key)
-        || entry.loaded.read(Machine::lists_starts)
+        || entry.loaded.read(Machine::has_rights)
 }
 
 /// Removes a document without handles. Returns whether the host had it.

@@ -20,10 +20,7 @@ impl Machine {
     /// Returns the updates that a peer without a substream probably lacks: all of a new document, and otherwise the last one.
     pub(crate) fn early_data(&self) -> Option<Vec<u8>> {
         // Rights need the store (I18) and the roster first.
-        if self.state.doc().has_rights()
-            || self.undurable_from() < self.state.log().end()
-            || self.state.is_frozen()
-        {
+        if self.has_rights() || self.undurable_from() < self.state.log().end() || self.state.is_frozen() {
             return None;
         }
         let (log, doc) = (self.state.log(), self.state.doc());

@@ -62,6 +62,11 @@ impl Machine {
         self.moves_rights()
     }
 
+    /// Returns whether the document has bounded counters, even if their rights move only by hand.
+    pub(crate) fn has_rights(&self) -> bool {
+        self.state.doc().has_rights()
+    }
+
     /// Returns about how much memory the machine takes, in bytes.
     pub(crate) fn memory(&self) -> usize {
         ENGINE + self.state.log().bytes() + self.state.doc().heap_bytes()
