@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The functions that the scripts in `.ci` share. The step NAME is the function `step_NAME`.
+# The functions that the scripts in `.ci` share. The step NAME is the function `step_NAME`, and NAME/PART calls it with PART.
 
 # Tools that the machine lacks are installed here, for all clones.
 readonly TOOLS="${XDG_CACHE_HOME:-$HOME/.cache}/crdt-ci"
@@ -8,22 +8,25 @@ export CARGO_TERM_COLOR=never
 
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
+# Each step has a folder here, with its log, its result and the reasons of its skips.
+results="$scratch/results"
 
 # steps_of [NAME]: prints the steps of a group or the step with this name, or all steps. A row of STEP_GROUPS is `GROUP: STEP...`.
 steps_of() {
     local row step
     for row in "${STEP_GROUPS[@]}"; do
         for step in ${row#*:}; do
-            if [[ $# == 0 || "$1" == "$step" || "$1" == "${row%%:*}" ]]; then
+            if [[ $# == 0 || "$1" == "$step" || "$1" == "${step%/*}" || "$1" == "${row%%:*}" ]]; then
                 echo "$step"
             fi
         done
     done
 }
 
-# run_steps NAME...: runs these steps and groups, or all steps, and prints their durations. A failed step does not stop the others.
+# run_steps NAME...: runs these steps and groups, or all steps, and reports their results. A failed step does not stop the
+# others. A step that has passed runs again only if it is named itself.
 run_steps() {
-    local name begin status steps=() failed=()
+    local name steps=()
     if [[ "$*" == --list ]]; then
         steps_of
         return
@@ -39,34 +42,70 @@ run_steps() {
     if (($# == 0)); then
         mapfile -t steps < <(steps_of)
     fi
-    for name in "${steps[@]}"; do
-        begin=$SECONDS
-        echo "ci: == $name"
-        # In a condition, Bash would ignore the failures inside the step.
-        set +e
-        (
-            set -e
-            "step_$name"
-        )
-        status=$?
-        set -e
-        if ((status != 0)); then
-            failed+=("$name")
-            echo "ci: FAILED in step '$name' (exit status $status)" >&2
-        fi
-        printf 'ci: %-10s %4d s\n' "$name" $((SECONDS - begin)) | tee -a "$scratch/durations"
+    for name in "$@"; do
+        rm -rf "${results:?}/$name"
     done
-    echo "ci: ${#steps[@]} of $(steps_of | wc -l) steps ran in $SECONDS s"
-    cat "$scratch/durations"
+    for name in "${steps[@]}"; do
+        if ! grep -qs '^passed' "$results/$name/result"; then
+            run_step "$name"
+        fi
+    done
+    report "${steps[@]}"
+}
+
+# run_step NAME: runs a step, and records its result. An interrupted step has none.
+run_step() {
+    local step_folder="$results/$1" begin=$SECONDS result=passed status call
+    IFS=/ read -ra call <<<"step_$1"
+    rm -rf "$step_folder"
+    mkdir -p "$step_folder"
+    echo "ci: == $1"
+    # In a condition, Bash would ignore the failures inside the step.
+    set +e
+    (
+        set -e
+        "${call[@]}"
+    ) 2>&1 | tee "$step_folder/log"
+    status=$?
+    set -e
+    if ((status != 0)); then
+        result=FAILED
+    elif [[ -e "$step_folder/skips" ]]; then
+        result=skipped
+    fi
+    printf '%-7s %5d s  %s\n' "$result" $((SECONDS - begin)) "$1" | tee "$step_folder/result" | sed 's/^/ci: /'
+}
+
+# report STEP...: prints the results, then the skips and the failures. Exits if a step has failed or has no result.
+report() {
+    local name result skipped=() failed=()
+    echo "ci: the results of $# of $(steps_of | wc -l) steps, after $SECONDS s"
+    for name in "$@"; do
+        result="$(cat "$results/$name/result" 2>/dev/null || echo "no result of $name")"
+        echo "ci: $result"
+        case "$result" in
+        passed*) ;;
+        skipped*) skipped+=("$name") ;;
+        *) failed+=("$name") ;;
+        esac
+    done
+    for name in "${skipped[@]}"; do
+        sed "s#^#ci: skipped in $name: #" "$results/$name/skips"
+    done
     if ((${#failed[@]} > 0)); then
         echo "ci: FAILED: ${failed[*]}" >&2
         exit 1
+    elif ((${#skipped[@]} > 0)); then
+        echo "ci: no step failed, but these were skipped wholly or in part: ${skipped[*]}"
+    else
+        echo 'ci: all passed'
     fi
-    echo 'ci: all passed'
 }
 
+# skip REASON: records that the running step leaves out a check.
 skip() {
     echo "ci: skipped: $1"
+    echo "$1" >>"$step_folder/skips"
 }
 
 # cargo_tool PACKAGE: installs a missing cargo subcommand. It is built without optimisation, which would take

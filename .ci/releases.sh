@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The steps of `.ci/releases`, which are steps of `.ci/full` too.
+# The steps of `.ci/full` that build an earlier release or other CRDT crates. They need a clone with history.
 
 # Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
 declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2)

@@ -1,4 +1,4 @@
-// A cluster with `$RELEASED_HOST`, a release that knows no Yjs. `bash .ci/releases hosts` builds it and runs this file.
+// A cluster with `$RELEASED_HOST`, a release that knows no Yjs. `bash .ci/full hosts` builds it and runs this file.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

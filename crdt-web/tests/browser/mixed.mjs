@@ -3,7 +3,7 @@
 //
 //   node mixed.mjs VERSION RELEASED_HOST RELEASED_PACKAGE CURRENT_HOST CURRENT_PACKAGE
 //
-// A host is the program `crdt-host`, and a package is a built `crdt-web/npm`. `bash .ci/releases hosts` builds all four.
+// A host is the program `crdt-host`, and a package is a built `crdt-web/npm`. `bash .ci/full hosts` builds all four.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Switches off each rule behind the five promises, one at a time. The simulation of whole hosts must notice each.
 #
-#   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]
+#   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]    with the rule `none`, all promises must hold
+#   bash crdt-sync/tests/sim/promises/planted.sh --check      only check that each switch fits the sources
 #
 # The switches are in a copy of the sources, which is built once. Later runs reuse it from target/planted-rules.
 set -euo pipefail
@@ -13,7 +14,7 @@ copy="$(mktemp -d)"
 trap 'rm -rf "$copy"' EXIT
 rules=()
 
-mkdir -p "$copy/check/sim" "$PLACE/sources"
+mkdir -p "$copy/check/sim"
 cp -R Cargo.lock crdt-core crdt-sync "$copy"
 cp -R crdt-sync/tests/sim/promises "$copy/check/sim"
 echo 'mod sim { mod promises; }' >"$copy/check/main.rs"
@@ -62,7 +63,7 @@ fails() { switch "$1" "$2" "$3" "(!OFF && $3)"; }
 
 # The keepers
 switch keepers-agree $MACHINE/stability.rs 'Keepers::Named(names) => {' 'Keepers::Named(_) if OFF => Some(Vec::new()), Keepers::Named(names) => {'
-holds own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt'
+switch own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt && !self.differed' '(OFF || !self.is_in_doubt) && !self.differed'
 fails doubt-of-peers $PROTO/keepers/view.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
 holds former-holders $PROTO/keepers/view.rs 'link.progress == Progress::Clear'
 switch sure $PROTO/keepers/review.rs 'let is_first = ' 'let is_first = OFF || '
@@ -100,6 +101,11 @@ switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)'
 holds purge-asks $PROTO/duties/expiry.rs 'answers.check_members().is_ok()'
 holds purge-asks $PROTO/duties/expiry.rs 'best.check_members().is_ok()'
 
+if [[ "$*" == --check ]]; then
+    echo "the switches of ${#rules[@]} rules fit the sources"
+    exit
+fi
+
 # Unchanged files keep their times, so that cargo reuses its work.
 (cd "$copy" && find . -type f) | while read -r file; do
     cmp -s "$copy/$file" "$PLACE/sources/$file" || { mkdir -p "$PLACE/sources/${file%/*}" && cp "$copy/$file" "$PLACE/sources/$file"; }
@@ -115,13 +121,14 @@ finds() {
     printf '%-22s %-18s %s\n' "$1" "$2" "$(grep -m 1 '^broken: ' <<<"$output" | cut -d : -f 2,3)"
 }
 
-if finds 'all rules' '' promises 200; then
-    echo 'error: a promise breaks although all rules are on' >&2
-    exit 1
-fi
-(($# == 0)) || rules=("$@")
+(($# > 0)) || set -- none "${rules[@]}"
 status=0
-for rule in "${rules[@]}"; do
+for rule in "$@"; do
+    if [[ "$rule" == none ]]; then
+        finds none '' promises 200 || continue
+        echo 'error: a promise breaks although all rules are on' >&2
+        exit 1
+    fi
     finds "$rule" 'written history' written 0 && continue
     for ((first = 0; first < SEEDS; first += STEP)); do
         finds "$rule" "seeds $first..$((first + STEP))" random "$first..$((first + STEP))" && continue 2
