@@ -1,4 +1,7 @@
-// The processor time of the npm package beside yjs, loro and automerge. `benches/README.md` has the command and the method.
+// The processor time of the npm package beside yjs, loro and automerge. `benches/README.md` has the command.
+//
+// This script runs each package in one Node.js process without a server, and measures processor time. A short step
+// repeats for at least half a second, and the best round counts. Each value is compared with the expected one.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

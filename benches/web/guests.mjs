@@ -1,4 +1,8 @@
-// A key press at a host that checks pages, beside one at an open host. `benches/README.md` has the command and the method.
+// A key press at a host that checks pages, beside one at an open host. `benches/README.md` has the command.
+//
+// This script starts two linked hosts in each mode. One page types the first 100,000 edits of a trace, and another page
+// of the same host reads. The first 1,000 edits come 20 ms apart, in turns of 100 for each mode, and give the times.
+// The state is that of a new page at the second host, 30 seconds after the last key.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";

@@ -1,4 +1,10 @@
-// The bytes of one live write with its sync messages, beside automerge. `README.md` has the method.
+// The bytes of one live write with its sync messages, beside automerge.
+//
+// A writer sets a new key, with 43 bytes of key and value. The row has all messages on one link, in both directions,
+// without the framing of the transport. It is the mean of eight writes after a first one.
+//
+// Our page writes to a host every three seconds, so each write has its own reports, and periodic messages count too.
+// Two documents of `automerge` exchange sync messages until both have none. The program needs Node.js 22.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,4 +1,8 @@
-// The time and memory of a load of many records, beside yjs. `README.md` has the method.
+// The time and memory of a load of many records, beside yjs.
+//
+// A record has five fields, one of them a list of two tags, and about 90 bytes of JSON. A new process loads the saved
+// document and reads one field. The time is processor time. The memory is the growth of the JavaScript heap, the
+// buffers and the WebAssembly memory. With `--quick`, there are 10,000 records.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,4 +1,17 @@
-// The bytes that a host stores while people type in a Yjs document of 1 MB, and a newcomer's download. `README.md` has the method.
+// The bytes that a host stores while people type in a Yjs document of 1 MB, and a newcomer's download.
+//
+// A text has 1,000,000 characters. Three clients of y-websocket each type five keys a second for two minutes, or for
+// ten seconds with `--quick`. Every tenth key is a backspace, and each person moves to another place after 50 keys. The
+// program then waits until the host has merged its parts.
+//
+// - stored bytes for each received byte: the growth of `crdt_host_yjs_part_bytes_total` and
+//   `crdt_host_yjs_merged_bytes_total`, over the bytes of the typed updates. For `yjs`: the updates that one `Y.Doc`
+//   emits, as in a log that is never compacted
+// - a newcomer's download: the body of `GET /yjs/NAME`. For `yjs`: `Y.encodeStateAsUpdate` of that `Y.Doc`, which both
+//   rivals send
+//
+// The first row leaves out base64, the keys of the parts and the overhead of the store. The run is too short for a
+// merge that rewrites the whole document.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,6 +1,13 @@
 //! An `automerge` document with its sync protocol, over TCP.
 //!
 //! The crate has no transport. Here each end of a link has one thread that sends and one that receives.
+//!
+//! - Each message follows its length.
+//! - `writes` and `transactions` also run with one exchange after the last write. The table has the figures of the
+//!   faster way.
+//! - A new link starts from the stored sync state of the previous link.
+//! - The initial keys of `difference` are single writes too. With a history of few changes, the crate would send the
+//!   whole document.
 
 use std::io::{BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

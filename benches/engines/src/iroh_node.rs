@@ -1,4 +1,11 @@
 //! An `iroh-docs` node with its gossip and its blob store, over QUIC.
+//!
+//! - Relays, address lookup, port mapping and net reports are off.
+//! - A write has arrived when the peer has its entry and its blob. The peer downloads each blob with a request of its
+//!   own.
+//! - The crate does not repeat a failed download. The program requests missing blobs after one second without events.
+//! - A receiver drops gossip if it falls far behind. So the writer stays at most 1,024 writes ahead.
+//! - The crate has no transactions. Its figures for single writes also stand in the rows for transactions.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -10,8 +10,55 @@
 //!   --trace FILE       only write the text of this editing trace; may be repeated
 //!   --nodes            only edit nested JSON through a node with a file, once; takes --trace and --quick
 //! ```
-//! The program fails if the final contents of a contender differ from the written ones. `benches/README.md`
-//! describes the method. The tables go to stdout, and the progress to stderr.
+//! The program fails if the final contents of a contender differ from the written ones.
+//! The tables go to stdout, and the progress to stderr.
+//!
+//! # Sets and maps
+//!
+//! - Keys are strings like `user:000123`, inserted in one shuffled order. Values have 11 bytes.
+//! - A map of sets has one to three elements of 11 bytes under each key.
+//! - The crates take turns. A number is the median of five repetitions, in processor time of one thread. `dson`, `loro`
+//!   and `automerge` run once.
+//! - A merge of identical states is the mean of 16 merges in a row.
+//! - An allocator counts the heap, in requested bytes.
+//! - Keys and values exist before the clock starts. The time of the first row includes the release of the deltas. All
+//!   other rows exclude the release.
+//! - Each row ends with a comparison of the contents. The run fails if a crate has lost data.
+//!
+//! The columns:
+//!
+//! - `floor+dot`: a standard `HashMap` with a version vector. It is the least data that replicas need. It loses updates
+//!   out of order, and it cannot send a removal.
+//! - `crdts`: `Orswot` and `Map`, in MessagePack. Its merge consumes the other state, so the state is copied first.
+//! - `ours`: `Doc<OrSet<String>>`, `Doc<LwwMap<String, String>>` and `Doc<OrMap<String, OrSet<String>>>`
+//! - `dson`: `OrMap<String>`, in MessagePack. Rows of single writes use ten writes to a state of half the size. The
+//!   cost of each write grows with the state.
+//! - `yrs`: a `Map` with one transaction for each write. Updates exist only as bytes, so the first row includes
+//!   encoding, and the last row decoding.
+//! - `loro`: a `LoroMap` with one commit for each write, and bytes as in `yrs`. It decodes a snapshot at the first
+//!   read, which is after *decode the state*.
+//! - `automerge`: the root map with one change for each write. Rows of single writes use 50 writes.
+//!
+//! In `yrs`, `loro` and `automerge` a set is a map to `true`. The last write then decides between an addition and a
+//! removal. `yrs` and `automerge` have no column for maps of sets. If two replicas create the inner map of one key,
+//! they show the elements of only one.
+//!
+//! Three rows compare a crate with itself. Their unit is "× fresh": the size after removals, divided by the size of a
+//! new state with the same content. In *half removed*, half of the keys were removed. In *many came and went*, a
+//! million keys were inserted and removed, and a thousand stayed. A removal from `LwwMap` is a write that stays, so
+//! these rows have no aim there.
+//!
+//! # Text
+//!
+//! The last table of `peers` repeats the edits of two people who wrote a text. The trace is in `benches/peers/traces/`,
+//! with its author and licence.
+//!
+//! - Each edit is an update or transaction of its own, except in one row.
+//! - *One edit and its bytes* includes the update that other replicas need.
+//! - `diamond-types`, `loro` and `automerge` keep the history, and their states contain it.
+//! - In a concurrent trace, each writer has a replica. An edit includes its merge on all others. `automerge` takes
+//!   minutes for this and is left out.
+//! - Each row ends with a comparison of the text.
 
 mod columns;
 mod contender;

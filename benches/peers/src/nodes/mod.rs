@@ -1,4 +1,33 @@
 //! The same edits at a nested path of a JSON document: through a node with a file, and in other crates.
+//!
+//! `peers --nodes` edits the value at `/notes/UUID/body`. Ours is a `Node<Json>` with a `RedbStore` and the default
+//! settings. The other crates have no node and no file: they edit in memory, commit, and export the update. Their
+//! snapshot stands for the state, the join and the stored content. Each crate runs once. Every replica is compared with
+//! the same edits on plain data.
+//!
+//! The workloads:
+//!
+//! - paste: One update inserts 10 MB of random letters.
+//! - to-do list: Each update adds a task below the open ones, or moves any open task to the top of the finished ones.
+//!   `yrs` and `automerge` have no move, so they remove and insert.
+//! - trace: Each edit is an update. The trace must be sequential and in ASCII. The default is the trace in this
+//!   repository.
+//! - records: One update writes 100,000 objects with five fields. One field is a list of two strings. Every object and
+//!   list is a shared container.
+//!
+//! Our figure in each row:
+//!
+//! - all edits: processor time of the calls of `Node::try_update`, without the work of the store. Each call looks up
+//!   the path. The other crates keep a handle.
+//! - an update on a link: the frames between two engines, with an edit every 200 ms. For all crates, it is the mean of
+//!   the last tenth of the edits.
+//! - state: `Doc::encode`
+//! - join: the UDP payload that a new node receives, with its TLS handshake
+//! - stored content: the states and records in the writer's file after its shutdown. The writer waits for its file
+//!   after every 1,000 edits.
+//! - file: the length of the file, without compaction
+//! - heap: requested bytes of the whole node, with its log and the cache of its store
+//! - load and read: processor time to open the file, start the node and copy the whole value to `serde_json`
 
 #[cfg(feature = "heavy")]
 mod heavy;

@@ -5,6 +5,45 @@
 //! Every row runs in its own process, so that none inherits the memory of another. Most rows use UDP on
 //! loopback with TLS. Six rows run engines without sockets. Each row checks the final values. The exit
 //! status is an error if data was lost or nodes did not converge. Missed aims appear only in the table.
+//!
+//! The rows:
+//!
+//! - `visible`: Three nodes receive 1,000 writes a second at fixed times. A latency counts from the planned time.
+//!   *Visible*: the last of the other two nodes has applied the write. *Durable*: the write is in the file of its node.
+//!   For comparison, an echo over a bare QUIC connection and a file sync are measured too.
+//! - `sustained`: One node writes map entries for ten seconds as fast as it can. Each is an update of about 100 bytes.
+//!   The peer can be 100,000 updates behind. The rate counts until the peer has the last one.
+//! - `adds`: One of three nodes adds 100,000 elements to a set, one in each update. The time counts from the last write
+//!   until all nodes have everything.
+//! - `crowd`: 30 nodes with links between all of them receive 800 writes in turn. Memory is the growth of resident
+//!   memory for one node.
+//! - `stored`: A node with a file writes a million entries of 100 bytes, at most 100,000 ahead of its disk. Then it
+//!   starts again and has all of them.
+//! - `join`, `join-1m`: An empty node joins a node with 100,000 or a million entries of 100 bytes, while 1,000 writes a
+//!   second continue. The time counts from its start until it has the data that the donor had then. Before, the writer
+//!   runs alone for five seconds, and for two more seconds next to two busy threads for each core.
+//! - `join-200mb`: An empty node joins 200,000 entries of 1 kB, once without writes and once during 3,000 random
+//!   overwrites a second.
+//! - `resting`: A host with a file has 100,000 documents. A second one copies them, starts again with equal documents,
+//!   and again after 100 have changed. Bytes are UDP payload in both directions.
+//! - `documents`: Three hosts in one process have 10,000 documents open. Each document gets one write a second, for 20
+//!   seconds.
+//! - `alone`: Engines without sockets: the bytes of one added element, before and after the peer knows the writer.
+//!   Deterministic.
+//! - `reconnect`: Engines without sockets: 100,000 elements of 50 writers. A node was away while each writer added 20
+//!   and removed 2. All bytes in both directions, divided by the missing data. Deterministic.
+//! - `differences`: Engines without sockets: a map of a million keys. 100 of them changed while a node was away, and
+//!   the log has dropped these updates. Bytes and turns are deterministic.
+//! - `idle`: UDP payload that each of 10 or 100 idle nodes sends and receives.
+//! - `idle-few`: UDP payload that each of 60 idle nodes with few links sends, from the sixth minute on.
+//! - `restarts`: Engines without sockets: a pod restarts and writes every ten seconds for 30 days, beside two nodes
+//!   that stay. One start a day is whole. The others only add their record to the store.
+//! - `stalled`: Engines in virtual time: 15 minutes of 10,000 writes a second, with one peer that reads nothing. Growth
+//!   of resident memory in the last ten minutes.
+//! - `spread`: 1,000 engines with few links, or 100 with `--quick`, in virtual time. A message takes 10 to 48 ms. All
+//!   nodes start at once and know one of them. Ten nodes write in turn, four times a second. Then one node in twenty
+//!   crashes during writes. Then all but the writers restart, ten at a time. A time counts until all running nodes have
+//!   the update. Deterministic.
 
 mod alone;
 mod crowd;
