@@ -65,7 +65,7 @@ jobs:
         with:
           merge-multiple: true
       - run: sha256sum crdt[-_]* > SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes 'See CHANGELOG.md.' crdt[-_]* SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes 'See CHANGELOG.md. The archive for Windows is untested.' crdt[-_]* SHA256SUMS
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

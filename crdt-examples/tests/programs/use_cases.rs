@@ -1,4 +1,4 @@
-//! Checks `docs/reference/use-cases.md`: every test, example and guide that it names exists.
+//! Checks `crdt-sync/tests/USE-CASES.md`: every test, example and guide that it names exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ fn links(text: &str) -> Vec<(&str, &str)> {
 
 #[test]
 fn every_use_case_names_something_that_exists() {
-    let page = root().join("docs/reference/use-cases.md");
+    let page = root().join("crdt-sync/tests/USE-CASES.md");
     let text = read(&page).unwrap();
     let mut rows = 0;
     let mut errors = Vec::new();
