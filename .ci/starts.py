@@ -20,7 +20,7 @@ from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
 README = (Path(__file__).resolve().parents[1] / "README.md").read_text(encoding="utf-8")
-BUILD_HOST = "cargo install --locked --path crdt-host"
+RUN_HOST = "cargo run --bin crdt-host"
 BUILD_PACKAGE = "bash crdt-web/build.sh"
 
 # Uses the page in one frame, and reports the content of a second frame through the host.
@@ -65,8 +65,10 @@ def running(command: list[str], folder: Path) -> Iterator[subprocess.Popen[str]]
 
 @contextmanager
 def host(command: str, folder: Path) -> Iterator[str]:
-    """Runs a host on a free port, and yields its URL."""
-    with running(["sh", "-c", f"exec {command}"], folder) as program:
+    """Runs a host on a free port, and yields its URL. The built program takes the place of Cargo."""
+    cargo, _, options = command.partition(" -- ")
+    expect(cargo, RUN_HOST)
+    with running(["crdt-host", *options.split()], folder) as program:
         assert program.stdout
         url = re.search(r"http://[\d.:]+", program.stdout.readline())
         if not url:
@@ -82,8 +84,7 @@ def read(url: str) -> object:
 
 
 def check_curl(folder: Path) -> None:
-    build, start = block("sh host")
-    expect(build, BUILD_HOST)
+    [start] = block("sh host")
     script = "\n".join(block("sh curl"))
     with host(start, folder) as url:
         answers = subprocess.check_output(["sh", "-ec", script.replace("http://127.0.0.1:8080", url)], text=True)
