@@ -165,10 +165,12 @@ node_tools() {
     fi
 }
 
-# The programs and examples that `cargo test --workspace` leaves in target/debug. After the step `tests`, this
+# Builds the programs that `cargo test --workspace` leaves in target/debug, once in a run. After the step `tests`, this
 # compiles nothing. Another set of packages or features would compile the libraries again.
 programs() {
-    cargo test --locked --quiet --workspace --no-run
+    if [[ ! -e "$scratch/programs" ]]; then
+        cargo test --locked --quiet --workspace --tests --no-run && touch "$scratch/programs"
+    fi
 }
 
 # Builds the module of the npm package, once in a run.

@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# A runner for Cargo: `once.sh LOG PROGRAM ARGUMENT...` runs a test program, unless this log of `cargo test` names it.
+set -euo pipefail
+
+if ! grep -qF "/${2##*/})" "$1"; then
+    exec "${@:2}"
+fi
+echo 'ci: these tests have run already'
