@@ -124,14 +124,18 @@ fn after(prefix: &str) -> String {
 }
 
 fn number(key: &str, digits: &str) -> Result<u64, DamagedStore> {
-    digits.parse().map_err(|_| DamagedStore { key: key.to_owned() })
+    digits
+        .parse()
+        .ok()
+        .filter(|number| *number <= Dot::MAX_SEQ)
+        .ok_or_else(|| DamagedStore { key: key.to_owned() })
 }
 
 fn record(index: u64, value: &[u8]) -> Option<Record> {
     let (replica, rest) = value.split_first_chunk::<16>()?;
     let (seq, bytes) = rest.split_first_chunk::<8>()?;
     let number = Dot::new(ReplicaId::from_bytes(*replica), u64::from_le_bytes(*seq));
-    Some(Record { index, number, bytes: bytes.into() })
+    (1..=Dot::MAX_SEQ).contains(&number.seq).then(|| Record { index, number, bytes: bytes.into() })
 }
 
 /// The store of a browser has an entry that this program cannot have written. Nothing was changed.

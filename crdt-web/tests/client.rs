@@ -260,6 +260,25 @@ fn the_store_always_has_everything_that_was_reported_as_stored() {
 }
 
 #[test]
+fn a_stored_number_without_a_successor_is_damage() {
+    let mut world = World::new();
+    let mut tab = world.open(Store::default());
+    for element in ["one", "two"] {
+        tab.add(world.now, element);
+        tab.save(world.now);
+    }
+    let (key, record) = tab.store.0.iter().rfind(|(key, _)| key.starts_with("record/")).unwrap();
+    let last_update = (key.clone(), [&record[..16], &[u8::MAX; 8], &record[24..]].concat());
+    let last_state = (format!("piece/{}/0", u64::MAX), Vec::new());
+    let refused = [last_update, last_state].map(|(key, value)| {
+        let mut store = tab.store.clone();
+        store.0.insert(key, value);
+        matches!(Client::<Set>::open("shop", [9; 32], world.now, store.entries()), Err(OpenError::Damaged(_)))
+    });
+    assert_eq!(refused, [true; 2]);
+}
+
+#[test]
 fn a_damaged_store_is_refused() {
     let mut world = World::new();
     let mut tab = world.open(Store::default());

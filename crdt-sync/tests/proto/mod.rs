@@ -3,6 +3,7 @@
 mod compact;
 mod conflicts;
 mod counterexamples;
+mod damaged;
 mod durable;
 mod flood;
 mod hold;

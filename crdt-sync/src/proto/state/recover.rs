@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
 use super::State;
@@ -44,7 +45,11 @@ impl State {
         }
         let head = head.read(&self.doc.context())?;
         (self.applied, self.parts) = (Arc::new(head.updates), head.parts);
-        self.log = Log::starting_at(start.unwrap_or(head.end));
+        let start = start.unwrap_or(head.end);
+        if start > Dot::MAX_SEQ {
+            return Err(corrupt("the index of a record is too large"));
+        }
+        self.log = Log::starting_at(start);
         // Pack before the replay: each new id would move half of a long unpacked vector.
         self.pack();
         for (count, record) in (1..).zip(records) {
