@@ -7,7 +7,6 @@ mod conformance;
 mod derive;
 mod golden;
 mod json;
-mod kit;
 mod layering;
 mod named;
 mod plain_types;
