@@ -45,10 +45,8 @@ fn the_description_has_all_routes_and_each_refuses_an_unknown_parameter() {
         routes.filter(|route| route != "/documents/" && route != "/{file}").collect();
     assert_eq!(routes, paths.keys().cloned().collect());
     // The root can be a page of a web site, and editors add parameters of their own to a socket.
-    let is_strict = |path: &str| match path {
-        "/" | "/hocuspocus" => false,
-        "/yjs/{name}" => cfg!(feature = "yjs"),
-        _ => true,
+    let is_strict = |path: &str| {
+        !["/", "/hocuspocus"].contains(&path) && (cfg!(feature = "yjs") || path != "/yjs/{name}")
     };
     for (path, methods) in paths.iter().filter(|(path, _)| is_strict(path)) {
         let path = path.replace("{name}", "a").replace("{address}", &host.links);
