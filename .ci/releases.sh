@@ -2,9 +2,10 @@
 # The steps of `.ci/full` that build an earlier release or other CRDT crates. They need a clone with history.
 
 # Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
-declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2)
-readonly VERSIONS=(0.1.0 0.1.1 0.1.2)
-readonly HOST_VERSIONS=("${VERSIONS[@]:1}")
+# The clients for Python and TypeScript begin with 0.1.3.
+declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b)
+readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3)
+readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}")
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
 
@@ -121,7 +122,28 @@ step_hosts() {
         NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
             "$version" "$BUILT/$version/crdt-host" "$BUILT/$version/npm" target/debug/crdt-host crdt-web/npm
     done
-    RELEASED_HOST="$BUILT/${VERSIONS[-1]}/crdt-host" WORK="$ROOT/target" bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
+    RELEASED_HOST="$BUILT/0.1.2/crdt-host" RELEASED_YJS_HOST="$BUILT/${VERSIONS[-1]}/crdt-host" WORK="$ROOT/target" \
+        bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
+}
+
+# The conformance test of each release, with its clients at this host, and with these clients at its host.
+step_crossed() {
+    local version folder
+    programs
+    python_tools
+    node_tools
+    debian_tool openssl openssl
+    PATH="$TOOLS/node/node_modules/.bin:$PATH"
+    for version in "${CLIENT_VERSIONS[@]}"; do
+        released_programs "$version"
+        folder="target/releases/clients/$version"
+        rm -rf "$folder"
+        unpack "$version" "$folder"
+        python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
+        rm -r "$folder/crdt-host/clients"
+        cp -R crdt-host/clients "$folder/crdt-host"
+        python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$version/crdt-host" python typescript
+    done
 }
 
 # A tool compares all public items.

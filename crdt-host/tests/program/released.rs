@@ -1,4 +1,4 @@
-//! The data that release 0.1.2 stored keeps its values and its effects. `released/make.mjs` describes the files.
+//! The data that releases 0.1.2 and 0.1.3 stored keeps its values and its effects. `make.mjs` beside the files describes them.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -6,21 +6,28 @@ use std::time::UNIX_EPOCH;
 
 use crdt_core::Json;
 use crdt_sync::certs::Ca;
+use crdt_sync::proto::{Config, Engine, Now};
 use crdt_sync::store::{RedbStore, Store};
 use crdt_web::{Client, Entry};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
 use crate::replicas::{connect, synchronise};
-use crate::{Dir, Host};
+use crate::{Dir, Host, until};
 
 /// The files get older, and their tombstones must stay: this is a century.
 const KEEP: [&str; 2] = ["--keep-tombstones", "3153600000"];
+/// The store of 0.1.3 has the address of a peer, which the host must not dial.
+const ALONE: [&str; 3] = [KEEP[0], KEEP[1], "--only-peers"];
 
-/// Unpacks the store and its journal. Returns the path of the store.
+/// Unpacks the store of 0.1.2 and its journal. Returns the path of the store.
 fn unpack(dir: &Dir) -> PathBuf {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/released");
-    for name in ["documents.redb", "documents.redb.journal"] {
+    unpack_with(dir, "", "documents.redb.journal")
+}
+
+fn unpack_with(dir: &Dir, folder: &str, second_file: &str) -> PathBuf {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/released").join(folder);
+    for name in ["documents.redb", second_file] {
         let mut packed = GzDecoder::new(File::open(released.join(format!("{name}.gz"))).unwrap());
         std::io::copy(&mut packed, &mut File::create(dir.join(name)).unwrap()).unwrap();
     }
@@ -128,4 +135,39 @@ fn the_outbox_of_a_page_reaches_the_host_once() {
         });
         assert_eq!([value(&page), host.get("/documents/boards/42")], [expected.clone(), expected.clone()]);
     }
+}
+
+#[test]
+fn held_units_of_0_1_3_sell_once_after_the_absent_member_is_retired() {
+    let dir = Dir::new();
+    let mut store =
+        RedbStore::options().moved(true).open(unpack_with(&dir, "0.1.3", "queries.sqlite")).unwrap();
+    store.begin_start("", &[]).unwrap();
+    let stored = store.load_document("shelf").unwrap();
+    let shelf = Engine::<Json>::recover(Config::new("crdt-host"), [0; 32], Now::default(), &stored).unwrap();
+    assert!(shelf.doc().has_held_units());
+    drop(store);
+
+    let host = Host::start(&dir.0, &ALONE);
+    assert_eq!(host.get("/documents/shelf?at=/pens"), 5);
+    assert_eq!(host.ask("POST /admin/retire/lima", "").0, 200);
+    until("the end of the hold", || sell(&host, "order-1", 5).0 == 200);
+    let delivery = r#"[{"op":"add","at":"/pens","amount":5}]"#;
+    let (_, answer) = host.ask_with("POST /documents/shelf", "Idempotency-Key: delivery\r\n", delivery);
+    assert_eq!(answer["repeated"], true);
+    assert_eq!(sell(&host, "order-2", 1).0, 409);
+}
+
+#[test]
+fn the_query_copy_of_0_1_3_is_kept_and_follows_new_writes() {
+    let dir = Dir::new();
+    unpack_with(&dir, "0.1.3", "queries.sqlite");
+    let host = Host::start(&dir.0, &ALONE);
+    assert_eq!(host.ask("POST /admin/retire/lima", "").0, 200);
+    until("readiness", || host.exchange("GET /ready", "", "").0.contains(" 200 "));
+    let query = r#"{"prefix": "posts/", "selector": {"author": "ann"}, "sum": ["views"]}"#;
+    assert_eq!(host.ask("POST /query", query).1["sum"], json!({"views": 101}));
+    host.change("PATCH /documents/posts/1", r#"{"author": "ann"}"#);
+    assert_eq!(host.ask("POST /query", query).1["sum"], json!({"views": 111}));
+    assert!(!host.log().contains("making a new copy"), "{}", host.log());
 }

@@ -1,4 +1,4 @@
-// A cluster with `$RELEASED_HOST`, a release that knows no Yjs. `bash .ci/full hosts` builds it and runs this file.
+// Clusters with `$RELEASED_HOST`, which knows no Yjs, and with `$RELEASED_YJS_HOST`. `bash .ci/full hosts` builds both and runs this file.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +7,8 @@ import { join } from "./clients.mjs";
 import { load } from "./edits.mjs";
 import { NAME, becomes, startCluster, until } from "./hosts.mjs";
 
-const program = process.env.RELEASED_HOST ?? assert.fail("set RELEASED_HOST to the program of the last release");
+const program = process.env.RELEASED_HOST ?? assert.fail("set RELEASED_HOST to the program of release 0.1.2");
+const withYjs = process.env.RELEASED_YJS_HOST ?? assert.fail("set RELEASED_YJS_HOST to the program of the last release");
 
 test("a released host stores a Yjs document, passes it on, and deletes it", async (t) => {
   const [oslo, old, lima] = await startCluster(t, ["oslo", "old", "lima"], (name) => (name === "old" ? { program, yjs: [] } : {}));
@@ -29,4 +30,18 @@ test("a released host stores a Yjs document, passes it on, and deletes it", asyn
   await becomes(storedText, `${words} Yes.`);
   await old.must("DELETE", `/documents/${NAME}`);
   await bob.gets(4410);
+});
+
+test("clients of a released host and of this one edit one document", async (t) => {
+  const [oslo, old] = await startCluster(t, ["oslo", "old"], (name) => (name === "old" ? { program: withYjs } : {}));
+  const [ann, bob] = [await join(t, "hocuspocus", oslo), await join(t, "y-websocket", old)];
+  const words = "Each of these keys is one part, until a merge joins them.";
+  [...words].forEach(ann.type);
+  await bob.shows(words);
+  [...words].forEach(bob.type);
+  await ann.shows(words + words);
+  for (const host of [oslo, old]) {
+    await until(async () => (await host.parts()).length <= 32);
+    await becomes(() => host.text(), words + words);
+  }
 });

@@ -2,6 +2,7 @@
 /* global crdt, doc, url */
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 import { until } from "../host.mjs";
@@ -61,7 +62,7 @@ async function leaveUnsent(page, name, token) {
   await page.evaluate(`doc.set("/unsent", 1), doc.saved()`);
 }
 
-/** Returns the keys of the database. With `makesOld`, it first deletes all that version 0.1.3 does not write. */
+/** Returns the keys of the database. With `makesOld`, it first deletes all that version 0.1.2 does not write. */
 const keys = (page, makesOld) =>
   page.evaluate(async (makesOld) => {
     await window.doc?.close();
@@ -79,8 +80,8 @@ for (const [index, [kind, at, first, second, isOld]] of [
   ["signed tokens without checks", unchecked, () => signed(1), () => signed(2)],
   ["a token file", host, () => host.tokens.eve, () => host.tokens.joe],
   ["tokens without `sub`", byMail, mail(undefined, "ann@x"), mail(undefined, "dan@x")],
-  ["a copy of version 0.1.3", host, () => signed("ann"), () => signed("dan"), true],
-  ["a copy of version 0.1.3 and another claim", byMail, mail("1", "ann@x"), mail("2", "dan@x"), true],
+  ["a copy of version 0.1.2", host, () => signed("ann"), () => signed("dan"), true],
+  ["a copy of version 0.1.2 and another claim", byMail, mail("1", "ann@x"), mail("2", "dan@x"), true],
 ].entries()) {
   test(`each user sees and sends only the own edits, with ${kind}`, async (t) => {
     const [page, name] = [await firstTab(t, at), `shared/each-${index}`];
@@ -106,7 +107,32 @@ test("a private copy opens only for its user, and without any token only while t
   assert.deepEqual(await visit(page, name, signed("ann", -600), OFFLINE), value);
 });
 
-test("a copy of version 0.1.3 opens offline for its user", async (t) => {
+test("the copies that release 0.1.3 stored for two users stay apart, and each edit arrives once", async (t) => {
+  // The copies get older, and must not count as outdated: this is a century.
+  const host = await startSignedHost(t, { args: ["--keep-tombstones", "3153600000"] });
+  const [page, name] = [await firstTab(t, host), "shared/released"];
+  const file = readFileSync(`${process.env.REPOSITORY}/crdt-host/tests/program/released/0.1.3/indexeddb.json`, "utf8");
+  const bytes = (_, value) => (value?.hex === undefined ? value : new Uint8Array(Buffer.from(value.hex, "hex")));
+  await page.evaluate(async (rows) => {
+    const request = indexedDB.open("crdt-web", 1);
+    request.onupgradeneeded = () => {
+      const store = request.result.createObjectStore("entries");
+      rows.forEach(([key, value]) => store.put(value, key));
+    };
+    await new Promise((resolve) => (request.onsuccess = resolve));
+    request.result.close();
+  }, JSON.parse(file.replaceAll(/127\.0\.0\.1:\d+/g, host.address), bytes));
+  for (const [token, value] of [[null, { dan: 1 }], [ann, { ann: 1 }], [dan, { dan: 1 }], [signed("bob"), undefined]]) {
+    assert.deepEqual(await visit(page, name, token, OFFLINE), value);
+  }
+  for (const [token, value] of [[ann, { ann: 1 }], [dan, { ann: 1, dan: 1 }], [ann, { ann: 1, dan: 1 }]]) {
+    await visit(page, name, token);
+    await send(page);
+    assert.deepEqual(await host.read(name, token), value);
+  }
+});
+
+test("a copy of version 0.1.2 opens offline for its user", async (t) => {
   const page = await firstTab(t);
   await leaveUnsent(page, "shared/old", ann);
   for (const token of [null, ann, dan]) {
