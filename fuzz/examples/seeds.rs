@@ -5,16 +5,21 @@
 use std::fs;
 use std::io::Result;
 use std::path::Path;
+use std::time::Duration;
 
-use crdt_core::{BoundedCounter, Delta, Doc, Json, OrSet, Replica, ReplicaId};
-use crdt_fuzz::bytes::random;
+use crdt_core::{BoundedCounter, Delta, Doc, Dot, Json, OrSet, Replica, ReplicaId, Side, Text, UndoLog};
+use crdt_fuzz::bytes::{SEPARATOR, random};
 use crdt_fuzz::decode::{self, Visit};
-use crdt_fuzz::history;
 use crdt_fuzz::shapes::Shape;
+use crdt_fuzz::{frames, history};
+use crdt_sync::proto::{Now, PeerId};
+use serde_json::json;
 
 fn main() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     write(&root.join("decode"), decode_seeds())?;
+    write(&root.join("links"), member_seeds())?;
+    write(&root.join("files"), file_seeds())?;
     write(&root.join("operations"), programs(12, 240))?;
     write(&root.join("guests"), programs(24, 600))?;
     write(&root.join("schedules"), programs(24, 200))
@@ -71,6 +76,52 @@ fn stem() -> Vec<u8> {
         })
     };
     (0..48).map(|_| split()).reduce(|_, newer| newer).expect("48 deltas").encode().expect("it has bytes")
+}
+
+/// Returns the frames of a peer that joins, writes and leaves, and its stored roster.
+fn member_seeds() -> Vec<(String, Vec<u8>)> {
+    let (mut node, mut peer) = (frames::member("node"), frames::member("peer"));
+    let (link, mut now) = (PeerId(0), Now::default());
+    let (mut sent, mut roster) = (vec![b"member".to_vec()], Vec::new());
+    node.connected(link, "peer", now);
+    peer.connected(link, "node", now);
+    peer.update(now, |set| set.insert(1)).expect("a small update");
+    for round in 0..8 {
+        if round == 7 {
+            peer.leave(now);
+        }
+        while let Some(frame) = peer.poll_transmit(link, 8192, now) {
+            node.handle_frame(link, &frame, now).expect("an honest frame");
+            sent.push(frame);
+        }
+        while let Some(frame) = node.poll_transmit(link, 8192, now) {
+            peer.handle_frame(link, &frame, now).expect("an honest frame");
+        }
+        if let Some(batch) = peer.poll_persist() {
+            roster = batch.members.unwrap_or(roster);
+            peer.persisted(now);
+        }
+        now = now.after(Duration::from_secs(1));
+        peer.handle_timeout(now);
+    }
+    vec![("member".into(), sent.join(SEPARATOR)), ("roster".into(), [b"roster", SEPARATOR, &roster].concat())]
+}
+
+/// Returns an undo log, and small values as JSON.
+fn file_seeds() -> Vec<(String, Vec<u8>)> {
+    let (mut log, id) = (UndoLog::new(), ReplicaId::from_u128(3));
+    let token = history::undoable(&mut log).token();
+    let mut text = Doc::<Text>::default();
+    let _ = text.update(&mut Replica::new(id), |text| text.insert(0, "ab"));
+    let values = [
+        ("token", json!(token)),
+        ("anchor", json!(text.anchor(1, Side::After))),
+        ("dot", json!(Dot::new(id, 7))),
+    ];
+    let values =
+        values.map(|(name, json)| (name.into(), [b"value", SEPARATOR, json.to_string().as_bytes()].concat()));
+    let log = [b"undo", SEPARATOR, &rmp_serde::to_vec(&log).expect("a log has bytes")].concat();
+    values.into_iter().chain([("undo".into(), log)]).collect()
 }
 
 /// Bytes in which every step and every edit occurs. Any bytes are a program.

@@ -12,3 +12,18 @@ pub fn random(seed: u64, len: usize) -> Vec<u8> {
     };
     std::iter::repeat_with(byte).take(len).collect()
 }
+
+/// Divides an input into parts. Unlike a length, it survives an insertion.
+pub const SEPARATOR: &[u8] = b"\n--\n";
+
+/// Returns the first part of an input, and the others.
+#[must_use]
+pub fn parts(mut input: &[u8]) -> (&[u8], Vec<&[u8]>) {
+    let mut parts = Vec::new();
+    while let Some(end) = input.windows(SEPARATOR.len()).position(|window| window == SEPARATOR) {
+        parts.push(&input[..end]);
+        input = &input[end + SEPARATOR.len()..];
+    }
+    parts.push(input);
+    (parts.remove(0), parts)
+}

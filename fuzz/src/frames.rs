@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use arbitrary::Arbitrary;
 use crdt_core::OrSet;
-use crdt_sync::proto::{Config, Engine, Now, PeerId};
+use crdt_sync::proto::{Config, Engine, Now, PeerId, Stored};
 
 pub use beyond::Beyond;
 
@@ -87,6 +87,17 @@ pub fn run(steps: &[Step]) {
     scene.talk();
     let written = scene.node.update(scene.now, |set| set.insert(0));
     assert!(written.is_ok() || steps.iter().any(twists), "only a hostile peer can use up a node's numbers");
+}
+
+/// Returns an engine with a name, an address and an empty store.
+#[must_use]
+pub fn member(name: &str) -> Engine<OrSet<u8>> {
+    let (mut config, now) = (Config::new("fuzz"), Now::default());
+    config.name = name.to_owned();
+    let engine = Engine::recover(config, [name.as_bytes()[0]; 32], now, &Stored::default());
+    let mut engine = engine.expect("a valid configuration");
+    engine.set_addresses(vec![format!("{name}.invalid:1")], now);
+    engine
 }
 
 /// Whether the step may send the node something that no engine writes.

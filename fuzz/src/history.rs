@@ -1,7 +1,8 @@
 //! A document with a history. Hostile deltas are merged into it.
 
 use crdt_core::clock::CausalContext;
-use crdt_core::{Delta, Doc, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId, UndoLog};
+use crdt_sync::proto::{Config, Engine, Now};
 
 use crate::shapes::Shape;
 
@@ -21,6 +22,17 @@ pub fn doc<T: Shape>() -> Doc<T> {
     let _ = there.update(&mut b, |editor| T::scribble(&editor, 5));
     here.merge_from(&there);
     here
+}
+
+/// Returns an engine after three edits and one undo, which `log` records. Each call gives the same dots.
+pub fn undoable(log: &mut UndoLog<Json>) -> Engine<Json> {
+    let now = Now::default();
+    let mut engine = Engine::new(Config::new("fuzz"), [1; 32], now).expect("a valid configuration");
+    for salt in 0..3 {
+        engine.update_undoable(now, log, |json| Json::scribble(&json, salt)).expect("a small update");
+    }
+    engine.undo(now, log).expect("a small update");
+    engine
 }
 
 /// Returns all chunks of a state transfer from a document that does not change.

@@ -84,6 +84,7 @@
 // - `multidoc`: many documents on one link
 // - `keepers`: the members that must answer about a name
 // - `duties`: the work that a host does without a request
+// - `fuzzing`: checks of private decoders
 
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 pub(crate) mod activity;
@@ -100,6 +101,8 @@ mod engine;
 mod error;
 mod event;
 mod frame;
+#[cfg(all(fuzzing, feature = "quic", feature = "redb"))]
+pub mod fuzzing;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 pub(crate) mod keepers;
 mod log;

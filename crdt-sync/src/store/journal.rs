@@ -5,6 +5,8 @@
 //! epoch count, so the journal begins again behind its id. `docs/internals/store-format.md` has the layout.
 
 mod encoding;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};

@@ -95,6 +95,8 @@ pub use self::error::{StoreError, StoreFault};
 pub use self::faulty::{DiskFault, FaultyStore};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use self::inherit::inherit;
+#[cfg(all(fuzzing, feature = "redb"))]
+pub use self::journal::fuzzing;
 pub use self::memory::MemoryStore;
 #[cfg(feature = "redb")]
 pub use self::options::RedbOptions;

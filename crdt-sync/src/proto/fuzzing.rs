@@ -1,0 +1,77 @@
+//! The checks of private decoders, for the target `links` in `fuzz/`. Each one panics if a promise is broken.
+
+use std::time::Duration;
+
+use super::config::Config;
+use super::membership::roster::Roster;
+use super::membership::roster::stored::disown_roster;
+use super::multidoc::mux::{CloseReason, Mux, MuxEvent, Terms};
+use super::time::Now;
+use super::tombstones::tombstone::Tombstone;
+use super::tombstones::{HEAD, Horizon, Tombstones};
+
+const NOW: Now = Now { mono: Duration::from_secs(1), wall_ms: 1_700_000_000_000 };
+const KEEP: Duration = Duration::from_secs(3600);
+
+/// Passes frames to a link until it refuses one. Only the engine of a running substream may get data.
+pub fn link(frames: &[&[u8]]) {
+    let (mut mux, mut running) = (Mux::new(true, true, 64), Vec::new());
+    for frame in frames {
+        let Ok(event) = mux.handle(frame) else { return };
+        match event {
+            MuxEvent::Greeted => {
+                mux.announce_deletions(Horizon::default());
+                mux.open("ours", Terms::default());
+            }
+            MuxEvent::Asked(name, _) if name.starts_with('-') => drop(mux.close(&name, CloseReason::Later)),
+            MuxEvent::Asked(name, terms) => {
+                assert!(!running.contains(&name), "a document has one substream");
+                running.extend(mux.begin(&name, terms, name.clone()).then_some(name));
+            }
+            MuxEvent::Frame(name, _) | MuxEvent::Long(name, _) | MuxEvent::Datagram(name, _) => {
+                assert!(running.contains(&name), "data belongs to a running substream");
+            }
+            MuxEvent::Ended(name, engine, _) => {
+                assert_eq!(engine.is_some(), running.contains(&name), "an end returns its engine");
+                running.retain(|other| *other != name);
+                mux.ended(&name, CloseReason::Idle(0));
+            }
+            MuxEvent::Note(note) => mux.notes.receive(note, NOW),
+            MuxEvent::Tombstone(report) => {
+                assert_eq!(mux.handle(&report.clone().into_frame()), Ok(MuxEvent::Tombstone(report)));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Reads the head of a table, and merges tombstones into it. The host must read all rows that it writes.
+pub fn tombstones(head: &[u8], records: &[&[u8]]) {
+    let Ok(mut table) = Tombstones::recover(vec![(HEAD, head.to_vec())], KEEP) else { return };
+    let (key, purged_ms) = ([1; 16], table.purged_ms());
+    for theirs in records.iter().filter_map(|bytes| Tombstone::decode(bytes).ok()) {
+        assert_eq!(Tombstone::decode(&theirs.encode()).as_ref(), Ok(&theirs));
+        if let Some(change) = table.update(key, |ours| ours.absorb(&theirs, purged_ms)) {
+            assert_eq!(table.record(&key), change.record);
+        }
+        assert!(table.record(&key).latest() >= theirs.latest(), "a merge keeps the last deletion");
+    }
+    table.expire(key, Some(KEEP), NOW);
+    let stamp = table.stamp(NOW);
+    table.update(key, |ours| ours.delete_unseen(stamp));
+    let rows = |table: &Tombstones| [HEAD, key].map(|key| (key, table.row(&key).unwrap_or_default()));
+    let again = Tombstones::recover(rows(&table).into(), KEEP).expect("written rows are valid");
+    assert_eq!(rows(&again), rows(&table));
+}
+
+/// Reads a stored roster. The host must read it again after a save, and after a restore as a new host.
+pub fn roster(bytes: &[u8]) {
+    let (mut roster, config) = (Roster::default(), Config::new("fuzz"));
+    if roster.recall(bytes, &config).is_err() {
+        return;
+    }
+    roster.keep_shape(b"another shape");
+    for written in roster.save().into_iter().chain([disown_roster(bytes).expect("a valid roster")]) {
+        assert_eq!(Roster::default().recall(&written, &config), Ok(()));
+    }
+}

@@ -1,0 +1,136 @@
+//! Stored data and the files of an operator. The first part of an input names the decoder.
+//!
+//! The target adds lengths and checksums as `docs/internals/store-format.md` describes, so that changed bytes get behind them.
+#![no_main]
+
+use std::fmt::Debug;
+
+use crdt_core::json::Kinds;
+use crdt_core::{Anchor, Dot, Json, UndoLog, UniqueId};
+use crdt_host::access::Tokens;
+use crdt_host::jwt::{JwtOptions, Verifier};
+use crdt_host::placement::PlacementFile;
+use crdt_host::rules::Rules;
+use crdt_sync::Token;
+use crdt_sync::proto::{Config, Engine, Now};
+use crdt_sync::store::{StoreFile, fuzzing};
+use crdt_web::Client;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use siphasher::sip::SipHasher13;
+use tempfile::NamedTempFile;
+
+const CLUSTER: &str = "crdt-host";
+const EPOCH: u64 = 7;
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    let (kind, parts) = crdt_fuzz::bytes::parts(input);
+    match (kind, &parts[..]) {
+        (b"journal", [bodies @ .., tail]) => journal(bodies, tail),
+        (b"backup", entries) => backup(&blocks(entries)),
+        (b"blocks", [bytes]) => backup(bytes),
+        (b"page", entries) => page(entries),
+        (b"undo", [bytes]) => undo_log(bytes),
+        (b"value", [json]) => values(json),
+        (b"settings", [text]) => settings(text),
+        _ => {}
+    }
+});
+
+fn journal(bodies: &[&[u8]], tail: &[u8]) {
+    let mut file = Vec::new();
+    for body in bodies {
+        let checksum = SipHasher13::new_with_keys(EPOCH, file.len() as u64).hash(body);
+        file.extend([&EPOCH.to_le_bytes()[..], &checksum.to_le_bytes(), &with_length(body)].concat());
+    }
+    file.extend(tail);
+    fuzzing::journal(&file, EPOCH);
+}
+
+/// Returns a block for each entry, and the empty one at the end. An entry is its kind and its body.
+fn blocks(entries: &[&[u8]]) -> Vec<u8> {
+    let entries = entries.iter().filter_map(|entry| entry.split_at_checked(1));
+    let (mut blocks, mut checksum) = (Vec::new(), 0);
+    for payload in entries.map(|(kind, body)| [kind, &with_length(body)].concat()).chain([Vec::new()]) {
+        checksum = SipHasher13::new_with_keys(checksum, 0).hash(&payload);
+        blocks.extend(with_length(&payload));
+        blocks.extend(checksum.to_le_bytes());
+    }
+    blocks
+}
+
+/// A copy of an accepted backup has the same documents. Each of them loads or gives an error.
+fn backup(blocks: &[u8]) {
+    let Ok(mut original) = StoreFile::open(file(&[b"crdt-sync backup\x01", blocks].concat())) else { return };
+    let checks = original.check().expect("an opened backup is readable");
+    for check in &checks {
+        let stored = original.load(&check.name).expect("a readable file").expect("a listed document");
+        if let Ok(mut engine) =
+            Engine::<Json>::recover(Config::new(CLUSTER), [1; 32], Now::default(), &stored)
+        {
+            let _ = engine.update(Now::default(), |json| json.set(1));
+            let _ = engine.poll_persist();
+        }
+    }
+    let mut copy = Vec::new();
+    original.into_backup().write_to(&mut copy, |_| {}).expect("an opened backup is readable");
+    assert_eq!(StoreFile::open(file(&copy)).and_then(|mut copy| copy.check()), Ok(checks));
+}
+
+/// The parts are the keys and the values of a local copy in turn. An opened copy can be read, edited and stored.
+fn page(parts: &[&[u8]]) {
+    let entry = |[key, value]: &[&[u8]; 2]| (String::from_utf8_lossy(key).into_owned(), value.to_vec());
+    let entries = parts.as_chunks().0.iter().map(entry).collect();
+    if let Ok(mut page) = Client::<Json>::open(CLUSTER, [1; 32], Now::default(), entries) {
+        serde_json::to_vec(&**page.doc()).expect("a document has JSON");
+        let _ = page.update(Now::default(), |json| json.set(1));
+        page.next_changes();
+    }
+}
+
+fn undo_log(bytes: &[u8]) {
+    if let Ok(mut log) = rmp_serde::from_slice::<UndoLog<Json>>(bytes) {
+        let written = rmp_serde::to_vec(&log).expect("a log has bytes");
+        rmp_serde::from_slice::<UndoLog<Json>>(&written).expect("a written log is valid");
+        let mut engine = crdt_fuzz::history::undoable(&mut UndoLog::default());
+        let _ = engine.undo(Now::default(), &mut log);
+        let _ = engine.redo(Now::default(), &mut log);
+    }
+}
+
+/// The small values that an application keeps as text.
+fn values(json: &[u8]) {
+    fn survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(json: &[u8]) {
+        if let Ok(value) = serde_json::from_slice::<T>(json) {
+            let written = serde_json::to_vec(&value).expect("a value has JSON");
+            assert_eq!(serde_json::from_slice(&written).ok(), Some(value));
+        }
+    }
+    survives::<Anchor>(json);
+    survives::<Dot>(json);
+    survives::<Token>(json);
+    survives::<UniqueId>(json);
+    let _ = serde_json::from_slice::<Kinds>(json);
+}
+
+fn settings(text: &[u8]) {
+    let file = file(text);
+    let mut options = JwtOptions::default();
+    options.keys = Some(file.path().display().to_string());
+    (options.issuers, options.audiences) = (vec!["login".into()], vec!["notes".into()]);
+    let _ = (Verifier::load(&options), Tokens::load(file.path()), Rules::load(file.path()));
+    if let Ok(read) = PlacementFile::load(file.path()) {
+        let told = read.placement().to_string();
+        assert_eq!(told.parse().as_ref(), Ok(read.placement()), "a peer reads the same placement");
+    }
+}
+
+fn with_length(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_le_bytes(), bytes].concat()
+}
+
+fn file(content: &[u8]) -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&file, content).expect("a writable file");
+    file
+}

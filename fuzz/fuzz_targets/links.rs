@@ -1,0 +1,37 @@
+//! The data that hosts exchange and keep about each other. The first part of an input names the decoder.
+#![no_main]
+
+use std::time::Duration;
+
+use crdt_sync::proto::{Now, PeerId, fuzzing};
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    let (kind, parts) = crdt_fuzz::bytes::parts(input);
+    match (kind, &parts[..]) {
+        (b"link", frames) => fuzzing::link(frames),
+        (b"tombstones", [head, records @ ..]) => fuzzing::tombstones(head, records),
+        (b"roster", [bytes]) => fuzzing::roster(bytes),
+        (b"member", frames) => member(frames),
+        _ => {}
+    }
+});
+
+/// The node has a name and a store, unlike that of the target `frames`. So it reads member lists and rosters.
+fn member(frames: &[&[u8]]) {
+    let (mut node, mut now) = (crdt_fuzz::frames::member("node"), Now::default());
+    node.connected(PeerId(0), "peer", now);
+    for frame in frames {
+        if node.handle_frame(PeerId(0), frame, now).is_err() {
+            return;
+        }
+        now = now.after(Duration::from_millis(300));
+        node.handle_timeout(now);
+        assert!((0..1_000).any(|_| node.poll_transmit(PeerId(0), 8192, now).is_none()), "the answers end");
+        if let Some(batch) = node.poll_persist() {
+            node.persisted(now);
+            if let Some(members) = batch.members {
+                assert_eq!(crdt_fuzz::frames::member("node").recall(&members), Ok(()));
+            }
+        }
+    }
+}
