@@ -81,6 +81,12 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Writes a text of less than 32 bytes as a `fixstr` of MessagePack.
+    pub(super) fn short_text(&mut self, text: &str) {
+        self.bytes.push(0xa0 | text.len() as u8);
+        self.raw(text.as_bytes());
+    }
+
     /// Writes a number as LEB128: seven bits per byte, lowest bits first.
     pub fn number(&mut self, number: impl Into<u128>) {
         let number = number.into();

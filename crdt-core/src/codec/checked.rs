@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::any::TypeId;
+use core::any::{Any, TypeId};
 use core::hash::BuildHasher;
 
 use foldhash::quality::FixedState;
@@ -66,6 +66,11 @@ impl Writer {
         &mut self,
         value: &V,
     ) -> Result<(), EncodeError> {
+        // The speed of the general path depends on how a program's codegen units are split.
+        if let Some(short) = (value as &dyn Any).downcast_ref::<String>().filter(|text| text.len() < 32) {
+            self.short_text(short);
+            return Ok(());
+        }
         if !self.checks::<V>() {
             return self.value(value);
         }
