@@ -435,7 +435,9 @@ fn editing(of: &Struct) -> TokenStream {
         }
 
         fn drain_as(scratch: &mut Self::Scratch, in_runs: bool, mut out: impl ::core::ops::FnMut(u64, Self::Entry)) {
-            #(#calls::drain_as(&mut scratch.#names, in_runs, |seq, entry| out(seq, #entry::#variants(entry)));)*
+            #(#calls::drain_as(&mut scratch.#names, in_runs, #[inline(never)] |seq, entry| {
+                out(seq, #entry::#variants(entry));
+            });)*
         }
     }
 }

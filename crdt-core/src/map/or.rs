@@ -192,7 +192,7 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
     /// Drops the key in `slot` if it has no entries.
     fn drop_bottom(&mut self, slot: u32) {
         if self.values.get(slot).1.is_bottom() && !self.unknown.holds(slot) {
-            self.values.take(slot);
+            self.values.take_single(slot);
         }
     }
 
@@ -392,11 +392,16 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         scratch.drain(|key, scratch| {
             // The last entry gets the key itself, so that a single one needs no copy.
             let mut last = None;
-            V::drain_as(scratch, in_runs, |seq, entry| {
-                if let Some((seq, entry)) = last.replace((seq, entry)) {
-                    out(seq, (key.clone(), entry));
-                }
-            });
+            V::drain_as(
+                scratch,
+                in_runs,
+                #[inline(never)]
+                |seq, entry| {
+                    if let Some((seq, entry)) = last.replace((seq, entry)) {
+                        out(seq, (key.clone(), entry));
+                    }
+                },
+            );
             if let Some((seq, entry)) = last {
                 out(seq, (key, entry));
             }

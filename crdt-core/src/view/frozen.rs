@@ -101,7 +101,7 @@ impl<K: Hash + Eq, V> Trie<K, V> {
 }
 
 impl<K, V> Trie<K, V> {
-    fn drain(self, mut each: impl FnMut(K, &mut V)) {
+    fn drain(self, each: &mut dyn FnMut(K, &mut V)) {
         let mut open: Vec<_> = self.root.into_inner().into_iter().collect();
         // In the order of insertion, the memory of many nodes becomes free in large blocks, which the delta can use.
         let mut ordered = Vec::new();
@@ -155,7 +155,7 @@ impl<K, V> Frozen<K, V> {
             each(key, &mut self.value);
         }
         if let Some(others) = self.others.take() {
-            others.drain(each);
+            others.drain(&mut each);
         }
     }
 }

@@ -62,6 +62,11 @@ fn put_into<T>(slab: &mut Slab<T>, vacancy: Option<Vacancy<'_>>, make: impl FnOn
     slot
 }
 
+#[inline(never)]
+fn put_default<K, P: Default>(slab: &mut Slab<Cell<K, P>>, vacancy: Option<Vacancy<'_>>, key: K) -> u32 {
+    put_into(slab, vacancy, || Cell::single(key, P::default()))
+}
+
 impl<K, P> Default for Keyed<K, P> {
     fn default() -> Self {
         Self { slab: Slab::default(), table: None }
@@ -271,7 +276,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         P: Default,
     {
         match self.look_for(&key) {
-            Found::Lacking(slab, vacancy) => put_into(slab, vacancy, || Cell::single(key, P::default())),
+            Found::Lacking(slab, vacancy) => put_default(slab, vacancy, key),
             Found::Head(head) => head,
         }
     }
@@ -284,9 +289,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         P: Default,
     {
         match self.look_for(key) {
-            Found::Lacking(slab, vacancy) => {
-                put_into(slab, vacancy, || Cell::single(key.clone(), P::default()))
-            }
+            Found::Lacking(slab, vacancy) => put_default(slab, vacancy, key.clone()),
             Found::Head(head) => head,
         }
     }
@@ -365,6 +368,11 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
             self.slab.get_mut(next).link &= !FOLLOWER;
             self.change_trees(slot, |trees| trees.remove(slot));
         }
+        self.free(slot)
+    }
+
+    #[inline]
+    fn free(&mut self, slot: u32) -> (K, P) {
         let cell = self.slab.take(slot);
         // The limits are far from full and from empty, so a few changes do not rebuild the table again and
         // again. A new table visits every cell. The condition therefore counts cells and not keys.
@@ -376,6 +384,12 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
             self.build_table();
         }
         (cell.key, cell.payload)
+    }
+
+    /// Removes the only payload of a key. It compiles none of the code for chains.
+    pub(crate) fn take_single(&mut self, slot: u32) -> (K, P) {
+        self.unindex(slot);
+        self.free(slot)
     }
 
     /// Removes a cell from its chain. It is not the first one.

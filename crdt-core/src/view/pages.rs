@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::mem;
+use core::mem::{self, ManuallyDrop};
 
 use crate::clock::Bits;
 
@@ -50,7 +50,8 @@ impl<T> Cell<T> {
 
     /// Fills the first cell of the chain of free cells, and removes it from the chain.
     pub(super) fn fill(&mut self, value: T, chain: &mut u32) {
-        if let Self::Free { next } = mem::replace(self, Self::Full(value)) {
+        // A free cell owns nothing, so the drop code of a value is left out.
+        if let Self::Free { next } = *ManuallyDrop::new(mem::replace(self, Self::Full(value))) {
             *chain = next;
         }
     }
@@ -208,33 +209,33 @@ impl<T> Page<T> {
             self.cells.push(Cell::Full(make()));
             return self.cells.len() as u32 - 1;
         }
-        self.put_where_room_is(make)
+        self.put_where_room_is(make())
     }
 
     #[cold]
-    fn put_where_room_is(&mut self, make: impl FnOnce() -> T) -> u32 {
+    fn put_where_room_is(&mut self, value: T) -> u32 {
         if self.free == NONE {
-            return self.add_cell(make);
+            return self.add_cell(value);
         }
         let slot = self.free;
         let place = self.place(slot);
-        self.cells[place].fill(make(), &mut self.free);
+        self.cells[place].fill(value, &mut self.free);
         self.holes -= 1;
         slot
     }
 
     /// Puts a value into the first slot without a cell.
-    fn add_cell(&mut self, make: impl FnOnce() -> T) -> u32 {
+    fn add_cell(&mut self, value: T) -> u32 {
         let room = PAGE as usize - self.cells.len();
         if self.cells.len() == self.cells.capacity() {
             self.grow(room);
         }
         let Some(present) = &mut self.present else {
-            self.cells.push(Cell::Full(make()));
+            self.cells.push(Cell::Full(value));
             return PAGE - room as u32;
         };
         let slot = (!**present).iter().next().expect("a page with room has a free cell");
-        self.cells.insert(present.rank(slot), Cell::Full(make()));
+        self.cells.insert(present.rank(slot), Cell::Full(value));
         present.set(slot);
         if room == 1 {
             self.present = None;
@@ -262,6 +263,7 @@ impl<T> Page<T> {
     }
 
     /// Removes the free cells.
+    #[inline(never)]
     fn squeeze(&mut self) {
         let mut present = Bits::default();
         self.iter().for_each(|(slot, _)| present.set(slot.into()));

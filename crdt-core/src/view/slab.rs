@@ -112,7 +112,7 @@ impl<T> Slab<T> {
     /// Removes every value in the order of slots, and passes it to `each`.
     #[inline]
     pub(super) fn drain(&mut self, mut each: impl FnMut(T)) {
-        let Self::Small(cells) = self else { return mem::take(self).large().drain(each) };
+        let Self::Small(cells) = self else { return mem::take(self).large().drain(&mut each) };
         cells.drain(|cell| {
             if let Cell::Full(value) = cell {
                 each(value);
@@ -123,7 +123,7 @@ impl<T> Slab<T> {
     /// Returns a bound above every slot, including that of the next value.
     pub(super) fn next_end(&self) -> u32 {
         match self {
-            Self::Small(_) => PAGE + Pages::<T>::default().next_end(),
+            Self::Small(_) => 2 * PAGE,
             Self::Large(large) => PAGE + large.pages.next_end(),
         }
     }
@@ -150,7 +150,7 @@ impl<T> Slab<T> {
             }
             cells.push_with(|| Cell::Full(make()));
         } else {
-            cells[slot] = Cell::Full(make());
+            cells[slot].fill(make(), &mut { NONE });
         }
         slot as u32
     }
@@ -256,7 +256,7 @@ impl<T> Large<T> {
         slot
     }
 
-    fn drain(&mut self, mut each: impl FnMut(T)) {
+    fn drain(&mut self, mut each: &mut dyn FnMut(T)) {
         mem::take(&mut self.first).into_iter().filter_map(Cell::into_value).for_each(&mut each);
         mem::take(&mut self.pages).into_values().for_each(each);
     }
