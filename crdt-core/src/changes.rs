@@ -8,10 +8,11 @@ use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 
 use crate::clock::CausalContext;
-use crate::doc::{Delta, Doc, Journal, sort_entries};
+use crate::doc::{Delta, Doc, Journal};
 use crate::dot::Dot;
 #[cfg(feature = "derive")]
 use crate::json::{JsonEntry, Touched};
+use crate::sort;
 #[cfg(feature = "derive")]
 use crate::text::{Text, TextChange, TextEntry};
 use crate::view::Crdt;
@@ -68,7 +69,7 @@ impl<T: Crdt> Journal<T> {
     /// Returns the net changes. `doc` is the document after the last noted delta.
     #[must_use]
     pub fn changes(mut self, doc: &Doc<T>) -> Changes<T> {
-        sort_entries(&mut self.removed);
+        sort::by_dot(&mut self.removed);
         Changes {
             added: doc.entries_of(&self.added),
             removed: Delta::new(self.removed, CausalContext::default()),

@@ -1,10 +1,11 @@
 //! Lists that usually contain one item.
 
+use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
 use core::convert::Infallible;
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use core::mem;
+use core::mem::{self, ManuallyDrop};
 use core::ops::{Deref, DerefMut};
 
 /// Up to this many items, a linear scan is faster than a lookup. Longer lists become trees with O(log n)
@@ -124,6 +125,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
     }
 
     /// Returns the items as a `Vec`.
+    #[inline(never)]
     pub(crate) fn into_vec(mut self) -> Vec<T> {
         if let Self::Carried(carrier) = self {
             return carrier.into_items();
@@ -133,19 +135,25 @@ impl<T, C: Carrier<T>> Few<T, C> {
 
     /// Converts the list to a form with any number of items.
     pub(crate) fn many(&mut self) -> &mut Vec<T> {
-        if let Self::One(one) = self {
-            let mut items = Vec::new();
-            if let Some(item) = one.take() {
-                items = Vec::with_capacity(ROOM);
-                items.push(item);
-            }
-            *self = Self::Many(items);
+        if let Self::One(_) = self {
+            self.spill();
         }
         match self {
             Self::Many(items) => items,
             Self::Carried(carrier) => carrier.items_mut(),
             Self::One(_) => unreachable!("the list has just been given this form"),
         }
+    }
+
+    #[inline(never)]
+    fn spill(&mut self) {
+        let Self::One(one) = self else { return };
+        let mut items = Vec::new();
+        if let Some(item) = one.take() {
+            items = Vec::with_capacity(ROOM);
+            items.push(item);
+        }
+        *self = Self::Many(items);
     }
 }
 
@@ -281,6 +289,44 @@ impl<T: Hash> Hash for Few<T> {
 impl<T: fmt::Debug, C: Carrier<T>> fmt::Debug for Few<T, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
+    }
+}
+
+/// A box for rare data, with one function that drops it. The compiler copies the drop code of a plain box into that of
+/// each owner, in each codegen unit.
+#[derive(Clone)]
+pub(crate) struct ColdBox<T>(ManuallyDrop<Option<Box<T>>>);
+
+const FULL: &str = "a box has its value until it is dropped";
+
+impl<T> ColdBox<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self(ManuallyDrop::new(Some(Box::new(value))))
+    }
+
+    pub(crate) fn into_inner(mut self) -> T {
+        *self.0.take().expect(FULL)
+    }
+}
+
+impl<T> Deref for ColdBox<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.0.as_ref().expect(FULL)
+    }
+}
+
+impl<T> DerefMut for ColdBox<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        self.0.as_mut().expect(FULL)
+    }
+}
+
+impl<T> Drop for ColdBox<T> {
+    #[inline(never)]
+    fn drop(&mut self) {
+        *self.0 = None;
     }
 }
 

@@ -1,12 +1,15 @@
 //! Sorts with little code.
 //!
 //! The standard library compiles about 4 kB for each call of a sort, and again for each type of entry. This is a tenth
-//! of the module for browsers. So WebAssembly and unoptimised builds share one sort of positions.
+//! of the module for browsers. So WebAssembly and unoptimised builds share one sort of positions. Entries share one
+//! in all builds.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+/// Up to this many entries are sorted in place, without an allocation.
+const SHORT: usize = 8;
 const IS_SHARED: bool = cfg!(any(target_family = "wasm", debug_assertions));
 
 /// Sorts items by a comparison. Equal items keep their order.
@@ -39,8 +42,31 @@ pub(crate) fn map_of<K: Ord, V>(pairs: impl Iterator<Item = (K, V)>) -> BTreeMap
     }
 }
 
+/// Sorts entries by dot. Those with equal dots keep their order.
+#[inline(never)]
+pub(crate) fn by_dot<D: Ord + Copy, E>(entries: &mut [(D, E)]) {
+    if entries.len() > SHORT && !entries.is_sorted_by_key(|(dot, _)| *dot) {
+        return permute(sources_by_dot(entries.iter().map(|(dot, _)| *dot).zip(0..).collect()), entries);
+    }
+    for mut at in 1..entries.len() {
+        while at > 0 && entries[at].0 < entries[at - 1].0 {
+            entries.swap(at - 1, at);
+            at -= 1;
+        }
+    }
+}
+
 fn shared<T>(items: &mut [T], compare: &dyn Fn(&T, &T) -> Ordering) {
-    let mut sources = sources(items.len(), &|one, two| compare(&items[one], &items[two]));
+    permute(sources(items.len(), &|one, two| compare(&items[one], &items[two])), items);
+}
+
+#[inline(never)]
+fn sources_by_dot<D: Ord>(mut dots: Vec<(D, usize)>) -> Vec<usize> {
+    stable_by(&mut dots, |one, two| one.0.cmp(&two.0));
+    dots.iter().map(|(_, at)| *at).collect()
+}
+
+fn permute<T>(mut sources: Vec<usize>, items: &mut [T]) {
     for first in 0..sources.len() {
         // Follows one cycle of the permutation. A finished position is its own source.
         let mut at = first;
@@ -89,14 +115,23 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(crate::laws::seeded())]
+            #![proptest_config(crate::laws::seeded())]
 
-        #[test]
-        fn the_shared_sort_equals_the_stable_sort_of_the_standard_library(mut items: Vec<(u8, u8)>) {
-            let mut expected = items.clone();
-            expected.sort_by_key(|item| item.0 / 16);
-            shared(&mut items, &|one, two| (one.0 / 16).cmp(&(two.0 / 16)));
-            prop_assert_eq!(items, expected);
+            #[test]
+            fn the_shared_sort_equals_the_stable_sort_of_the_standard_library(mut items: Vec<(u8, u8)>) {
+                let mut expected = items.clone();
+                expected.sort_by_key(|item| item.0 / 16);
+                shared(&mut items, &|one, two| (one.0 / 16).cmp(&(two.0 / 16)));
+                prop_assert_eq!(items, expected);
+            }
+
+            #[test]
+            fn entries_with_equal_dots_keep_their_order(seqs in prop::collection::vec(1..9u64, 0..3 * SHORT)) {
+    let mut entries: Vec<_> = seqs.into_iter().zip(0..).collect();
+                let mut expected = entries.clone();
+                expected.sort_unstable();
+                by_dot(&mut entries);
+                prop_assert_eq!(entries, expected);
+            }
         }
-    }
 }

@@ -83,13 +83,17 @@ impl Bits {
     }
 
     /// Iterates over the set bits in ascending order.
+    #[inline]
     pub(crate) fn iter(self) -> impl Iterator<Item = u64> {
-        (0u64..).zip(self.0).flat_map(|(word, mut bits)| {
-            core::iter::from_fn(move || {
-                let bit = u64::from(bits.trailing_zeros());
-                bits &= bits.wrapping_sub(1);
-                (bit < 64).then_some(word * 64 + bit)
-            })
+        let (mut word, mut bits) = (0, self.0[0]);
+        core::iter::from_fn(move || {
+            while bits == 0 {
+                word += 1;
+                bits = *self.0.get(word)?;
+            }
+            let bit = u64::from(bits.trailing_zeros());
+            bits &= bits - 1;
+            Some(word as u64 * 64 + bit)
         })
     }
 

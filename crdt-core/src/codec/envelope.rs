@@ -1,6 +1,5 @@
 //! Encodes and decodes deltas and documents.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cell::Cell;
 
@@ -13,7 +12,7 @@ use super::tree::{DEEP, TREE, Tree};
 use super::unread::Found;
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
-use crate::doc::{Delta, Doc, Filling, Mixed, UnreadEntries};
+use crate::doc::{Delta, Doc, Filling, UnreadEntries};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sort;
@@ -132,7 +131,7 @@ impl<T: Wire> Delta<T> {
         };
         self.try_for_each(|_, entry| {
             match entry {
-                Either::Read(run) if runs::span::<T>(&run.1) > 1 => {
+                Either::Read(run) if T::HAS_RUNS && runs::span::<T>(&run.1) > 1 => {
                     let seqs = (run.0.seq..=runs::last_seq::<T>(run)).take_while(|_| !is_over.get());
                     runs::cut::<T>(run, &mut seqs.map(|seq| (seq, seq)), &mut |one| add(Either::Read(&one)));
                 }
@@ -148,7 +147,7 @@ impl<T: Wire> Delta<T> {
         self.try_for_each(|dot, entry| match entry {
             Either::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
             Either::Kept(kept) => {
-                tree.begin(dot, 1).raw_entry(T::ENDS_WITH_FIELD, &|out| unread::write::<T>(kept, out))
+                tree.begin(dot, 1).raw_entry(T::ENDS_WITH_FIELD, &|out| unread::write(kept, T::trace, out))
             }
         })?;
         Ok(tree.finish(&self.dead))
@@ -175,15 +174,19 @@ impl<T: Wire> Delta<T> {
 
     /// Calls `each` for the original bytes of an entry, and for the parts of a run that have none.
     #[cold]
+    #[inline(never)]
     fn try_for_each_part(
         &self,
         entry: &(Dot, T::Entry),
-        each: &mut impl FnMut(Dot, Either<'_, T>) -> Result<(), EncodeError>,
+        each: &mut EachPart<'_, T>,
     ) -> Result<(), EncodeError> {
         let (last, mut result) = (Dot::new(entry.0.replica, runs::last_seq::<T>(entry)), Ok(()));
         let originals = &self.originals()[self.originals().partition_point(|(dot, _)| *dot < entry.0)..];
         if originals.first().is_none_or(|(dot, _)| *dot > last) {
             return each(entry.0, Either::Read(entry));
+        }
+        if !T::HAS_RUNS {
+            return each(entry.0, Either::Kept(&originals[0].1));
         }
         let mut originals = originals.iter().peekable();
         let mut seqs = (entry.0.seq..=last.seq).map(|seq| (seq, seq));
@@ -235,23 +238,15 @@ impl<T: Wire> Delta<T> {
             Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?.1, limits),
         };
         if version == TEXTS {
-            return Doc::<T>::decode_texts(input, limits, (&live, count), &dead).map(|doc| doc.to_delta());
+            return Self::decode_texts(input, limits, (&live, count), &dead);
         }
-        let (mut entries, mut unread) = (Few::default(), <[UnreadEntries; 2]>::default());
-        let mut into = IntoDelta::<T> { live: &live, count, entries: &mut entries, kept: &mut unread };
+        let mut into = IntoDelta::new(&live, count, dead);
         decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)?;
-        if version == GROUPED {
-            sort::by_key(&mut entries, |(dot, _)| *dot);
-            unread.iter_mut().for_each(|kept| sort::by_key(kept, |(dot, _)| *dot));
-        }
-        let [unread, originals] = unread;
-        if unread.is_empty() && originals.is_empty() {
-            Ok(Self::new(entries, dead))
-        } else {
-            Ok(Self::new(entries, dead).with_unread(unread).with_originals(originals))
-        }
+        Ok(into.finish(version != GROUPED))
     }
 }
+
+type EachPart<'a, T> = dyn FnMut(Dot, Either<'_, T>) -> Result<(), EncodeError> + 'a;
 
 /// An entry that is readable or not.
 enum Either<'a, T: Wire> {
@@ -263,7 +258,7 @@ impl<T: Wire> Either<'_, T> {
     fn write(self, out: &mut Writer) -> Result<(), EncodeError> {
         match self {
             Self::Read((_, entry)) => T::encode_entry(entry, out),
-            Self::Kept(kept) => unread::write::<T>(kept, out),
+            Self::Kept(kept) => unread::write(kept, T::trace, out),
         }
     }
 }
@@ -278,37 +273,60 @@ pub(super) trait Sink<T: Wire> {
     fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>);
 }
 
-struct IntoDelta<'a, T: Wire> {
+pub(super) struct IntoDelta<'a, T: Wire> {
     live: &'a [(ReplicaId, Intervals)],
     count: usize,
-    entries: &'a mut Few<(Dot, T::Entry), Box<Mixed<T>>>,
+    pub(super) delta: Delta<T>,
     /// The unreadable entries, and the original bytes of those that were read in part.
-    kept: &'a mut [UnreadEntries; 2],
+    kept: Option<[UnreadEntries; 2]>,
+}
+
+impl<'a, T: Wire> IntoDelta<'a, T> {
+    pub(super) fn new(live: &'a [(ReplicaId, Intervals)], count: usize, dead: CausalContext) -> Self {
+        Self { live, count, delta: Delta::new(Few::default(), dead), kept: None }
+    }
+
+    #[inline(never)]
+    pub(super) fn push(&mut self, dot: Dot, found: Found<T::Entry>) {
+        let entry = match found {
+            Found::Read(entry) => entry,
+            Found::InPart(entry, original) => {
+                self.kept.get_or_insert_default()[1].push((dot, original));
+                entry
+            }
+            Found::Kept(kept) => return self.kept.get_or_insert_default()[0].push((dot, kept)),
+        };
+        self.delta.entries.push((dot, entry));
+    }
+
+    #[inline]
+    pub(super) fn finish(mut self, is_sorted: bool) -> Delta<T> {
+        if !is_sorted {
+            sort::by_dot(&mut self.delta.entries);
+        }
+        if let Some(mut kept) = self.kept {
+            kept.iter_mut().for_each(|kept| sort::by_dot(kept));
+            self.delta.put_kept(kept);
+        }
+        self.delta
+    }
 }
 
 impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
     #[inline]
     fn read(&mut self, (_, dot): (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError> {
         let entry = T::decode_entry(entry)?;
-        if self.entries.is_empty() {
+        if self.delta.entries.is_empty() {
             // Allocate only now, because the head may claim entries that do not exist.
-            *self.entries = Few::with_capacity(self.count);
+            self.delta.entries = Few::with_capacity(self.count);
         }
-        self.entries.push_with(|| (Dot::new(self.live[dot.replica() as usize].0, dot.seq()), entry));
+        self.delta.entries.push_with(|| (Dot::new(self.live[dot.replica() as usize].0, dot.seq()), entry));
         Ok(())
     }
 
     #[cold]
     fn keep(&mut self, (_, dot): (usize, LocalDot), found: Found<T::Entry>) {
-        let dot = Dot::new(self.live[dot.replica() as usize].0, dot.seq());
-        match found {
-            Found::Read(entry) => self.entries.push((dot, entry)),
-            Found::InPart(entry, original) => {
-                self.entries.push((dot, entry));
-                self.kept[1].push((dot, original));
-            }
-            Found::Kept(kept) => self.kept[0].push((dot, kept)),
-        }
+        self.push(Dot::new(self.live[dot.replica() as usize].0, dot.seq()), found);
     }
 }
 
@@ -471,7 +489,7 @@ impl<T: Wire> Doc<T> {
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&TREE) {
             let doc = Self::decode_tree(bytes, limits).map_err(DecodeError::of_document)?;
-            return if doc.unreadable_len() > 0 { unread::check_type(&doc).map(|()| doc) } else { Ok(doc) };
+            return doc.check_type().map(|()| doc);
         }
         let (mut input, mut live, mut dead) =
             (Reader::new(bytes, limits).strict(true), Few::default(), CausalContext::default());
@@ -493,9 +511,7 @@ impl<T: Wire> Doc<T> {
         read.map_err(DecodeError::of_document)?;
         let mut doc = into.finish();
         doc.join_dead(&dead);
-        if doc.unreadable_len() > 0 {
-            unread::check_type(&doc)?
-        }
+        doc.check_type()?;
         Ok(doc)
     }
 }

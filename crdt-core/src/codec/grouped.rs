@@ -24,13 +24,17 @@ impl Groups {
     pub(super) fn of<T: Wire>(doc: &Doc<T>) -> Option<Self> {
         u32::try_from(doc.live_len()).ok()?;
         let (mut next, mut lasts, mut entry) = (Vec::new(), Lasts::default(), 0);
-        doc.slots().filter(|slot| !is_apart::<T>(*slot)).for_each(|slot| {
+        let Ok(()) = doc.try_for_each_slot::<core::convert::Infallible>(|_, _, slot| {
+            if is_apart::<T>(slot) {
+                return Ok(());
+            }
             entry += 1;
             let before = T::group(slot).map_or(0, |group| lasts.replace(group, entry));
             if before > 0 {
                 next.resize(doc.live_len(), 0);
                 next[before as usize - 1] = entry - 1;
             }
+            Ok(())
         });
         next.truncate(entry as usize);
         (!next.is_empty()).then_some(Self { next })

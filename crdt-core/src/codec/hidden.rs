@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::unread::KEPT;
+use super::unread::{KEPT, Tracer};
 use super::{Reader, Shape, Step, Trace, Wire, Writer};
 use crate::clock::CausalContext;
 use crate::doc::Doc;
@@ -71,17 +71,29 @@ impl HiddenRecords {
 
     #[cold]
     fn find<T: Wire>(doc: &Doc<T>, stored: &[u8]) -> Option<Self> {
-        let (mut shape, mut fields) = (T::shape(), Vec::new());
+        Self::among(T::shape(), stored, T::trace, &|each| {
+            let mut tombstones = Vec::new();
+            T::tombstones(doc, &mut |dots| tombstones.extend(dots.iter().map(|dot| doc.ids().dot(*dot))));
+            let tombstones: CausalContext = tombstones.into_iter().collect();
+            let Ok(()) = doc.try_for_each_run::<core::convert::Infallible>(|(dot, entry)| {
+                if T::standing(Some(doc), entry, *dot).is_cut && !tombstones.contains(*dot) {
+                    let mut bytes = Writer::default();
+                    // After an error, the path is only shorter.
+                    let _ = T::encode_entry(entry, &mut bytes);
+                    each(bytes.bytes());
+                }
+                Ok(())
+            });
+        })
+    }
+
+    fn among(mut shape: Shape, stored: &[u8], skip: Tracer, leftovers: &Entries<'_>) -> Option<Self> {
+        let (mut fields, mut records) = (Vec::new(), BTreeSet::new());
         shape.remove_new_required(stored, (&[], false), &mut fields).ok().filter(|()| !fields.is_empty())?;
-        let (mut tombstones, mut records) = (Vec::new(), BTreeSet::new());
-        T::tombstones(doc, &mut |dots| tombstones.extend(dots.iter().map(|dot| doc.ids().dot(*dot))));
-        let tombstones: CausalContext = tombstones.into_iter().collect();
-        let Ok(()) = doc.try_for_each_run::<core::convert::Infallible>(|(dot, entry)| {
-            if T::standing(Some(doc), entry, *dot).is_cut && !tombstones.contains(*dot) {
-                let path = path_of::<T>(entry);
-                records.extend(fields.iter().find_map(|field| record(&path, field)));
-            }
-            Ok(())
+        leftovers(&mut |entry| {
+            let mut trace = Trace::default();
+            let _ = skip(&mut Reader::new(entry, &KEPT), &mut trace);
+            records.extend(fields.iter().find_map(|field| record(&trace.path, field)));
         });
         let fields = fields.iter().map(|field| field.join(".")).collect();
         (!records.is_empty()).then_some(Self { records: records.len(), fields, shape })
@@ -100,14 +112,8 @@ impl fmt::Display for HiddenRecords {
     }
 }
 
-/// Returns the fields and keys that lead to an entry.
-fn path_of<T: Wire>(entry: &T::Entry) -> Vec<Step> {
-    let (mut bytes, mut trace) = (Writer::default(), Trace::default());
-    // After an error, the path is only shorter.
-    let _ = T::encode_entry(entry, &mut bytes);
-    let _ = T::trace(&mut Reader::new(bytes.bytes(), &KEPT), &mut trace);
-    trace.path
-}
+/// Calls its argument with the bytes of some entries.
+type Entries<'a> = dyn Fn(&mut dyn FnMut(&[u8])) + 'a;
 
 /// Returns the beginning of a path that leads to the struct with this field, if the path passes that struct.
 fn record(path: &[Step], field: &[&str]) -> Option<Vec<String>> {

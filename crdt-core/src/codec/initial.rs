@@ -6,7 +6,7 @@ use siphasher::sip128::SipHasher24;
 
 use crate::codec::{EncodeError, Wire};
 use crate::doc::{Delta, Doc};
-use crate::dot::{Dot, ReplicaId};
+use crate::dot::ReplicaId;
 use crate::replica::Replica;
 
 impl<T: Wire> Delta<T> {
@@ -52,10 +52,10 @@ impl<T: Wire> Delta<T> {
     pub fn as_initial(&self) -> Option<(ReplicaId, Vec<u8>)> {
         let (dots, nobody) = (self.context(), ReplicaId::from_u128(0));
         let (id, _) = dots.iter().next().filter(|_| dots.replicas() == 1)?;
-        let entries: Vec<_> =
-            self.entries.iter().map(|(dot, entry)| (Dot::new(nobody, dot.seq), entry.clone())).collect();
-        let dead = self.dead.iter().map(|(_, seqs)| (nobody, seqs.clone())).collect();
-        let bytes = Self::new(entries, dead).encode().ok()?;
+        let dead = self.dead.get(id).map(|seqs| (nobody, seqs.clone())).into_iter().collect();
+        let mut draft = Self::new(self.entries.to_vec(), dead);
+        draft.entries.iter_mut().for_each(|(dot, _)| dot.replica = nobody);
+        let bytes = draft.encode().ok()?;
         (SipHasher24::new().hash(&bytes).as_bytes() == *id.as_bytes()).then_some((id, bytes))
     }
 }

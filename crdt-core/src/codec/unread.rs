@@ -16,6 +16,10 @@ use crate::view::{At, Kept, LocalDot};
 /// The limits for entries that have already passed the limits of their reader.
 pub(super) const KEPT: Limits = Limits { max_depth: usize::MAX, ..Limits::TRUSTED };
 
+/// [`Wire::trace`] of some type.
+pub(super) type Tracer = fn(&mut Reader<'_>, &mut Trace) -> Result<(), DecodeError>;
+type Mark = fn(&mut dyn Any, &mut At<'_>, LocalDot, &[u8], bool);
+
 /// A live entry with a key or value that this build cannot read: its path and the reason.
 ///
 /// `Display` writes one line for a log.
@@ -58,6 +62,7 @@ pub struct Unreadable {
 }
 
 impl Unreadable {
+    #[inline(never)]
     fn new<T: Wire>(dot: Dot, kept: &Kept) -> Self {
         let (mut trace, mut entry) = (Trace::default(), Reader::new(&kept.bytes, &KEPT));
         // This cannot fail, because the entry was traced before it was kept.
@@ -91,11 +96,16 @@ impl<T: Wire> Doc<T> {
     /// They are kept, merged and forwarded. [`codec`](crate::codec) describes how reads and writes treat
     /// them. To get only their number, call [`unreadable_len`](Doc::unreadable_len), which is free.
     #[must_use]
+    #[inline(never)]
     pub fn unreadable(&self) -> Vec<Unreadable> {
-        let mut found: Vec<_> =
-            self.unread_entries().map(|(dot, kept)| Unreadable::new::<T>(dot, kept)).collect();
-        sort::by_key(&mut found, |found| found.dot);
-        found
+        let mut found: Vec<_> = self.unread_entries().collect();
+        sort::by_dot(&mut found);
+        found.into_iter().map(|(dot, kept)| Unreadable::new::<T>(dot, kept)).collect()
+    }
+
+    pub(super) fn check_type(&self) -> Result<(), DecodeError> {
+        let count = self.unreadable_len();
+        if count == 0 { Ok(()) } else { check_type(self.unreadable(), count == self.live_len()) }
     }
 }
 
@@ -109,15 +119,14 @@ impl<T: Wire> Delta<T> {
 }
 
 /// Checks that a document with unreadable entries is of its type. A build that lacks a variant of an enum finds
-/// an unknown variant. Another type finds a number where it expects a text.
+/// an unknown variant. Another type finds a number where it expects a text. `is_all` says that no entry is readable.
 #[cold]
-pub(super) fn check_type<T: Wire>(doc: &Doc<T>) -> Result<(), DecodeError> {
-    let unreadable = doc.unreadable();
+pub(super) fn check_type(unreadable: Vec<Unreadable>, is_all: bool) -> Result<(), DecodeError> {
     // The messages of serde and of `rmp_serde`.
     let says_so =
         |reason: &str| ["invalid type", "wrong msgpack marker"].iter().any(|it| reason.starts_with(it));
     let is_other = |found: &&Unreadable| !found.is_compound && says_so(&found.reason);
-    let nothing_fits = doc.live_len() == unreadable.len() && unreadable.iter().all(|found| is_other(&found));
+    let nothing_fits = is_all && unreadable.iter().all(|found| is_other(&found));
     // An unreadable value directly in a field means that the field had another number.
     let moved = |found: &&Unreadable| matches!(*found.path, [Step::Field { .. }]) && is_other(found);
     match unreadable.iter().find(moved).or(unreadable.first().filter(|_| nothing_fits)) {
@@ -138,6 +147,7 @@ pub(super) enum Found<E> {
 /// Otherwise returns `error`, or the error that it finds. `is_whole` says that `entry` contains only this
 /// entry.
 #[cold]
+#[inline(never)]
 pub(super) fn recover<T: Wire>(
     error: DecodeError,
     entry: Reader<'_>,
@@ -146,7 +156,8 @@ pub(super) fn recover<T: Wire>(
     let (entry, len) = (entry.clone().strict(false), entry.len());
     let mut rest = entry.clone();
     let read = if error == IN_PART { T::decode_entry(&mut rest).ok() } else { None };
-    match (read.filter(|_| !is_whole || rest.is_empty()), keep::<T>(error, entry, is_whole)) {
+    match (read.filter(|_| !is_whole || rest.is_empty()), keep(error, entry, is_whole, (T::trace, mark::<T>)))
+    {
         (None, kept) => kept.map(|(kept, len)| (Found::Kept(kept), len)),
         (Some(read), Ok((kept, kept_len))) if kept_len == len - rest.len() => {
             Ok((Found::InPart(read, kept), kept_len))
@@ -157,16 +168,17 @@ pub(super) fn recover<T: Wire>(
 }
 
 /// Returns the bytes of such an entry, and their length in the input.
-fn keep<T: Wire>(
+fn keep(
     error: DecodeError,
     mut entry: Reader<'_>,
     is_whole: bool,
+    (skip, mark): (Tracer, Mark),
 ) -> Result<(Kept, usize), DecodeError> {
     if !matches!(error, DecodeError::Value { .. }) {
         return Err(error);
     }
     let (bytes, is_measured, mut trace) = (entry.rest(), entry.is_measured(), Trace::default());
-    T::trace(&mut entry, &mut trace)?;
+    skip(&mut entry, &mut trace)?;
     if is_whole {
         trace.leave(&entry)?;
     }
@@ -177,7 +189,7 @@ fn keep<T: Wire>(
         (true, Some(field)) => with_length(bytes, field),
         (true, None) => return Err(error),
     };
-    Ok((Kept { bytes, stamp: trace.stamp, mark: mark::<T> }, len))
+    Ok((Kept { bytes, stamp: trace.stamp, mark }, len))
 }
 
 /// Adds the length of the outermost field, which ends with the entry.
@@ -191,9 +203,9 @@ fn with_length(entry: &[u8], field: usize) -> Box<[u8]> {
 }
 
 /// Writes a kept entry. Omits the length of its outermost field if the writer does not need it.
-pub(super) fn write<T: Wire>(kept: &Kept, out: &mut Writer) -> Result<(), EncodeError> {
+pub(super) fn write(kept: &Kept, skip: Tracer, out: &mut Writer) -> Result<(), EncodeError> {
     let (bytes, mut trace) = (&*kept.bytes, Trace::default());
-    if out.is_measured() && T::trace(&mut Reader::new(bytes, &KEPT), &mut trace).is_ok() {
+    if out.is_measured() && skip(&mut Reader::new(bytes, &KEPT), &mut trace).is_ok() {
         let field = trace.field.unwrap_or_default();
         let (before, field) = bytes.split_at(bytes.len() - field);
         let mut length = Writer::default();

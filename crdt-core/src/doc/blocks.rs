@@ -150,7 +150,7 @@ impl<S: Copy> Block<S> {
     #[inline]
     pub(super) fn add(&mut self, bit: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
         if !self.bits.ends_before(bit) {
-            self.add_within(bit, slot, is_same);
+            self.add_within(bit, slot, &is_same);
         } else if !self.slots.last().is_some_and(|last| is_same(*last, slot)) {
             self.slots.push(slot);
             self.starts.set(bit);
@@ -158,7 +158,8 @@ impl<S: Copy> Block<S> {
         self.bits.set(bit);
     }
 
-    fn add_within(&mut self, bit: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
+    #[inline(never)]
+    fn add_within(&mut self, bit: u64, slot: S, is_same: &dyn Fn(S, S) -> bool) {
         let place = self.starts.rank(bit);
         let before = place.checked_sub(1).map(|before| self.slots[before]);
         let next = self.read().first_from(bit);

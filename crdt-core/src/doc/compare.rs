@@ -85,20 +85,21 @@ type Hashed = (u64, u64);
 
 /// A source of live dots.
 pub(super) trait Live {
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Bits)>;
+    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits));
 }
 
 impl Live for Digest {
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Bits)> {
-        let known = self.get(id).into_iter();
-        known.flat_map(move |known| known.live.range(blocks.clone()).map(|(&number, &bits)| (number, bits)))
+    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
+        let Some(known) = self.get(id) else { return };
+        known.live.range(blocks).for_each(|(&number, &bits)| each(number, bits));
     }
 }
 
 impl<T: Crdt> Live for Doc<T> {
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Bits)> {
-        let replica = self.ids.place(id).and_then(|place| self.index.replica(place)).into_iter();
-        replica.flat_map(move |replica| replica.blocks_in(blocks.clone()))
+    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
+        let Some(replica) = self.replica_index(id) else { return };
+        let (first, last) = (blocks.start() * BLOCK, blocks.end() * BLOCK + (BLOCK - 1));
+        replica.for_each_block(first, last, &mut |base, bits| each(base / BLOCK, bits));
     }
 }
 
@@ -137,7 +138,7 @@ impl Past {
 
     pub(super) fn answer_of(
         &self,
-        live: &impl Live,
+        live: &dyn Live,
         questions: &[Span],
         pieces: usize,
         most: usize,
@@ -154,19 +155,19 @@ impl Past {
     }
 
     /// Returns the blocks of a range that have a live dot.
-    fn hashed(&self, of: &impl Live, span: &Span) -> Vec<Hashed> {
+    fn hashed(&self, of: &dyn Live, span: &Span) -> Vec<Hashed> {
         let (first, end) = (span.first, span.first.saturating_add(span.blocks).min(self.len));
         let mut hashed = Vec::new();
         for row in self.rows_in(first, end) {
             let Some(seen) = self.dots.get(row.id) else { continue };
-            for (number, bits) in of.live(row.id, row.blocks_in(first, end)) {
+            of.live(row.id, row.blocks_in(first, end), &mut |number, bits| {
                 let bits = bits & seen.mask(number);
                 if !bits.is_empty() {
                     // Half of the hash is enough, because the next comparison repairs a miss.
                     let hash = hash_block(&self.key, row.id, number, bits) as u64;
                     hashed.push((row.at + (number - row.first), hash));
                 }
-            }
+            });
         }
         hashed
     }

@@ -6,10 +6,10 @@ use core::{fmt, mem};
 
 use once_cell::race::OnceBox;
 
-use super::unread::Mixed;
+use super::unread::{Mixed, join_kept};
 use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::dot::Dot;
-use crate::few::Few;
+use crate::few::{ColdBox, Few};
 use crate::sort;
 use crate::view::{Crdt, runs};
 
@@ -36,7 +36,7 @@ use crate::view::{Crdt, runs};
 pub struct Delta<T: Crdt> {
     /// Ascending by dot, without duplicates. An entry can stand for a [run](runs) of characters. The carrier holds the
     /// entries that this build cannot read.
-    pub(crate) entries: Few<(Dot, T::Entry), Box<Mixed<T>>>,
+    pub(crate) entries: Few<(Dot, T::Entry), ColdBox<Mixed<T>>>,
     /// Dots that were seen and are not live. It contains no dot of an entry.
     pub(crate) dead: CausalContext,
     /// One entry for each dot, once a caller has asked for that. The list is empty if there is no run.
@@ -45,7 +45,10 @@ pub struct Delta<T: Crdt> {
 
 impl<T: Crdt> Delta<T> {
     #[inline]
-    pub(crate) fn new(entries: impl Into<Few<(Dot, T::Entry), Box<Mixed<T>>>>, dead: CausalContext) -> Self {
+    pub(crate) fn new(
+        entries: impl Into<Few<(Dot, T::Entry), ColdBox<Mixed<T>>>>,
+        dead: CausalContext,
+    ) -> Self {
         Self { entries: entries.into(), dead, singles: OnceBox::new() }
     }
 
@@ -80,7 +83,7 @@ impl<T: Crdt> Delta<T> {
     /// Returns the dots of the readable entries, ascending. Of a run of characters, it returns only the first dot.
     #[doc(hidden)]
     pub fn first_dots(&self) -> impl ExactSizeIterator<Item = Dot> + '_ {
-        self.entries.iter().map(|(dot, _)| *dot)
+        self.entries.iter().map(dot_of)
     }
 
     /// Returns the dots of removed entries.
@@ -106,7 +109,7 @@ impl<T: Crdt> Delta<T> {
             live.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
         }
         if self.entries.carrier().is_some() {
-            live.union_with(&self.unread().iter().map(|(dot, _)| *dot).collect());
+            live.union_with(&self.unread().iter().map(dot_of).collect());
         }
         live
     }
@@ -125,27 +128,22 @@ impl<T: Crdt> Delta<T> {
         if other.size() > self.size() {
             mem::swap(self, &mut other);
         }
-        let mut kept = self.take_kept();
-        for (ours, theirs) in kept.iter_mut().zip(other.take_kept()) {
-            if !ours.is_empty() || !theirs.is_empty() {
-                *ours = Self::join_unread((mem::take(ours), &self.dead), (theirs, &other.dead));
-            }
-        }
+        let has_kept = self.entries.carrier().is_some() || other.entries.carrier().is_some();
+        let kept =
+            has_kept.then(|| join_kept(self.take_kept(), other.take_kept(), [&self.dead, &other.dead]));
         let first_touched = self.first_touched_by(&other);
         let mut entries = mem::take(&mut self.entries).into_vec();
         let old = entries.split_off(first_touched);
         let mut tail = Vec::with_capacity(old.len() + other.entries.len());
-        for (from, dead) in [(old, &other.dead), (other.entries.into_vec(), &self.dead)] {
-            for entry in from {
-                let dead = dead.get(entry.0.replica);
-                runs::cut_out::<T>(entry, dead, &mut |part| tail.push(part));
-            }
-        }
-        sort(&mut tail);
+        runs::extend_without::<T>(&mut tail, old, &|id| other.dead.get(id));
+        runs::extend_without::<T>(&mut tail, other.entries.into_vec(), &|id| self.dead.get(id));
+        sort::by_dot(&mut tail);
         tail.into_iter().for_each(|entry| append::<T>(&mut entries, entry));
         (self.entries, self.singles) = (entries.into(), OnceBox::new());
         self.dead.union_with(&other.dead);
-        self.put_kept(kept);
+        if let Some(kept) = kept {
+            self.put_kept(kept);
+        }
     }
 
     /// Returns this delta as if it had never seen these dots.
@@ -176,21 +174,20 @@ impl<T: Crdt> Delta<T> {
     }
 }
 
+fn dot_of<E>((dot, _): &(Dot, E)) -> Dot {
+    *dot
+}
+
 /// Appends the part of an entry that the last one does not have. No entry of the list begins after it.
 fn append<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::Entry)) {
     let last = entries.last().filter(|last| last.0.replica == entry.0.replica).map(runs::last_seq::<T>);
     match last.filter(|last| *last >= entry.0.seq) {
+        Some(_) if !T::HAS_RUNS => {}
         Some(last) => {
             runs::cut_out::<T>(entry, Some(&Intervals::from_run(1, last)), &mut |part| entries.push(part))
         }
         None => entries.push(entry),
     }
-}
-
-/// Sorts entries by dot. The code of a sort is large, so this function keeps it to one copy per type. The
-/// sort is stable because stable sorts are faster on mostly sorted lists.
-pub(crate) fn sort<E>(entries: &mut [(Dot, E)]) {
-    sort::stable_by(entries, |one, two| one.0.cmp(&two.0));
 }
 
 impl<T: Crdt> Default for Delta<T> {
@@ -208,7 +205,7 @@ impl<T: Crdt> Clone for Delta<T> {
 /// Deltas are equal if they have the same live and dead dots, because a dot never has two meanings.
 impl<T: Crdt> PartialEq for Delta<T> {
     fn eq(&self, other: &Self) -> bool {
-        let unread = |delta: &Self| delta.unread().iter().map(|(dot, _)| *dot).collect::<Vec<_>>();
+        let unread = |delta: &Self| delta.unread().iter().map(dot_of).collect::<Vec<_>>();
         self.dead == other.dead && self.live() == other.live() && unread(self) == unread(other)
     }
 }

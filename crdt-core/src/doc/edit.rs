@@ -1,10 +1,10 @@
 //! Edits: a scratch becomes a delta, or is dropped.
 
-use super::delta::sort;
 use super::{Delta, Doc, Observed};
 use crate::clock::CausalContext;
 use crate::dot::Dot;
 use crate::replica::Replica;
+use crate::sort;
 use crate::view::{Crdt, Tx};
 
 /// The most entries for which a delta gets room at once. An edit can create more dots than entries.
@@ -276,7 +276,7 @@ impl<T: Crdt> Doc<T> {
             delta.entries.push_with(|| (Dot::new(id, seq), entry))
         });
         if !delta.entries.is_sorted_by_key(|(dot, _)| *dot) {
-            sort(&mut delta.entries);
+            sort::by_dot(&mut delta.entries);
         }
         if let Some(superseded) = tx.take_superseded() {
             let id_at = |at| if at == place { id } else { self.ids.id(at) };

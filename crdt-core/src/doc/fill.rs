@@ -172,10 +172,10 @@ fn fill_with_gaps<T: Crdt>(
     slots: &[Option<T::Slot>],
     (mut texts, text_slots): (Vec<Run>, Vec<T::Slot>),
 ) {
-    sort::by_key(&mut texts, |(place, first, _)| (*place, *first));
+    sort::by_key(&mut texts, start_of);
     let (mut texts, mut slots) = (texts.into_iter().peekable(), slots);
     let mut add_texts = |doc: &mut Doc<T>, before: (u32, u64)| {
-        while let Some((place, first, run)) = texts.next_if(|(place, first, _)| (*place, *first) < before) {
+        while let Some((place, first, run)) = texts.next_if(|run| start_of(run) < before) {
             let mut next = first;
             for same in text_slots[run].chunk_by(|one, next| T::is_same_slot(*one, *next)) {
                 doc.index.add_run(place, (next, same.len() as u64), same[0], T::is_same_slot);
@@ -197,4 +197,8 @@ fn fill_with_gaps<T: Crdt>(
         }
     }
     add_texts(doc, (u32::MAX, u64::MAX));
+}
+
+fn start_of((place, first, _): &Run) -> (u32, u64) {
+    (*place, *first)
 }

@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::iter::from_fn;
 use core::ops::RangeInclusive;
 
 use siphasher::sip128::SipHasher24;
@@ -90,9 +91,10 @@ impl<S: Copy> Index<S> {
     /// Removes the idle replicas from the list. The others keep their order.
     pub(super) fn end_idle_replicas(&mut self) {
         let mut left = Vec::new();
-        for replica in self.replicas.extract_if(.., |replica| replica.is_idle()) {
-            left.push((replica.id, replica.context));
-        }
+        self.replicas.retain(|replica| {
+            left.extend(replica.is_idle().then(|| (replica.id, replica.context.clone())));
+            !replica.is_idle()
+        });
         self.replicas.shrink_to_fit();
         self.count_at = self.replicas.len() + IDLE;
         self.ended.add(&left.into_iter().collect(), &self.key);
@@ -233,16 +235,23 @@ impl<S: Copy> Index<S> {
     }
 
     /// Returns every seen dot.
+    #[inline(never)]
     pub(super) fn context(&self) -> CausalContext {
         let mut context = self.ended.dots().cloned().unwrap_or_default();
-        context.extend(self.replicas.iter().map(|replica| (replica.id, replica.context.clone())));
+        let mut sets = self.replicas.iter().map(|replica| (replica.id, replica.context.clone()));
+        context.extend(&mut sets as &mut dyn Iterator<Item = _>);
         context
     }
 
     /// Returns the same data without slots, in the order of ids.
     pub(super) fn digest(&self) -> Digest {
-        let live = self.replicas.iter().filter(|replica| replica.live.is_some());
-        Digest::new(&self.context(), live.map(|replica| (replica.id, replica.blocks().collect())).collect())
+        let mut live = Vec::new();
+        for replica in self.replicas.iter().filter(|replica| replica.live.is_some()) {
+            let mut blocks = Vec::new();
+            replica.for_each_block(0, u64::MAX, &mut |base, bits| blocks.push((base / BLOCK, bits)));
+            live.push((replica.id, blocks));
+        }
+        Digest::new(&self.context(), live)
     }
 }
 
@@ -318,6 +327,7 @@ impl<S: Copy> Live<S> {
     }
 
     /// Adds the hash of a block to the sum. The block was the last one or the pending one.
+    #[inline(never)]
     fn add_hash(&mut self, key: &[u8; 16], number: Option<u64>) {
         let Some(number) = number else { return };
         let Some(block) = self.blocks.get_mut(number) else { return };
@@ -427,32 +437,26 @@ impl<S: Copy> ReplicaIndex<S> {
     }
 
     /// Returns the slot of a live dot, if its entry is readable.
+    #[inline(never)]
     pub(super) fn slot(&self, seq: u64) -> Option<S> {
         self.block(seq / BLOCK)?.get(seq % BLOCK)
     }
 
     /// Returns the live dots among some dots of one block, ascending, with their slots.
     pub(super) fn slots(&self, number: u64, dots: Bits) -> impl Iterator<Item = (u64, S)> + '_ {
-        let slots = self.block(number).into_iter().flat_map(move |block| block.slots(dots));
-        slots.map(move |(bit, slot)| (number * BLOCK + bit, slot))
+        let mut slots = self.block(number).map(|block| block.slots(dots));
+        from_fn(move || slots.as_mut()?.next()).map(move |(bit, slot)| (number * BLOCK + bit, slot))
     }
 
     /// Returns the live dots among some dots of one block, as runs with one slot: the first dot, their number, and the
     /// slot.
     pub(super) fn runs(&self, number: u64, dots: Bits) -> impl Iterator<Item = (u64, u64, S)> + '_ {
-        let runs = self.block(number).into_iter().flat_map(move |block| block.runs(dots));
-        runs.map(move |(bit, count, slot)| (number * BLOCK + bit, count, slot))
+        let mut runs = self.block(number).map(|block| block.runs(dots));
+        from_fn(move || runs.as_mut()?.next())
+            .map(move |(bit, count, slot)| (number * BLOCK + bit, count, slot))
     }
 
-    /// Returns the live dots, ascending, with their slots.
-    #[cfg(feature = "codec")]
-    pub(super) fn all_slots(&self) -> impl Iterator<Item = (u64, S)> + '_ {
-        self.range(0..=u64::MAX).flat_map(|(number, block)| {
-            block.slots(block.bits).map(move |(bit, slot)| (number * BLOCK + bit, slot))
-        })
-    }
-
-    /// Calls `each` for the items of [`all_slots`](Self::all_slots), until a call fails. Each caller compiles
+    /// Calls `each` for the live dots with slots, ascending, until a call fails. Each caller compiles
     /// this function again, and a loop is much less code than a `flat_map`.
     #[cfg(feature = "codec")]
     pub(super) fn try_for_each_slot<E>(
@@ -471,14 +475,12 @@ impl<S: Copy> ReplicaIndex<S> {
         self.range(0..=u64::MAX).map(|(number, block)| (number, block.bits))
     }
 
-    /// Returns the live dots of the blocks with these numbers, by block.
-    pub(super) fn blocks_in(&self, numbers: RangeInclusive<u64>) -> impl Iterator<Item = (u64, Bits)> + '_ {
-        self.range(numbers).map(|(number, block)| (number, block.bits))
-    }
-
-    /// Returns the live dots from `first` to `last`, ascending.
-    pub(super) fn live_in(&self, first: u64, last: u64) -> impl Iterator<Item = u64> + '_ {
-        self.bits_in(first, last).flat_map(|(base, bits)| bits.iter().map(move |bit| base + bit))
+    /// Calls `each` for the items of [`bits_in`](Self::bits_in). All callers share one copy of the loop.
+    #[inline(never)]
+    pub(super) fn for_each_block(&self, first: u64, last: u64, each: &mut dyn FnMut(u64, Bits)) {
+        for (base, bits) in self.bits_in(first, last) {
+            each(base, bits);
+        }
     }
 
     /// Returns the highest live dot from `first` to `last`.

@@ -113,17 +113,24 @@ impl<T: Crdt> Doc<T> {
     #[doc(alias = "conflicts")]
     #[must_use]
     pub fn find_conflicts(&self) -> Vec<Conflict<T::Entry>> {
-        let replicas = self.ids.sorted().into_iter().filter_map(|place| self.index.replica(place));
-        let live =
-            replicas.flat_map(|replica| replica.live_in(1, u64::MAX).map(|seq| Dot::new(replica.id, seq)));
-        let shown = live.filter(|dot| self.shown_instead(*dot) == Some(*dot));
-        shown.filter_map(|dot| self.conflict(dot)).collect()
+        let mut conflicts = Vec::new();
+        for replica in self.ids.sorted().into_iter().filter_map(|place| self.index.replica(place)) {
+            replica.for_each_block(1, u64::MAX, &mut |base, bits| {
+                for dot in bits.iter().map(|bit| Dot::new(replica.id, base + bit)) {
+                    if self.shown_instead(dot) == Some(dot) {
+                        conflicts.extend(self.conflict(dot));
+                    }
+                }
+            });
+        }
+        conflicts
     }
 
     /// Returns the conflict that includes this live write, whether the write shows or not.
     ///
     /// The cost grows with the number of writes at that path.
     #[must_use]
+    #[inline(never)]
     pub fn conflict_of(&self, dot: Dot) -> Option<Conflict<T::Entry>> {
         self.conflict(self.shown_instead(dot)?)
     }
@@ -135,16 +142,20 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns the shown write at the path of a live dot, if the writes at that path conflict.
+    #[inline(never)]
     fn shown_instead(&self, dot: Dot) -> Option<Dot> {
         let place = self.ids.place(dot.replica)?;
         let slot = self.index.replica(place)?.slot(dot.seq)?;
         self.root.contest(LocalDot::new(place, dot.seq), slot).map(|shown| self.ids.dot(shown))
     }
 
+    #[inline(never)]
     fn conflict(&self, shown: Dot) -> Option<Conflict<T::Entry>> {
-        let others = self.siblings(shown).into_iter().filter(|dot| *dot != shown);
-        let with_entry = |dot: Dot| Some((dot, self.entry(dot)?));
-        Some(Conflict { shown: with_entry(shown)?, others: others.filter_map(with_entry).collect() })
+        let mut others = Vec::new();
+        for &dot in self.siblings(shown).iter().filter(|dot| **dot != shown) {
+            others.extend(self.entry(dot).map(|entry| (dot, entry)));
+        }
+        Some(Conflict { shown: (shown, self.entry(shown)?), others })
     }
 
     /// Returns every readable live entry that only one of two documents has, ascending by dot. Use it to find
@@ -200,12 +211,10 @@ impl<T: Crdt> Doc<T> {
     /// Returns copies of the unreadable entries among some dots, ascending.
     pub(crate) fn unread_among(&self, dots: &CausalContext) -> UnreadEntries {
         let mut blocks = Vec::new();
-        for (id, runs) in dots.iter().take_while(|_| !self.unread.is_empty()) {
-            let Some((place, replica)) = self.ids.place(id).zip(self.replica_index(id)) else { continue };
-            let live = runs.iter().flat_map(|(first, last)| replica.bits_in(first, last));
-            blocks.extend(live.map(|(base, bits)| (place, base / BLOCK, bits)));
+        if !self.unread.is_empty() {
+            self.for_each_block(dots, &mut |(place, _), number, bits| blocks.push((place, number, bits)));
         }
-        self.unread_of(&blocks)
+        self.unread.among(&self.ids, &blocks)
     }
 
     /// Returns the size of the document. The method looks at every key of an `OrMap`, but not at other

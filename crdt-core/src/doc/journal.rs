@@ -46,10 +46,8 @@ impl<T: Crdt> Journal<T> {
 
     /// Adds a delta. Call it directly before the delta is merged into this document.
     pub fn note(&mut self, doc: &Doc<T>, delta: &Delta<T>) {
-        for entry in doc.entries_of(delta.dead()).entries {
-            let added = self.added.get(entry.0.replica);
-            runs::cut_out::<T>(entry, added, &mut |part| self.removed.push(part));
-        }
+        let removed = doc.entries_of(delta.dead()).entries.into_vec();
+        runs::extend_without::<T>(&mut self.removed, removed, &|id| self.added.get(id));
         let live = delta.live();
         let known = doc.entries_of(&live);
         self.added.union_with(&if known.is_empty() { live } else { live.difference(&known.live()) });

@@ -6,6 +6,7 @@ use core::hint::black_box;
 use super::digest::{Digest, Known};
 use super::index::ReplicaIndex;
 use super::news::{Knows, News};
+use super::unread::join_kept;
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
@@ -42,12 +43,12 @@ impl<T: Crdt> Doc<T> {
     fn join_entries(&mut self, entries: &[(Dot, T::Entry)]) -> bool {
         let mut changed = false;
         for run in entries.chunk_by(is_run::<T>) {
-            if run.len() > 1 && self.join_run(run) {
+            if T::HAS_RUNS && run.len() > 1 && self.join_run(run) {
                 changed = true;
                 continue;
             }
             for entry in run {
-                changed |= if runs::span::<T>(&entry.1) > 1 {
+                changed |= if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
                     self.join_characters(entry)
                 } else {
                     self.join_entry(entry.0, |root, at, dot| root.take_in_copy(at, dot, &entry.1))
@@ -60,7 +61,7 @@ impl<T: Crdt> Doc<T> {
     /// Adds an entry, as far as its dots have not been seen.
     #[inline]
     pub(crate) fn join_owned(&mut self, entry: (Dot, T::Entry)) -> bool {
-        if runs::span::<T>(&entry.1) > 1 {
+        if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
             return self.join_characters(&entry);
         }
         self.join_entry(entry.0, |root, at, dot| root.take_in(at, dot, entry.1))
@@ -155,7 +156,7 @@ impl<T: Crdt> Doc<T> {
     pub fn merge_from(&mut self, other: &Self) -> bool {
         let News { live, dead } = other.news_since(self);
         let mut changed = false;
-        for (dot, kept) in other.unread_of(&live) {
+        for (dot, kept) in other.unread.among(&other.ids, &live) {
             changed |= self.join_unread(dot, kept);
         }
         if let Some(source) = other.source() {
@@ -192,19 +193,19 @@ impl<T: Crdt> Doc<T> {
     /// Returns the part of a delta that would change this document.
     pub fn news_in(&self, mut delta: Delta<T>) -> Delta<T> {
         let seen = self.context();
-        let mut dead = delta.dead.difference(&seen);
-        dead.union_with(&self.entries_of(&delta.dead).live());
+        let kept = join_kept(delta.take_kept(), Default::default(), [&seen; 2]);
+        let mut entries = Vec::new();
+        runs::extend_without::<T>(&mut entries, delta.entries.into_vec(), &|id| seen.get(id));
+        Delta::new(entries, self.news_among(&delta.dead, &seen)).with_kept(kept)
+    }
+
+    /// Returns those dead dots that can change this document. `seen` is its context.
+    pub(crate) fn news_among(&self, dead: &CausalContext, seen: &CausalContext) -> CausalContext {
         if !self.unread.is_empty() {
-            dead = delta.dead.clone();
+            return dead.clone();
         }
-        let (mut kept, mut entries) = (delta.take_kept(), Vec::new());
-        kept.iter_mut().for_each(|kept| kept.retain(|(dot, _)| !seen.contains(*dot)));
-        for entry in delta.entries {
-            let seqs = seen.get(entry.0.replica);
-            runs::cut_out::<T>(entry, seqs, &mut |part| entries.push(part));
-        }
-        let mut news = Delta::new(entries, dead);
-        news.put_kept(kept);
+        let mut news = dead.difference(seen);
+        news.union_with(&self.entries_of(dead).live());
         news
     }
 
@@ -237,12 +238,6 @@ impl<T: Crdt> Doc<T> {
             dead.union_with(ended);
         }
         (live, dead)
-    }
-
-    /// Returns the slots of all readable live entries, in the order of dots.
-    #[cfg(feature = "codec")]
-    pub(crate) fn slots(&self) -> impl Iterator<Item = T::Slot> + '_ {
-        self.sorted_replicas().flat_map(|(_, replica)| replica.all_slots()).map(|(_, slot)| slot)
     }
 
     /// Calls `each` for every readable live entry, in the order of dots, until a call fails.
@@ -338,17 +333,18 @@ impl<T: Crdt> Doc<T> {
 
     /// Builds the delta with these differences.
     fn copy_of(&self, News { live, dead }: News) -> Delta<T> {
-        let unread = self.unread_of(&live);
+        let unread = self.unread.among(&self.ids, &live);
         let room = if T::HAS_RUNS { 0 } else { live.iter().map(|(.., dots)| dots.len()).sum() };
         let mut entries = Vec::with_capacity(room);
         for (place, number, dots) in live {
             let Some(replica) = self.index.replica(place) else { continue };
             self.copy_entries((place, replica), number, dots, &mut entries);
         }
-        self.with_originals(Delta::new(entries, dead).with_unread(unread))
+        self.delta_of(entries, unread, dead)
     }
 
     /// Appends copies of the readable live entries among some dots of one block.
+    #[inline(never)]
     pub(super) fn copy_entries(
         &self,
         (place, replica): (u32, &ReplicaIndex<T::Slot>),
@@ -357,9 +353,10 @@ impl<T: Crdt> Doc<T> {
         to: &mut Vec<(Dot, T::Entry)>,
     ) {
         if !T::HAS_RUNS {
-            to.extend(replica.slots(number, dots).map(|(seq, slot)| {
-                (Dot::new(replica.id, seq), self.root.entry_at(self.look(), LocalDot::new(place, seq), slot))
-            }));
+            for (seq, slot) in replica.slots(number, dots) {
+                let entry = self.root.entry_at(self.look(), LocalDot::new(place, seq), slot);
+                to.push((Dot::new(replica.id, seq), entry));
+            }
             return;
         }
         for (first, count, slot) in replica.runs(number, dots) {

@@ -28,7 +28,6 @@ use core::ops::Deref;
 
 pub use compare::{Past, Span};
 pub use delta::Delta;
-pub(crate) use delta::sort as sort_entries;
 pub use digest::Digest;
 #[cfg(feature = "codec")]
 pub(crate) use fill::{Filling, Late};
@@ -38,7 +37,7 @@ pub use offered::{Objection, Offered};
 #[cfg(feature = "derive")]
 pub(crate) use progress::Progress;
 #[cfg(feature = "codec")]
-pub(crate) use unread::{Mixed, UnreadEntries};
+pub(crate) use unread::UnreadEntries;
 pub use walk::{Walk, WalkOverflow};
 
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
@@ -52,6 +51,9 @@ use unread::Unread;
 
 /// The holder number of the root value.
 const ROOT: u32 = 0;
+
+/// Takes a replica with its position in the id table, the number of a block, and dots in that block.
+type EachBlock<'a, S> = dyn FnMut((u32, &ReplicaIndex<S>), u64, Bits) + 'a;
 
 /// A replicated document. Every replica may write to its value of type `T` at any time.
 ///
@@ -143,15 +145,10 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns the numbers of the seen dots of a replica.
+    #[inline(never)]
     pub(crate) fn seen_of(&self, replica: ReplicaId) -> Option<&Intervals> {
         let in_table = self.replica_index(replica).map(|replica| &replica.context);
         in_table.or_else(|| self.index.ended().get(replica))
-    }
-
-    /// Returns the receipts of guests, which are in a field that the root does not know.
-    #[cfg(feature = "codec")]
-    pub(crate) fn opaque_entries(&self) -> impl Iterator<Item = (Dot, &crate::view::Opaque)> + '_ {
-        self.unknown.receipts(ROOT).map(|(dot, entry)| (self.ids.dot(dot), entry))
     }
 
     /// Returns whether this replica has written something that the document has not seen. The write went into
@@ -202,7 +199,7 @@ impl<T: Crdt> Doc<T> {
         self.index.digest()
     }
 
-    fn look(&self) -> Look<'_> {
+    pub(crate) fn look(&self) -> Look<'_> {
         Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT }
     }
 
@@ -216,6 +213,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns a copy of a live entry, unless this build cannot read it.
+    #[inline(never)]
     fn entry(&self, dot: Dot) -> Option<T::Entry> {
         let place = self.ids.place(dot.replica)?;
         let slot = self.index.replica(place)?.slot(dot.seq)?;
@@ -232,16 +230,27 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns the readable live entries among these dots as a delta.
+    #[inline(never)]
     pub(crate) fn entries_of(&self, dots: &CausalContext) -> Delta<T> {
         let mut entries = Vec::new();
+        self.for_each_block(dots, &mut |replica, number, dots| {
+            self.copy_entries(replica, number, dots, &mut entries)
+        });
+        self.delta_of(entries, Vec::new(), CausalContext::default())
+    }
+
+    /// Calls `each` for the live ones among these dots, ascending.
+    #[inline(never)]
+    fn for_each_block(&self, dots: &CausalContext, each: &mut EachBlock<'_, T::Slot>) {
         for (id, runs) in dots.iter() {
             let Some(place) = self.ids.place(id) else { continue };
             let Some(replica) = self.index.replica(place) else { continue };
-            for (base, dots) in runs.iter().flat_map(|(first, last)| replica.bits_in(first, last)) {
-                self.copy_entries((place, replica), base / BLOCK, dots, &mut entries);
+            for (first, last) in runs.iter() {
+                replica.for_each_block(first, last, &mut |base, dots| {
+                    each((place, replica), base / BLOCK, dots)
+                });
             }
         }
-        self.with_originals(Delta::new(entries, CausalContext::default()))
     }
 
     /// Returns the replica ids of the document.
@@ -250,6 +259,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns the live dots with the same path as `dot`, ascending. The list is empty if `dot` is not live.
+    #[inline(never)]
     pub(crate) fn siblings(&self, dot: Dot) -> Few<Dot> {
         let Some((place, slot)) = self.ids.place(dot.replica).zip(self.slot(dot)) else {
             return Few::default();

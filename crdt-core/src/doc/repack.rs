@@ -22,10 +22,13 @@ impl<T: Crdt> Doc<T> {
         let look = Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT };
         let (mut root, mut unknown) = (T::default(), Unknown::default());
         let mut run = Vec::new();
-        let mut slots = |first, count, slot, new: &mut dyn FnMut(u64, T::Slot)| {
+        let mut slots = |first: LocalDot, count, slot, new: &mut dyn FnMut(u64, T::Slot)| {
             let mut at = At::new(&ids, &mut unknown, ROOT);
-            if count == 1 {
-                return new(1, root.take_in(&mut at, moved(first), self.root.entry_at(look, first, slot)));
+            if !T::HAS_RUNS || count == 1 {
+                for dot in (first.seq()..first.seq() + count).map(|seq| LocalDot::new(first.replica(), seq)) {
+                    new(1, root.take_in(&mut at, moved(dot), self.root.entry_at(look, dot, slot)));
+                }
+                return;
             }
             if let Some(entry) = self.root.run_entry(look, first, count, slot) {
                 return new(count, root.take_in(&mut at, moved(first), entry));

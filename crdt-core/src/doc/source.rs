@@ -7,9 +7,9 @@ use core::mem;
 
 use super::unread::UnreadEntries;
 use super::{Delta, Doc};
-use crate::clock::{BLOCK, Bits};
+use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::Dot;
-use crate::view::{Crdt, Kept, LocalDot, runs};
+use crate::view::{Crdt, Ids, Kept, LocalDot, runs};
 
 /// Data from builds with other types. Most documents have none.
 #[derive(Clone, Default)]
@@ -37,6 +37,16 @@ impl Source {
         while let Some((&dot, _)) = self.originals.range(range.clone()).next() {
             self.originals.remove(&dot);
         }
+    }
+
+    /// Returns copies of the bytes of some runs. Each has its first dot and its last number.
+    fn among(&self, ids: &Ids, runs: &mut dyn Iterator<Item = (Dot, u64)>) -> UnreadEntries {
+        let ranges = runs.filter_map(|(first, last)| {
+            let place = ids.place(first.replica)?;
+            Some(LocalDot::new(place, first.seq)..=LocalDot::new(place, last))
+        });
+        let found = ranges.flat_map(|range| self.originals.range(range));
+        found.map(|(dot, kept)| (ids.dot(*dot), kept.clone())).collect()
     }
 
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
@@ -89,23 +99,23 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns copies of the original bytes of some live entries, in their order.
+    #[inline(never)]
     pub(super) fn originals_among(&self, entries: &[(Dot, T::Entry)]) -> UnreadEntries {
-        let Some(source) = self.source() else { return Vec::new() };
-        let ranges = entries.iter().filter_map(|entry| {
-            let place = self.ids.place(entry.0.replica)?;
-            Some(LocalDot::new(place, entry.0.seq)..=LocalDot::new(place, runs::last_seq::<T>(entry)))
-        });
-        let found = ranges.flat_map(|range| source.originals.range(range));
-        found.map(|(dot, kept)| (self.ids.dot(*dot), kept.clone())).collect()
+        let mut runs = entries.iter().map(|entry| (entry.0, runs::last_seq::<T>(entry)));
+        self.source().map_or_else(Vec::new, |source| source.among(&self.ids, &mut runs))
     }
 
-    /// Adds the original bytes to a delta of live entries.
-    #[inline]
-    pub(super) fn with_originals(&self, delta: Delta<T>) -> Delta<T> {
-        if self.source().is_none() {
-            return delta;
+    /// Returns a delta of live entries, with their original bytes.
+    pub(crate) fn delta_of(
+        &self,
+        entries: Vec<(Dot, T::Entry)>,
+        unread: UnreadEntries,
+        dead: CausalContext,
+    ) -> Delta<T> {
+        let mut delta = Delta::new(entries, dead);
+        if self.source().is_some() || !unread.is_empty() {
+            delta.put_kept([unread, self.originals_among(&delta.entries)]);
         }
-        let originals = self.originals_among(&delta.entries);
-        delta.with_originals(originals)
+        delta
     }
 }

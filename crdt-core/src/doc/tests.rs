@@ -67,7 +67,8 @@ proptest! {
                 prop_assert_eq!(replica.slot(seq), live.contains(&seq).then_some(slot(seq)));
             }
             let last = first + len;
-            let found: Vec<u64> = replica.live_in(first, last).collect();
+            let mut found = Vec::new();
+replica.for_each_block(first, last, &mut |base, bits| found.extend(bits.iter().map(|bit| base + bit)));
             prop_assert_eq!(found, live.range(first..=last).copied().collect::<Vec<_>>());
             let mut dead = BTreeSet::new();
             replica.for_each_dead(first, last, |from, to| dead.extend(from..=to));

@@ -9,9 +9,9 @@ use super::source::Source;
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Stamp};
 use crate::dot::Dot;
-use crate::few::{Carrier, Few};
+use crate::few::{Carrier, ColdBox, Few};
 use crate::sort;
-use crate::view::{At, Crdt, Kept, LocalDot};
+use crate::view::{At, Crdt, Ids, Kept, LocalDot};
 
 /// The unreadable entries of a document, stored outside its view.
 #[derive(Clone, Default)]
@@ -33,7 +33,7 @@ pub(crate) struct Mixed<T: Crdt> {
     originals: UnreadEntries,
 }
 
-impl<T: Crdt> Carrier<(Dot, T::Entry)> for Box<Mixed<T>> {
+impl<T: Crdt> Carrier<(Dot, T::Entry)> for ColdBox<Mixed<T>> {
     fn items(&self) -> &[(Dot, T::Entry)] {
         &self.read
     }
@@ -43,7 +43,7 @@ impl<T: Crdt> Carrier<(Dot, T::Entry)> for Box<Mixed<T>> {
     }
 
     fn into_items(self) -> Vec<(Dot, T::Entry)> {
-        self.read
+        self.into_inner().read
     }
 }
 
@@ -67,20 +67,26 @@ impl Unread {
         self.latest
     }
 
-    pub(super) fn get(&self, dot: LocalDot) -> Option<&Kept> {
-        self.entries.get(&dot)
+    pub(super) fn copy(&self, ids: &Ids, dot: Dot) -> Option<(Dot, Kept)> {
+        Some((dot, self.entries.get(&LocalDot::new(ids.place(dot.replica)?, dot.seq))?.clone()))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (LocalDot, &Kept)> + '_ {
         self.entries.iter().map(|(dot, kept)| (*dot, kept))
     }
 
-    /// Returns the unreadable entries among some dots of one block, ascending.
-    fn of_block(&self, place: u32, number: u64, dots: Bits) -> impl Iterator<Item = (LocalDot, &Kept)> + '_ {
-        let base = number * BLOCK;
-        let range = LocalDot::new(place, base)..=LocalDot::new(place, base + (BLOCK - 1));
-        let known = self.entries.range(range).map(|(dot, kept)| (*dot, kept));
-        known.filter(move |(dot, _)| dots.contains(dot.seq() - base))
+    /// Returns copies of the entries among some dots. Each item has a position in the id table, the number of a
+    /// block, and dots in that block.
+    pub(super) fn among(&self, ids: &Ids, live: &[(u32, u64, Bits)]) -> UnreadEntries {
+        let mut found = Vec::new();
+        for &(place, number, dots) in live.iter().take_while(|_| !self.is_empty()) {
+            let base = number * BLOCK;
+            let block =
+                self.entries.range(LocalDot::new(place, base)..=LocalDot::new(place, base + (BLOCK - 1)));
+            let among = block.filter(|(dot, _)| dots.contains(dot.seq() - base));
+            found.extend(among.map(|(dot, kept)| (ids.dot(*dot), kept.clone())));
+        }
+        found
     }
 
     /// Gives each entry the dot that `moved` returns.
@@ -114,6 +120,7 @@ impl Unread {
 
 impl<T: Crdt> Doc<T> {
     /// Returns whether one of these dots has a live entry that this build cannot read.
+    #[inline(never)]
     pub(crate) fn has_unread_among(&self, dots: &CausalContext) -> bool {
         self.unread.iter().any(|(dot, _)| dots.contains(self.ids.dot(dot)))
     }
@@ -130,6 +137,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Adds an unreadable entry, unless its dot has been seen.
+    #[inline(never)]
     pub(crate) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
         let place = self.place(dot.replica);
         if !self.index.see(place, dot.seq, dot.seq) {
@@ -143,6 +151,7 @@ impl<T: Crdt> Doc<T> {
     /// Moves the unreadable entries of a delta into the document, and the original bytes of the others. These entries
     /// stay in the delta.
     #[cold]
+    #[inline(never)]
     pub(super) fn join_unread_of(&mut self, delta: &mut Delta<T>) -> bool {
         let [unread, originals] = delta.take_kept();
         originals.into_iter().for_each(|(dot, original)| self.join_original(dot, original));
@@ -158,6 +167,7 @@ impl<T: Crdt> Doc<T> {
 
     /// Removes an unreadable entry and returns whether there was one.
     #[cold]
+    #[inline(never)]
     pub(super) fn remove_unread(&mut self, dot: LocalDot) -> bool {
         let Some(kept) = self.unread.remove(dot) else { return false };
         self.index.remove_unread(dot.replica(), dot.seq());
@@ -170,22 +180,6 @@ impl<T: Crdt> Doc<T> {
     #[cfg(feature = "codec")]
     pub(crate) fn unread_entries(&self) -> impl Iterator<Item = (Dot, &Kept)> + '_ {
         self.unread.iter().map(|(dot, kept)| (self.ids.dot(dot), kept))
-    }
-
-    /// Returns a copy of the unreadable entry of a dot.
-    pub(super) fn unread_entry(&self, dot: Dot) -> Option<(Dot, Kept)> {
-        let place = self.ids.place(dot.replica)?;
-        self.unread.get(LocalDot::new(place, dot.seq)).map(|kept| (dot, kept.clone()))
-    }
-
-    /// Returns copies of the unreadable entries among some dots. Each item has a position in the id table,
-    /// the number of a block, and dots in that block.
-    pub(super) fn unread_of(&self, live: &[(u32, u64, Bits)]) -> UnreadEntries {
-        if self.unread.is_empty() {
-            return Vec::new();
-        }
-        let found = live.iter().flat_map(|&(place, number, dots)| self.unread.of_block(place, number, dots));
-        found.map(|(dot, kept)| (self.ids.dot(dot), kept.clone())).collect()
     }
 }
 
@@ -209,55 +203,41 @@ impl<T: Crdt> Delta<T> {
         self.entries.carrier().map_or(&[], |mixed| &mixed.originals)
     }
 
-    /// Returns the same delta with these unreadable entries, ascending by dot.
-    #[inline]
-    pub(crate) fn with_unread(mut self, unread: UnreadEntries) -> Self {
-        if !unread.is_empty() {
-            let [_, originals] = self.take_kept();
-            self.put_kept([unread, originals]);
-        }
-        self
-    }
-
-    /// Returns the same delta with these original bytes, ascending by dot. Each dot must have an entry.
-    #[inline]
-    pub(crate) fn with_originals(mut self, originals: UnreadEntries) -> Self {
-        if !originals.is_empty() {
-            let [unread, _] = self.take_kept();
-            self.put_kept([unread, originals]);
-        }
-        self
-    }
-
     /// Adds unreadable entries and original bytes, ascending by dot, to a delta that has none.
-    #[inline]
-    pub(super) fn put_kept(&mut self, [unread, originals]: [UnreadEntries; 2]) {
+    #[inline(never)]
+    pub(crate) fn put_kept(&mut self, [unread, originals]: [UnreadEntries; 2]) {
         if !unread.is_empty() || !originals.is_empty() {
             let read = mem::take(&mut self.entries).into_vec();
-            self.entries = Few::Carried(Box::new(Mixed { read, unread, originals }));
+            self.entries = Few::Carried(ColdBox::new(Mixed { read, unread, originals }));
         }
+    }
+
+    pub(crate) fn with_kept(mut self, kept: [UnreadEntries; 2]) -> Self {
+        self.put_kept(kept);
+        self
     }
 
     /// Removes and returns the unreadable entries and the original bytes.
-    #[inline]
+    #[inline(never)]
     pub(super) fn take_kept(&mut self) -> [UnreadEntries; 2] {
         let Some(mixed) = self.entries.take_carrier() else { return Default::default() };
-        let Mixed { read, unread, originals } = *mixed;
+        let Mixed { read, unread, originals } = mixed.into_inner();
         self.entries = read.into();
         [unread, originals]
     }
+}
 
-    /// Merges the unreadable entries, or the original bytes, of two deltas. Each comes with the dead dots of its delta.
-    #[cold]
-    pub(super) fn join_unread(
-        one: (UnreadEntries, &CausalContext),
-        other: (UnreadEntries, &CausalContext),
-    ) -> UnreadEntries {
-        let mut unread = one.0;
-        unread.extend(other.0);
-        unread.retain(|(dot, _)| !one.1.contains(*dot) && !other.1.contains(*dot));
-        sort::stable_by(&mut unread, |one, two| one.0.cmp(&two.0));
-        unread.dedup_by_key(|(dot, _)| *dot);
-        unread
+/// Merges the unreadable entries and the original bytes of two deltas, and leaves out the dead dots of both.
+pub(super) fn join_kept(
+    mut one: [UnreadEntries; 2],
+    other: [UnreadEntries; 2],
+    dead: [&CausalContext; 2],
+) -> [UnreadEntries; 2] {
+    for (kept, more) in one.iter_mut().zip(other) {
+        kept.extend(more);
+        kept.retain(|(dot, _)| !dead.iter().any(|dead| dead.contains(*dot)));
+        sort::by_dot(kept);
+        kept.dedup_by_key(|(dot, _)| *dot);
     }
+    one
 }

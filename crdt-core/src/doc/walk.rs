@@ -5,16 +5,15 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::compare::{Comparison, Span};
-use super::delta::sort;
 use super::digest::Known;
 use super::todo::Todo;
-use super::unread::UnreadEntries;
+use super::unread::{Unread, UnreadEntries};
 use super::{Delta, Digest, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
-use crate::few::Few;
+use crate::few::{ColdBox, Few};
 use crate::sort;
-use crate::view::{At, Crdt, Kept, LocalDot, Unknown, runs};
+use crate::view::{At, Crdt, Ids, Kept, LocalDot, Unknown, runs};
 
 /// The largest number of runs of dots known to the receiver in one chunk.
 ///
@@ -63,12 +62,24 @@ const AT_ONCE: usize = 1 << 21;
 /// ```
 #[doc(alias = "state transfer")]
 pub struct Walk<T: Crdt> {
-    /// Entries that show something, or have not been checked yet.
-    showing: Part<T::Entry>,
-    /// Entries that show nothing by themselves, and may hide others.
-    hiding: Part<T::Entry>,
-    /// Entries that this build cannot read. They go first, because the receiver may show them.
-    unread: UnreadPart,
+    plan: ColdBox<Plan>,
+    /// The entries of each [`Part`] that died, with their siblings.
+    kept: ColdBox<[VecDeque<Group<T::Entry>>; 2]>,
+    /// Tests if entries show anything. It is empty between tests, and kept for its memory.
+    scratch_view: T,
+}
+
+/// The part of a walk that is the same for all types.
+#[derive(Default)]
+struct Plan {
+    /// The live entries of each [`Part`] that are still to be sent.
+    todo: [Todo; 2],
+    /// Live entries that this build cannot read. They go first, because the receiver may show them.
+    unread: Todo,
+    /// Such entries that died.
+    kept_unread: UnreadEntries,
+    /// The original bytes of the kept entries that were read in part.
+    originals: BTreeMap<Dot, Kept>,
     /// Whether a run of characters counts as one entry.
     in_runs: bool,
     /// The number of entries kept because they died.
@@ -82,33 +93,24 @@ pub struct Walk<T: Crdt> {
     known: Dead,
     /// The running comparison of the live dots among `known`, if any.
     comparison: Option<Comparison>,
-    /// Tests if entries show anything. It is empty between tests, and kept for its memory.
-    scratch_view: T,
+    /// The unknown fields of the scratch view.
     unknown: Unknown,
 }
 
 /// Dots of the start. The dead ones among them are still to be sent.
+#[derive(Default)]
 pub(super) struct Dead {
     pub(super) dots: CausalContext,
     /// The last dot sent, or `None` at the beginning.
     pub(super) up_to: Option<(ReplicaId, u64)>,
 }
 
-/// Entries that are still to be sent.
-struct Part<E> {
-    /// The live entries.
-    todo: Todo,
-    /// The entries that died, with their siblings.
-    kept: VecDeque<Group<E>>,
-}
-
-/// Entries that cannot be read and are still to be sent.
-struct UnreadPart {
-    todo: Todo,
-    /// The entries that died.
-    kept: UnreadEntries,
-    /// The original bytes of the kept entries that were read in part.
-    originals: BTreeMap<Dot, Kept>,
+#[derive(Clone, Copy)]
+enum Part {
+    /// Entries that show something, or have not been checked yet.
+    Showing,
+    /// Entries that show nothing by themselves, and may hide others.
+    Hiding,
 }
 
 /// The entries of one path. Usually there is only one.
@@ -131,34 +133,9 @@ impl<T: Crdt> Doc<T> {
     ///
     /// The walk keeps at most `keep_at_most` entries that die before their turn.
     pub fn walk(&self, receiver: &CausalContext, keep_at_most: usize) -> Walk<T> {
-        let start = self.digest();
-        let (mut todo, mut unread) = (unseen(&start, receiver), Todo::default());
-        for dot in self.unread.iter().map(|(dot, _)| self.ids.dot(dot)) {
-            if todo.remove(dot) {
-                unread.insert(dot);
-            }
-        }
-        let context = start.context();
-        Walk {
-            showing: Part { todo, kept: VecDeque::new() },
-            hiding: Part { todo: Todo::default(), kept: VecDeque::new() },
-            unread: UnreadPart { todo: unread, kept: Vec::new(), originals: BTreeMap::new() },
-            in_runs: false,
-            kept: 0,
-            keep_at_most,
-            start,
-            news: Dead { dots: context.difference(receiver), up_to: None },
-            known: Dead { dots: context.intersection(receiver), up_to: None },
-            comparison: None,
-            scratch_view: T::default(),
-            unknown: Unknown::default(),
-        }
+        let plan = Plan::new(self.digest(), (&self.unread, &self.ids), receiver, keep_at_most);
+        Walk { plan, kept: ColdBox::new(Default::default()), scratch_view: T::default() }
     }
-}
-
-/// Returns the live dots that the receiver has not seen.
-fn unseen(start: &Digest, receiver: &CausalContext) -> Todo {
-    start.iter().map(|(id, known)| (*id, unseen_of(known, receiver, *id))).collect()
 }
 
 /// Returns the live dots of one replica that the receiver has not seen.
@@ -172,8 +149,9 @@ impl<T: Crdt> Walk<T> {
     /// Lets up to 256 characters with consecutive dots count as one entry, as they do in version 6 of the format.
     #[doc(hidden)]
     #[must_use]
-    pub fn in_runs(self) -> Self {
-        Self { in_runs: T::HAS_RUNS, ..self }
+    pub fn in_runs(mut self) -> Self {
+        self.plan.in_runs = T::HAS_RUNS;
+        self
     }
 
     /// Keeps the entries that a merge of `delta` into `doc` will remove.
@@ -184,20 +162,12 @@ impl<T: Crdt> Walk<T> {
     /// # Errors
     /// [`WalkOverflow`] if the walk would keep more entries than it may. Drop the walk then.
     pub fn before_merge(&mut self, doc: &Doc<T>, delta: &Delta<T>) -> Result<(), WalkOverflow> {
-        for (id, dead) in delta.dead.iter() {
-            let Some(replica) = doc.ids.place(id).and_then(|place| doc.index.replica(place)) else {
-                continue;
-            };
-            for (first, last) in dead.iter() {
-                for seq in replica.live_in(first, last) {
-                    self.keep(doc, Dot::new(id, seq));
-                    if self.kept > self.keep_at_most {
-                        return Err(WalkOverflow);
-                    }
-                }
+        doc.for_each_block(&delta.dead, &mut |(_, replica), number, bits| {
+            for bit in bits.iter() {
+                self.keep(doc, Dot::new(replica.id, number * BLOCK + bit));
             }
-        }
-        if self.kept > self.keep_at_most { Err(WalkOverflow) } else { Ok(()) }
+        });
+        if self.plan.kept > self.plan.keep_at_most { Err(WalkOverflow) } else { Ok(()) }
     }
 
     /// Begins to compare the live dots among those that both replicas have seen, so that only differing
@@ -207,12 +177,13 @@ impl<T: Crdt> Walk<T> {
     /// half as many runs as `pieces`, that is cheaper. The method then returns no questions. `salt` is as in
     /// [`Past`](super::Past).
     pub fn compare(&mut self, salt: u64, pieces: usize) -> Vec<Span> {
-        if self.known.is_short(&self.start, pieces / 2) {
+        let plan = &mut *self.plan;
+        if plan.known.is_short(&plan.start, pieces / 2) {
             return Vec::new();
         }
-        let dots = self.known.dots.clone();
-        let (comparison, questions) = Comparison::begin(dots, salt, &self.start, pieces);
-        self.comparison = Some(comparison).filter(|_| !questions.is_empty());
+        let dots = plan.known.dots.clone();
+        let (comparison, questions) = Comparison::begin(dots, salt, &plan.start, pieces);
+        plan.comparison = Some(comparison).filter(|_| !questions.is_empty());
         questions
     }
 
@@ -221,11 +192,12 @@ impl<T: Crdt> Walk<T> {
     /// Each differing range is divided into at most `pieces`, up to `most` ranges in total. A range that is
     /// not divided is sent whole. If there are no questions, the comparison is over.
     pub fn narrow(&mut self, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
-        let Some(comparison) = &mut self.comparison else { return Vec::new() };
-        let questions = comparison.narrow(&self.start, answers, pieces, most);
+        let plan = &mut *self.plan;
+        let Some(comparison) = &mut plan.comparison else { return Vec::new() };
+        let questions = comparison.narrow(&plan.start, answers, pieces, most);
         if questions.is_empty() {
-            self.known.dots = comparison.different();
-            self.comparison = None;
+            plan.known.dots = comparison.different();
+            plan.comparison = None;
         }
         questions
     }
@@ -234,7 +206,7 @@ impl<T: Crdt> Walk<T> {
     /// meanwhile.
     #[must_use]
     pub fn is_comparing(&self) -> bool {
-        self.comparison.is_some()
+        self.plan.comparison.is_some()
     }
 
     /// Returns the next chunk, or `None` if there is nothing to send now. The transfer is then complete,
@@ -251,87 +223,90 @@ impl<T: Crdt> Walk<T> {
         max_weight: usize,
         mut weigh: impl FnMut(&T::Entry) -> usize,
     ) -> Option<Delta<T>> {
-        if let Some(chunk) = self.next_unread(doc, max_entries.max(1), max_weight.max(1)) {
-            return Some(chunk);
-        }
-        let (mut entries, mut looked_at, mut weight) = (Vec::new(), 0, 0usize);
+        let (max_entries, max_weight) = (max_entries.max(1), max_weight.max(1));
+        let unread = self.plan.next_unread((&doc.unread, &doc.ids), max_entries, max_weight);
+        let (mut entries, mut looked_at, mut weight) = (Vec::new(), unread.len(), 0usize);
         let mut originals = Vec::new();
-        while looked_at < max_entries.max(1) && weight < max_weight.max(1) {
+        while unread.is_empty() && looked_at < max_entries && weight < max_weight {
             let Some((group, goes)) = self.next_group(doc) else { break };
             looked_at += group.len().max(1);
-            if goes {
-                weight += group.iter().map(|(_, entry)| weigh(entry)).sum::<usize>();
+            if !goes {
+                group.iter().for_each(|(dot, _)| self.plan.todo[Part::Hiding as usize].insert(*dot));
+                continue;
+            }
+            if doc.source().is_some() {
+                self.plan.originals.extend(doc.originals_among(&group));
+            }
+            for entry in group {
+                weight += weigh(&entry.1);
                 if doc.source().is_some() {
-                    weight += self.unread.take_originals(doc, &group, &mut originals);
+                    weight += self.plan.take_originals(entry.0, runs::last_seq::<T>(&entry), &mut originals);
                 }
-                entries.extend(group);
-            } else {
-                group.iter().for_each(|(dot, _)| self.hiding.todo.insert(*dot));
+                entries.push(entry);
             }
         }
-        if looked_at == 0 {
-            return self.next_dead(max_entries.max(1));
-        }
-        sort(&mut entries);
-        sort::by_key(&mut originals, |(dot, _)| *dot);
-        Some(Delta::new(entries, CausalContext::default()).with_originals(originals))
-    }
-
-    /// Returns up to `max_entries` unreadable entries. It stops when they reach `max_weight` bytes.
-    fn next_unread(&mut self, doc: &Doc<T>, max_entries: usize, max_weight: usize) -> Option<Delta<T>> {
-        let (mut entries, mut weight) = (Vec::new(), 0);
-        while entries.len() < max_entries && weight < max_weight {
-            let next = self.unread.kept.pop().inspect(|_| self.kept -= 1);
-            let Some((dot, kept)) = next.or_else(|| self.unread.take_first(doc)) else { break };
-            weight += kept.bytes.len();
-            entries.push((dot, kept));
-        }
-        sort::stable_by(&mut entries, |one, two| one.0.cmp(&two.0));
-        (!entries.is_empty()).then(|| Delta::default().with_unread(entries))
+        let dead = if looked_at == 0 { self.plan.next_dead(max_entries)? } else { CausalContext::default() };
+        sort::by_dot(&mut entries);
+        sort::by_dot(&mut originals);
+        Some(Delta::new(entries, dead).with_kept([unread, originals]))
     }
 
     /// Keeps a live entry that is about to die and is still to be sent, with its siblings.
     fn keep(&mut self, doc: &Doc<T>, dot: Dot) {
-        if self.unread.todo.remove(dot) {
-            self.unread.kept.extend(doc.unread_entry(dot));
-            self.kept += 1;
-            return;
-        }
-        let group = if self.showing.todo.contains(dot) {
-            self.showing.take_group(doc, dot, self.in_runs)
-        } else if self.hiding.todo.contains(dot) {
-            self.hiding.take_group(doc, dot, self.in_runs)
-        } else {
-            return;
-        };
-        self.kept += group.len();
-        self.unread.originals.extend(doc.originals_among(&group));
-        let part = if self.shows(doc, &group) { &mut self.showing } else { &mut self.hiding };
-        part.kept.push_back(group);
+        let Some(part) = self.plan.keep((&doc.unread, &doc.ids), dot) else { return };
+        let group = self.take_group(doc, part, dot);
+        self.plan.kept += group.len();
+        self.plan.originals.extend(doc.originals_among(&group));
+        let part = if self.shows(doc, &group) { Part::Showing } else { Part::Hiding };
+        self.kept[part as usize].push_back(group);
     }
 
     /// Returns the next entries of one path, and whether to send them now.
     fn next_group(&mut self, doc: &Doc<T>) -> Option<(Group<T::Entry>, bool)> {
-        if let Some(dot) = self.showing.todo.first().filter(|_| self.showing.kept.is_empty()) {
-            let group = self.showing.take_group(doc, dot, self.in_runs);
-            let goes = self.shows(doc, &group);
-            return Some((group, goes));
+        for part in [Part::Showing, Part::Hiding] {
+            if let Some(group) = self.kept[part as usize].pop_front() {
+                self.plan.kept -= group.len();
+                return Some((group, true));
+            }
+            if let Some(dot) = self.plan.todo[part as usize].first() {
+                let group = self.take_group(doc, part, dot);
+                let goes = matches!(part, Part::Hiding) || self.shows(doc, &group);
+                return Some((group, goes));
+            }
         }
-        let kept = self.showing.kept.pop_front().or_else(|| self.hiding.kept.pop_front());
-        self.kept -= kept.as_ref().map_or(0, |group| group.len());
-        let group =
-            kept.or_else(|| Some(self.hiding.take_group(doc, self.hiding.todo.first()?, self.in_runs)));
-        group.map(|group| (group, true))
+        None
+    }
+
+    /// Takes the entry of a dot and the unsent entries of its path. They count as sent.
+    #[inline(never)]
+    fn take_group(&mut self, doc: &Doc<T>, part: Part, dot: Dot) -> Group<T::Entry> {
+        let (in_runs, todo) = (self.plan.in_runs, &mut self.plan.todo[part as usize]);
+        if T::HAS_RUNS
+            && in_runs
+            && let Some(run) = doc.run_from(dot, todo.block(dot))
+        {
+            todo.remove_run(dot, runs::span::<T>(&run));
+            return Few::One(Some((dot, run)));
+        }
+        todo.remove(dot);
+        let mut group = Few::One(doc.entry(dot).map(|entry| (dot, entry)));
+        for &sibling in doc.siblings(dot).iter() {
+            if sibling != dot && todo.remove(sibling) {
+                group.extend(doc.entry(sibling).map(|entry| (sibling, entry)));
+            }
+        }
+        group
     }
 
     /// Returns whether a view with only these entries shows anything.
+    #[inline(never)]
     fn shows(&mut self, doc: &Doc<T>, group: &[(Dot, T::Entry)]) -> bool {
         // The test below would follow the whole path.
         if let Some(positioned) = group.first().and_then(|(_, entry)| T::positioned(entry)) {
             return positioned.shows;
         }
-        let Self { scratch_view, unknown, .. } = self;
-        let mut at = At::new(&doc.ids, unknown, ROOT);
+        let Self { scratch_view, plan, .. } = self;
+        let mut at = At::new(&doc.ids, &mut plan.unknown, ROOT);
         let mut slots = <Few<_>>::default();
         for (dot, entry) in group {
             let Some(place) = doc.ids.place(dot.replica) else { continue };
@@ -343,14 +318,76 @@ impl<T: Crdt> Walk<T> {
         slots.iter().rev().for_each(|(dot, slot)| scratch_view.take_out(&mut at, *dot, *slot));
         shows
     }
+}
+
+impl Plan {
+    fn new(
+        start: Digest,
+        (unread, ids): (&Unread, &Ids),
+        receiver: &CausalContext,
+        keep_at_most: usize,
+    ) -> ColdBox<Self> {
+        let mut plan = Self { keep_at_most, ..Self::default() };
+        let mut todo: Todo = start.iter().map(|(id, known)| (*id, unseen_of(known, receiver, *id))).collect();
+        for dot in unread.iter().map(|(dot, _)| ids.dot(dot)) {
+            if todo.remove(dot) {
+                plan.unread.insert(dot);
+            }
+        }
+        let context = start.context();
+        (plan.news.dots, plan.known.dots) = (context.difference(receiver), context.intersection(receiver));
+        ColdBox::new(Self { todo: [todo, Todo::default()], start, ..plan })
+    }
+
+    /// Keeps an unsent entry that is about to die, if it is unreadable. If the caller must keep it, returns its part.
+    fn keep(&mut self, (unread, ids): (&Unread, &Ids), dot: Dot) -> Option<Part> {
+        if self.kept > self.keep_at_most {
+            return None;
+        }
+        if self.unread.remove(dot) {
+            self.kept_unread.extend(unread.copy(ids, dot));
+            self.kept += 1;
+        }
+        [Part::Showing, Part::Hiding].into_iter().find(|part| self.todo[*part as usize].contains(dot))
+    }
+
+    /// Returns up to `most` unreadable entries. It stops when they reach `max_weight` bytes.
+    fn next_unread(
+        &mut self,
+        (unread, ids): (&Unread, &Ids),
+        most: usize,
+        max_weight: usize,
+    ) -> UnreadEntries {
+        let (mut entries, mut weight) = (Vec::new(), 0);
+        while entries.len() < most && weight < max_weight {
+            let next = self.kept_unread.pop().inspect(|_| self.kept -= 1).or_else(|| {
+                let dot = self.unread.first()?;
+                self.unread.remove(dot);
+                unread.copy(ids, dot)
+            });
+            let Some((dot, kept)) = next else { break };
+            weight += kept.bytes.len();
+            entries.push((dot, kept));
+        }
+        sort::by_dot(&mut entries);
+        entries
+    }
+
+    /// Moves the original bytes of a run of dots to `to`, and returns their total length.
+    fn take_originals(&mut self, first: Dot, last: u64, to: &mut UnreadEntries) -> usize {
+        let start = to.len();
+        let dots = (first.seq..=last).map(|seq| Dot::new(first.replica, seq));
+        to.extend(dots.filter_map(|dot| self.originals.remove_entry(&dot)));
+        to[start..].iter().map(|(_, kept)| kept.bytes.len()).sum()
+    }
 
     /// Returns the next runs of dots that were dead at the start.
-    fn next_dead(&mut self, max_runs: usize) -> Option<Delta<T>> {
+    fn next_dead(&mut self, max_runs: usize) -> Option<CausalContext> {
         let mut dead = self.news.next(&self.start, max_runs);
         if dead.is_empty() && self.comparison.is_none() {
             dead = self.known.next(&self.start, AT_ONCE);
         }
-        (!dead.is_empty()).then(|| Delta::new(Vec::new(), dead))
+        (!dead.is_empty()).then_some(dead)
     }
 }
 
@@ -384,49 +421,6 @@ impl Dead {
     }
 }
 
-impl UnreadPart {
-    /// Appends the original bytes of these entries, live or kept, and returns their total length.
-    #[cold]
-    fn take_originals<T: Crdt>(
-        &mut self,
-        doc: &Doc<T>,
-        group: &[(Dot, T::Entry)],
-        to: &mut UnreadEntries,
-    ) -> usize {
-        self.originals.extend(doc.originals_among(group));
-        let start = to.len();
-        for entry in group {
-            let dots = (entry.0.seq..=runs::last_seq::<T>(entry)).map(|seq| Dot::new(entry.0.replica, seq));
-            to.extend(dots.filter_map(|dot| self.originals.remove_entry(&dot)));
-        }
-        to[start..].iter().map(|(_, kept)| kept.bytes.len()).sum()
-    }
-
-    fn take_first<T: Crdt>(&mut self, doc: &Doc<T>) -> Option<(Dot, Kept)> {
-        let dot = self.todo.first()?;
-        self.todo.remove(dot);
-        doc.unread_entry(dot)
-    }
-}
-
-impl<E> Part<E> {
-    /// Takes the entry of a dot and the unsent entries of its path. They count as sent.
-    fn take_group<T: Crdt<Entry = E>>(&mut self, doc: &Doc<T>, dot: Dot, in_runs: bool) -> Group<E> {
-        if in_runs && let Some(run) = doc.run_from(dot, self.todo.block(dot)) {
-            self.todo.remove_run(dot, runs::span::<T>(&run));
-            return Few::One(Some((dot, run)));
-        }
-        self.todo.remove(dot);
-        let mut group: Group<E> = doc.entry(dot).map(|entry| (dot, entry)).into_iter().collect();
-        for sibling in doc.siblings(dot) {
-            if self.todo.remove(sibling) {
-                group.extend(doc.entry(sibling).map(|entry| (sibling, entry)));
-            }
-        }
-        group
-    }
-}
-
 impl Known {
     /// Returns the runs of dots of `seen` from `next` on that are not live.
     fn dead_in<'a>(&'a self, seen: &'a Intervals, next: u64) -> impl Iterator<Item = (u64, u64)> + 'a {
@@ -451,8 +445,8 @@ impl Known {
 
 impl<T: Crdt> fmt::Debug for Walk<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let todo = self.showing.todo.len() + self.hiding.todo.len();
-        let kept = self.showing.kept.len() + self.hiding.kept.len();
+        let todo: usize = self.plan.todo.iter().map(Todo::len).sum();
+        let kept: usize = self.kept.iter().map(VecDeque::len).sum();
         f.debug_struct("Walk").field("todo", &todo).field("kept", &kept).finish_non_exhaustive()
     }
 }

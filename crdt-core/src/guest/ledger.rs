@@ -12,11 +12,12 @@ use core::time::Duration;
 use super::receipt::Receipt;
 use super::screen::Screened;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::Wire;
+use crate::codec::{Limits, Reader, Wire};
 use crate::doc::{Delta, Doc, Objection};
 use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
-use crate::view::Crdt;
+use crate::view::runs::SeqsOf;
+use crate::view::{Crdt, Look, Opaque};
 
 /// The cost of a new replica id in bytes. Each member keeps it for good.
 const ID_COST: u64 = 256;
@@ -56,14 +57,23 @@ struct User {
     held: Option<(u64, Duration)>,
 }
 
+type IsOwn<'a> = dyn Fn(ReplicaId) -> bool + 'a;
+
+/// The bytes that a change adds, that it frees of some replicas, and that the document holds under some seen dots.
+struct Sizes<'a> {
+    added: u64,
+    freed: &'a dyn Fn(&IsOwn<'_>) -> u64,
+    held: &'a dyn Fn(&CausalContext) -> u64,
+    seen: &'a SeqsOf<'a>,
+}
+
 impl Ledger {
     /// Adds a delta. Call it directly before the delta is merged into this document.
     pub fn note<T: Crdt>(&mut self, doc: &Doc<T>, delta: &Delta<T>) {
         for (dot, entry) in delta.entries.iter() {
             let Some(entry) = T::opaque(entry) else { continue };
-            let Some(receipt) = Receipt::read(entry) else { continue };
             if !doc.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq)) {
-                self.index.get_or_insert_default().add(*dot, &receipt, entry.bytes.len());
+                self.add(*dot, entry);
             }
         }
         if let Some(index) = &self.index {
@@ -71,13 +81,16 @@ impl Ledger {
         }
     }
 
-    fn index<T: Crdt>(&mut self, doc: &Doc<T>) -> Option<&mut Index> {
+    fn add(&mut self, dot: Dot, entry: &Opaque) {
+        let Some(receipt) = Receipt::read(entry) else { return };
+        self.index.get_or_insert_default().add(dot, &receipt, entry.bytes.len());
+    }
+
+    fn index(&mut self, root: Look<'_>) -> Option<&mut Index> {
         if !core::mem::replace(&mut self.is_current, true) {
             let old = self.index.take().unwrap_or_default();
-            for (dot, entry) in doc.opaque_entries() {
-                if let Some(receipt) = Receipt::read(entry) {
-                    self.index.get_or_insert_default().add(dot, &receipt, entry.bytes.len());
-                }
+            for (dot, receipt, bytes) in Receipt::all(root) {
+                self.index.get_or_insert_default().add(dot, &receipt, bytes);
             }
             if let Some(index) = &mut self.index {
                 index.forked.union_with(&old.forked);
@@ -100,7 +113,7 @@ impl Ledger {
         user: &str,
         own: &[ReplicaId],
     ) -> Result<(), Objection> {
-        let Some(index) = self.index(doc) else { return Ok(()) };
+        let Some(index) = self.index(doc.look()) else { return Ok(()) };
         let is_theirs = |id: &ReplicaId| index.guests.contains(id) && !index.has(user, *id);
         if own.iter().any(is_theirs) { Err("another user has made this change".into()) } else { Ok(()) }
     }
@@ -140,29 +153,56 @@ impl Ledger {
             return Ok(change.delta);
         }
         let Screened { mut delta, guests, removed, .. } = change;
-        self.index(doc);
+        self.index(doc.look());
+        let sizes = Sizes {
+            added: bytes_of(&delta),
+            freed: &|is_own| {
+                let mut own = removed.entries.to_vec();
+                own.retain(|(dot, _)| is_own(dot.replica));
+                bytes_of(&Delta::<T>::new(own, CausalContext::default()))
+            },
+            held: &|seen| {
+                let mut data = doc.entries_of(seen);
+                data.dead = seen.difference(&data.live());
+                bytes_of(&data)
+            },
+            seen: &|id| doc.seen_of(id),
+        };
+        let receipts = receipts(user, &guests, changes, &delta.live());
+        let receipts = self.charge((user, &guests), receipts, &sizes, (quota, now))?;
+        let first = host.next_seq(doc.last_seen(host.id()));
+        let mut entries = Vec::new();
+        for (bytes, seq) in receipts.iter().zip(first..) {
+            match T::decode_entry(&mut Reader::new(bytes, &Limits::TRUSTED)) {
+                Ok(entry) if T::opaque(&entry).is_some() => entries.push((Dot::new(host.id(), seq), entry)),
+                _ => return Err("the type of this document is no struct".into()),
+            }
+        }
+        host.advance(first + entries.len() as u64, host.hlc());
+        delta.merge(Delta::new(entries, CausalContext::default()));
+        Ok(delta)
+    }
+
+    /// Gives the receipts their costs and checks the quota. Returns them as the bytes of entries.
+    fn charge(
+        &mut self,
+        (user, guests): (&str, &[ReplicaId]),
+        mut receipts: Vec<Receipt<'_>>,
+        sizes: &Sizes<'_>,
+        limit: (u64, Duration),
+    ) -> Result<Vec<Vec<u8>>, Objection> {
         let mut unused = Index::default();
         let index = self.index.as_deref_mut().unwrap_or(&mut unused);
         let new_ids = guests.iter().filter(|guest| !index.has(user, **guest)).count() as u64;
-        let mut size = bytes_of(&delta) + new_ids * ID_COST;
-        let mut receipts = receipts(user, &guests, changes, &delta.live());
+        let mut size = sizes.added + new_ids * ID_COST;
         for receipt in &mut receipts {
             receipt.cost = core::mem::take(&mut size) + receipt.bytes().len() as u64;
         }
         let cost = receipts.iter().map(|receipt| receipt.cost).sum();
-        index.check_quota(doc, user, cost, (quota, now)).or_else(|objection| {
-            let own = removed.entries.into_iter().filter(|(dot, _)| index.has(user, dot.replica));
-            let freed = bytes_of(&Delta::<T>::new(own.collect::<Vec<_>>(), CausalContext::default()));
-            if cost <= freed { Ok(()) } else { Err(objection) }
-        })?;
-        let first = host.next_seq(doc.last_seen(host.id()));
-        let entries =
-            receipts.iter().zip(first..).map(|(it, seq)| Some((Dot::new(host.id(), seq), it.entry::<T>()?)));
-        let entries: Vec<_> =
-            entries.collect::<Option<_>>().ok_or("the type of this document is no struct")?;
-        host.advance(first + entries.len() as u64, host.hlc());
-        delta.merge(Delta::new(entries, CausalContext::default()));
-        Ok(delta)
+        match index.check_quota(sizes, user, cost, limit) {
+            Err(objection) if cost > (sizes.freed)(&|id| index.has(user, id)) => Err(objection),
+            _ => Ok(receipts.iter().map(Receipt::entry).collect()),
+        }
     }
 
     /// Returns whether [`void`](Ledger::void) may return something.
@@ -174,16 +214,9 @@ impl Ledger {
     /// Returns the removal of at most `most` runs of dots that two hosts have admitted with different contents, and their users.
     /// Each dot is returned once, so merge the result. Call it again until it returns `None`.
     pub fn void<T: Crdt>(&mut self, doc: &Doc<T>, most: usize) -> Option<(Delta<T>, Vec<String>)> {
-        let index = self.index(doc).filter(|index| !index.forked.is_empty())?;
-        let news = doc.news_in(Delta::new(Vec::new(), core::mem::take(&mut index.forked))).dead;
-        let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
-        let mut forked = CausalContext::default();
-        runs.take(most).for_each(|(id, (first, last))| _ = forked.insert_range(id, first, last));
-        index.forked = news.difference(&forked);
-        let has_forked = |user: &User| forked.iter().any(|(id, _)| user.guests.contains(&id));
-        let users =
-            index.users.iter().filter(|(_, user)| has_forked(user)).map(|(name, _)| name.clone()).collect();
-        Some((Delta::new(Vec::new(), forked), users)).filter(|(void, _)| !void.is_empty())
+        let index = self.index(doc.look()).filter(|index| !index.forked.is_empty())?;
+        let (forked, users) = index.void(&doc.news_among(&index.forked, &doc.context()), most)?;
+        Some((Delta::new(Vec::new(), forked), users))
     }
 
     /// Returns whether an agreement of all members would make a receipt [spare](Ledger::spare).
@@ -197,9 +230,12 @@ impl Ledger {
     /// All members must have stored `stable`, and this document must have all that they wrote before. The removal repeats the
     /// voids, so that no member loses their evidence first.
     pub fn spare<T: Crdt>(doc: &Doc<T>, stable: &CausalContext, most: usize) -> Delta<T> {
+        Delta::new(Vec::new(), Self::spare_dots(doc.look(), stable, most))
+    }
+
+    fn spare_dots(root: Look<'_>, stable: &CausalContext, most: usize) -> CausalContext {
         let (mut all, mut kept, mut spare) = (Index::default(), BTreeMap::new(), Vec::new());
-        for (dot, entry) in doc.opaque_entries() {
-            let Some(receipt) = Receipt::read(entry) else { continue };
+        for (dot, receipt, _) in Receipt::all(root) {
             all.admit(&receipt);
             if stable.contains(dot) {
                 let highest = kept.entry((receipt.guest, receipt.user)).or_insert(dot);
@@ -211,7 +247,7 @@ impl Ledger {
         if !dead.is_empty() {
             dead.union_with(&all.forked);
         }
-        Delta::new(Vec::new(), dead)
+        dead
     }
 }
 
@@ -255,6 +291,18 @@ impl Index {
         }
     }
 
+    /// Returns `most` runs of `news` and their users. The other runs stay forked.
+    fn void(&mut self, news: &CausalContext, most: usize) -> Option<(CausalContext, Vec<String>)> {
+        let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
+        let mut forked = CausalContext::default();
+        runs.take(most).for_each(|(id, (first, last))| _ = forked.insert_range(id, first, last));
+        self.forked = news.difference(&forked);
+        let has_forked = |user: &User| forked.iter().any(|(id, _)| user.guests.contains(&id));
+        let users =
+            self.users.iter().filter(|(_, user)| has_forked(user)).map(|(name, _)| name.clone()).collect();
+        (!forked.is_empty()).then_some((forked, users))
+    }
+
     /// Compares the dots of a receipt with those of all others.
     fn admit(&mut self, Receipt { guest, digest, seqs, .. }: &Receipt<'_>) {
         for (first, last) in seqs.iter() {
@@ -274,9 +322,9 @@ impl Index {
     }
 
     /// Costs only add up. So the data of a user is measured again before a change has to wait.
-    fn check_quota<T: Wire>(
+    fn check_quota(
         &mut self,
-        doc: &Doc<T>,
+        sizes: &Sizes<'_>,
         name: &str,
         cost: u64,
         (quota, now): (u64, Duration),
@@ -284,7 +332,9 @@ impl Index {
         let held = self.users.get_mut(name).map_or(0, |user| match user.held {
             Some((held, next)) if held.saturating_add(cost) <= quota || now < next => held,
             _ => {
-                let held = user.measure(doc);
+                let seen = user.guests.iter().filter_map(|id| Some((*id, (sizes.seen)(*id)?.clone())));
+                let ids = ID_COST * user.guests.len() as u64;
+                let held = (sizes.held)(&seen.collect()) + user.receipt_bytes + ids;
                 let pause = MEASURE_PAUSE.saturating_mul(u32::try_from((held >> 20) + 1).unwrap_or(u32::MAX));
                 user.held = Some((held, now.saturating_add(pause)));
                 held
@@ -300,17 +350,8 @@ impl Index {
     }
 }
 
-impl User {
-    fn measure<T: Wire>(&self, doc: &Doc<T>) -> u64 {
-        let seen = self.guests.iter().filter_map(|id| Some((*id, doc.seen_of(*id)?.clone())));
-        let seen: CausalContext = seen.collect();
-        let mut data = doc.entries_of(&seen);
-        data.dead = seen.difference(&data.live());
-        bytes_of(&data) + self.receipt_bytes + ID_COST * self.guests.len() as u64
-    }
-}
-
 /// These entries were decoded or encoded before, so there is no error.
+#[inline(never)]
 fn bytes_of<T: Wire>(delta: &Delta<T>) -> u64 {
     delta.encode_compact().map_or(0, |bytes| bytes.len() as u64)
 }

@@ -6,10 +6,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::clock::Intervals;
-use crate::codec::{Limits, Reader, Wire, Writer};
+use crate::codec::{Limits, Reader, Writer};
 use crate::doc::Doc;
 use crate::dot::{Dot, ReplicaId};
-use crate::view::{Crdt, Opaque};
+use crate::view::{Crdt, Look, Opaque};
 
 /// The tag of the field with the receipts. `#[derive(Crdt)]` refuses it.
 pub const LEDGER_TAG: u32 = 267_218_517;
@@ -24,6 +24,13 @@ pub(super) struct Receipt<'a> {
 }
 
 impl<'a> Receipt<'a> {
+    /// Returns the receipts at the root of a document, each with its dot and its size in bytes.
+    pub(super) fn all(root: Look<'a>) -> impl Iterator<Item = (Dot, Self, usize)> {
+        let entries = root.unknown.receipts(root.holder);
+        entries
+            .filter_map(move |(dot, entry)| Some((root.ids.dot(dot), Self::read(entry)?, entry.bytes.len())))
+    }
+
     pub(super) fn read(entry: &'a Opaque) -> Option<Self> {
         if entry.tag != LEDGER_TAG {
             return None;
@@ -55,16 +62,13 @@ impl<'a> Receipt<'a> {
         to.into_bytes()
     }
 
-    /// Returns `None` if the type is no struct.
-    pub(super) fn entry<T: Wire>(&self) -> Option<T::Entry> {
-        let mut to = Writer::default();
-        let content = |to: &mut Writer| {
-            to.raw(&self.bytes());
-            Ok(())
-        };
-        to.field(LEDGER_TAG, content).ok()?;
-        let entry = T::decode_entry(&mut Reader::new(&to.into_bytes(), &Limits::TRUSTED)).ok()?;
-        T::opaque(&entry).is_some().then_some(entry)
+    /// Returns the bytes of a struct's entry with this receipt.
+    pub(super) fn entry(&self) -> Vec<u8> {
+        let (mut to, bytes) = (Writer::default(), self.bytes());
+        to.number(LEDGER_TAG);
+        to.number(bytes.len() as u64);
+        to.raw(&bytes);
+        to.into_bytes()
     }
 }
 
@@ -76,7 +80,7 @@ impl<T: Crdt> Doc<T> {
     /// Members have none.
     #[must_use]
     pub fn authors(&self, replica: ReplicaId) -> Vec<String> {
-        let receipts = self.opaque_entries().filter_map(|(_, entry)| Receipt::read(entry));
+        let receipts = Receipt::all(self.look()).map(|(_, receipt, _)| receipt);
         let users: BTreeSet<_> =
             receipts.filter(|receipt| receipt.guest == replica).map(|it| it.user).collect();
         users.into_iter().map(ToOwned::to_owned).collect()

@@ -3,8 +3,8 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use crate::clock::Stamp;
-use crate::codec::Wire;
+use crate::clock::{CausalContext, Stamp};
+use crate::codec::{Unreadable, Wire};
 use crate::doc::{Delta, Doc, Objection, Offered};
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{Flaw, Vetting, runs};
@@ -52,6 +52,7 @@ impl<T: Wire> Screened<T> {
 
     /// Returns this part for the rule of the application.
     #[must_use]
+    #[inline(never)]
     pub fn offered(&self) -> Offered<'_, T> {
         Offered { added: &self.delta, removed: self.removed.clone() }
     }
@@ -76,30 +77,19 @@ impl<T: Wire> Doc<T> {
     ) -> Result<Screened<T>, Objection> {
         let has_seen = |dot: Dot| self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq));
         let of = Vetting { has_seen: &has_seen, own, is_removal: false, is_nested: false };
-        check_dots(&change, of)?;
+        check_dots(change.unreadable(), &change.live(), &change.dead, of)?;
         let removed = self.entries_of(&change.dead);
         *read = removed.entries.len();
         for (dot, entry) in removed.entries.iter() {
             self.flaw(*dot, entry, Vetting { is_removal: true, ..of })?;
         }
         let mut dead = removed.live();
-        let mut is_whole = !self.has_unread_among(&change.dead);
-        let mut guests = Vec::new();
-        for (id, seqs) in change.dead.iter() {
-            let unseen = self.seen_of(id).map_or_else(|| seqs.clone(), |seen| seqs.difference(seen));
-            if !of.is_own(id) {
-                is_whole &= unseen.is_empty();
-            } else if !unseen.is_empty() {
-                unseen.iter().for_each(|(first, last)| _ = dead.insert_range(id, first, last));
-                guests.push(id);
-            }
-        }
+        let seen = |id| self.seen_of(id);
+        let (mut guests, has_all) = add_unseen(&mut dead, &change.dead, &seen, of);
+        let mut is_whole = has_all && !self.has_unread_among(&change.dead);
         let overtakes = !guests.is_empty();
         let (mut unseen, mut entries) = (Vec::new(), Vec::new());
-        for entry in change.entries {
-            let seen = self.seen_of(entry.0.replica);
-            runs::cut_out::<T>(entry, seen, &mut |part| unseen.push(part));
-        }
+        runs::extend_without::<T>(&mut unseen, change.entries.into_vec(), &seen);
         let (has_seen_removed, mut has_moot) = (is_whole, false);
         for (dot, entry) in unseen {
             match self.flaw(dot, &entry, of)? {
@@ -115,11 +105,12 @@ impl<T: Wire> Doc<T> {
         guests.sort_unstable();
         guests.dedup();
         let delta = Delta::new(entries, dead);
-        check_stamps(&delta, removed.stamps().map(Stamp::next).fold(latest, Stamp::max), latest)?;
+        check_stamps(&mut delta.stamps(), &mut removed.stamps(), latest)?;
         Ok(Screened { delta, removed, guests, is_whole, has_moot, overtakes })
     }
 
     /// Returns the flaw of an entry. A forbidden entry is an error.
+    #[inline(never)]
     fn flaw(&self, dot: Dot, entry: &T::Entry, of: Vetting<'_>) -> Result<Option<Flaw>, Objection> {
         match T::vet(Some(self), entry, dot, of) {
             Err(Flaw::Forbidden(what)) => Err(format!("a guest cannot {what}").into()),
@@ -128,33 +119,54 @@ impl<T: Wire> Doc<T> {
     }
 }
 
-fn check_dots<T: Wire>(change: &Delta<T>, of: Vetting<'_>) -> Result<(), Objection> {
-    if let Some(unreadable) = change.unreadable().first() {
+/// Adds the guest's own unseen dots among `dead` to `to`. Returns their ids, and whether all other dots were seen.
+fn add_unseen(
+    to: &mut CausalContext,
+    dead: &CausalContext,
+    seen: &runs::SeqsOf<'_>,
+    of: Vetting<'_>,
+) -> (Vec<ReplicaId>, bool) {
+    let (mut guests, mut has_all) = (Vec::new(), true);
+    for (id, seqs) in dead.iter() {
+        let unseen = seen(id).map_or_else(|| seqs.clone(), |seen| seqs.difference(seen));
+        if !of.is_own(id) {
+            has_all &= unseen.is_empty();
+        } else if !unseen.is_empty() {
+            unseen.iter().for_each(|(first, last)| _ = to.insert_range(id, first, last));
+            guests.push(id);
+        }
+    }
+    (guests, has_all)
+}
+
+fn check_dots(
+    unreadable: Vec<Unreadable>,
+    live: &CausalContext,
+    dead: &CausalContext,
+    of: Vetting<'_>,
+) -> Result<(), Objection> {
+    if let Some(unreadable) = unreadable.first() {
         return Err(format!("the server cannot read a value: {unreadable}").into());
     }
-    if !change.first_dots().all(|dot| of.is_own(dot.replica)) {
+    if !live.iter().all(|(id, _)| of.is_own(id)) {
         return Err(
             "the change has entries of another writer, for example from an import or an earlier release"
                 .into(),
         );
     }
-    let is_high = |id: &ReplicaId| change.dead.max(*id) > MAX_SEQ;
-    if change.entries.iter().any(|entry| runs::last_seq::<T>(entry) > MAX_SEQ) || of.own.iter().any(is_high) {
+    if of.own.iter().any(|id| live.max(*id).max(dead.max(*id)) > MAX_SEQ) {
         return Err("a guest cannot have written so many entries".into());
     }
     Ok(())
 }
 
-fn check_stamps<T: Wire>(delta: &Delta<T>, allowed: Stamp, latest: Stamp) -> Result<(), Objection> {
-    match delta.stamps().max().filter(|stamp| *stamp > allowed) {
-        Some(stamp) => {
-            let seconds = (stamp.millis() - latest.millis()).div_ceil(1000);
-            Err(Objection::Later(format!(
-                "the clock of this device was ahead, so the change waits for {seconds} s"
-            )))
-        }
-        None => Ok(()),
-    }
+type Stamps<'a> = &'a mut dyn Iterator<Item = Stamp>;
+
+fn check_stamps(added: Stamps<'_>, removed: Stamps<'_>, latest: Stamp) -> Result<(), Objection> {
+    let allowed = removed.map(Stamp::next).fold(latest, Stamp::max);
+    let Some(stamp) = added.max().filter(|stamp| *stamp > allowed) else { return Ok(()) };
+    let seconds = (stamp.millis() - latest.millis()).div_ceil(1000);
+    Err(Objection::Later(format!("the clock of this device was ahead, so the change waits for {seconds} s")))
 }
 
 impl<T: Wire> Offered<'_, T> {

@@ -6,8 +6,9 @@ use core::cell::RefCell;
 use core::{fmt, mem};
 
 use crate::clock::CausalContext;
-use crate::doc::{Delta, Doc, sort_entries};
+use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
+use crate::sort;
 use crate::view::{Change, Crdt, Lineage, Names, Renames, Renewal, Renewed, Standing, runs};
 
 /// One step of an [`UndoLog`](super::UndoLog): the entries that a change added, and those that it removed.
@@ -41,7 +42,8 @@ impl<T: Crdt> UndoStep<T> {
     /// Call [`observe`](UndoStep::observe) after the change is merged.
     #[must_use]
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
-        let removed = before.entries_of(change.dead()).with_unread(before.unread_among(change.dead()));
+        let removed = before.entries_of(change.dead()).entries.into_vec();
+        let removed = before.delta_of(removed, before.unread_among(change.dead()), CausalContext::default());
         // A loose item goes with its content. Until the step is observed, assume that the change took all of it.
         let loose = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
         let cut = Standing { is_cut: true, ..Standing::default() };
@@ -166,8 +168,7 @@ impl<T: Crdt> UndoStep<T> {
             let (unread, originals) = (delta.unread().to_vec(), delta.originals().to_vec());
             let mut entries = mem::take(delta).entries.into_vec();
             entries.iter_mut().for_each(|(dot, entry)| T::rename_items(entry, *dot, items));
-            *delta =
-                Delta::new(entries, CausalContext::default()).with_unread(unread).with_originals(originals);
+            *delta = Delta::new(entries, CausalContext::default()).with_kept([unread, originals]);
         }
     }
 
@@ -283,7 +284,7 @@ fn renewed(dots: &CausalContext, renewals: &[Renewal]) -> (CausalContext, Causal
 
 /// Returns a document with these entries, of which each dot has one.
 fn view_of<T: Crdt>(mut entries: Vec<(Dot, T::Entry)>) -> Doc<T> {
-    sort_entries(&mut entries);
+    sort::by_dot(&mut entries);
     let mut view = Doc::<T>::default();
     for entry in entries {
         view.join_owned(entry);
@@ -300,5 +301,5 @@ fn without<T: Crdt>(delta: Delta<T>, dots: &CausalContext) -> Delta<T> {
         let seqs = dots.get(entry.0.replica);
         runs::cut_out::<T>(entry, seqs, &mut |part| left.push(part));
     }
-    Delta::new(left, CausalContext::default()).with_unread(unread).with_originals(originals)
+    Delta::new(left, CausalContext::default()).with_kept([unread, originals])
 }

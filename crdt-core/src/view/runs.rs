@@ -6,11 +6,12 @@
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt;
 
 use super::Crdt;
 use crate::clock::Intervals;
-use crate::dot::Dot;
+use crate::dot::{Dot, ReplicaId};
 
 /// The characters of one entry, in the order of their dots.
 #[doc(hidden)]
@@ -139,10 +140,26 @@ pub(crate) fn cut_out<T: Crdt>(
     let (first, last) = (entry.0.seq, last_seq::<T>(&entry));
     match seqs {
         Some(seqs) if seqs.covers(first, last) => {}
-        Some(seqs) if first < last => {
+        Some(seqs) if T::HAS_RUNS && first < last => {
             cut::<T>(&entry, &mut Intervals::from_run(first, last).difference(seqs).iter(), each);
         }
         _ => each(entry),
+    }
+}
+
+/// Finds the numbers of a replica in a set of dots.
+pub(crate) type SeqsOf<'a> = dyn Fn(ReplicaId) -> Option<&'a Intervals> + 'a;
+
+/// Appends the parts of entries whose dots are not in a set.
+#[inline(never)]
+pub(crate) fn extend_without<T: Crdt>(
+    to: &mut Vec<(Dot, T::Entry)>,
+    entries: Vec<(Dot, T::Entry)>,
+    dots: &SeqsOf<'_>,
+) {
+    for entry in entries {
+        let seqs = dots(entry.0.replica);
+        cut_out::<T>(entry, seqs, &mut |part| to.push(part));
     }
 }
 

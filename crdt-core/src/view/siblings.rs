@@ -1,20 +1,19 @@
 //! The concurrent entries of one slot, in order.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::{self, Vec};
 use core::iter::Rev;
 use core::{mem, slice};
 
 use super::{Keyed, LocalDot};
-use crate::few::{Few, MANY};
+use crate::few::{ColdBox, Few, MANY};
 
 /// Entries in an order that the caller defines: a list, or a tree if untrusted bytes contain many.
 #[derive(Clone)]
 pub(super) enum Siblings<E> {
     /// In reverse order. The latest write usually comes first, and it is appended at the end.
     Few(Few<(LocalDot, E)>),
-    Many(Box<OverflowTree<E>>),
+    Many(ColdBox<OverflowTree<E>>),
 }
 
 /// Finds, inserts and removes an entry in logarithmic time.
@@ -52,7 +51,7 @@ impl<E> Siblings<E> {
     #[cold]
     fn insert_many(&mut self, new: (LocalDot, E), precedes: impl Fn(&(LocalDot, E), &(LocalDot, E)) -> bool) {
         if let Self::Few(list) = self {
-            let mut tree = Box::new(OverflowTree { entries: Keyed::default(), slots: BTreeMap::new() });
+            let mut tree = ColdBox::new(OverflowTree { entries: Keyed::default(), slots: BTreeMap::new() });
             mem::take(list).into_iter().for_each(|entry| tree.insert(entry, &precedes));
             *self = Self::Many(tree);
         }

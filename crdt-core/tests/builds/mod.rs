@@ -3,6 +3,7 @@
 mod in_part;
 mod new_fields;
 mod readable;
+mod without_texts;
 
 use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Delta, Doc, Replica, ReplicaId};

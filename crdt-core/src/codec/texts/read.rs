@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::envelope::{IntoDoc, decode_entries};
+use crate::codec::envelope::{IntoDelta, IntoDoc, decode_entries};
 use crate::codec::head::{GROUPED, PLAIN, encode_head};
 use crate::codec::path::encode_path;
 use crate::codec::pieces::{self, Part, Writers};
@@ -104,47 +104,82 @@ impl<T: Wire> Doc<T> {
         (others, entries): (&[(ReplicaId, Intervals)], usize),
         rest: &CausalContext,
     ) -> Result<Self, DecodeError> {
-        let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
         let mut filling = Filling::<T>::new(others, entries);
-        let (mut runs, mut strays, mut left) = (Vec::new(), Strays::default(), limits.max_entries - entries);
-        let mut before = &[][..];
-        let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
-        let texts = input.count()?;
-        if texts == 0 {
-            return Err(DecodeError::Malformed { rule: "only documents with text have version 4" });
-        }
-        for _ in 0..texts {
-            let start = input.rest();
-            let (steps, path) = skip_path(&mut input)?;
-            let whole = &start[..start.len() - input.len()];
-            if whole <= before {
-                return Err(DecodeError::Malformed { rule: "texts are in the order of their paths" });
-            }
-            before = whole;
-            let mut part = pieces::decode(&mut input, &mut writers)?;
-            left = left
-                .checked_sub(part.sequence.order.len())
-                .ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
-            let from = runs.len();
-            runs.extend(part.runs());
-            let mut text = NewText { steps, path: path.clone(), part: &mut part };
-            if !filling.put_runs(&runs[from..], |root, at, each| root.put_text(at, &mut text, each)) {
-                strays.add((steps, path), &part, &writers, max_bytes)?;
-            }
-        }
-        check_runs(&mut runs, &writers, rest)?;
+        let strays = read_texts(&mut input, limits, (others, entries), rest, &mut |runs, text| {
+            filling.put_runs(runs, |root, at, each| root.put_text(at, text, each))
+        })?;
         let mut into = IntoDoc::new(filling);
         decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
         let mut doc = into.finish();
-        if !strays.entries.is_empty() {
-            doc.merge(strays.decode(limits)?);
+        if let Some(strays) = strays {
+            doc.merge(Delta::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
         doc.see(rest);
-        if doc.unreadable_len() > 0 {
-            unread::check_type(&doc)?;
-        }
-        Ok(doc)
+        doc.check_type().map(|()| doc)
     }
+}
+
+impl<T: Wire> Delta<T> {
+    /// Works like [`Doc::decode_texts`]. A type without texts needs no document for it, and so compiles much less.
+    #[cold]
+    pub(in crate::codec) fn decode_texts(
+        mut input: Reader<'_>,
+        limits: &Limits,
+        (others, entries): (&[(ReplicaId, Intervals)], usize),
+        rest: &CausalContext,
+    ) -> Result<Self, DecodeError> {
+        if T::HAS_TEXTS {
+            return Doc::<T>::decode_texts(input, limits, (others, entries), rest).map(|doc| doc.to_delta());
+        }
+        let strays = read_texts(&mut input, limits, (others, entries), rest, &mut |_, _| false)?;
+        let mut into = IntoDelta::new(others, entries, CausalContext::default());
+        decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
+        let mut delta = into.finish(false);
+        if let Some(strays) = strays {
+            delta.merge(Self::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
+        }
+        delta.dead = rest.difference(&delta.live());
+        unread::check_type(delta.unreadable(), delta.entries.is_empty()).map(|()| delta)
+    }
+}
+
+/// Passes each text to `put`, with its dots. Returns the characters that `put` refuses, as a delta of version 1.
+fn read_texts(
+    input: &mut Reader<'_>,
+    limits: &Limits,
+    (others, entries): (&[(ReplicaId, Intervals)], usize),
+    rest: &CausalContext,
+    put: &mut dyn FnMut(&[Run], &mut NewText<'_, '_>) -> bool,
+) -> Result<Option<Vec<u8>>, DecodeError> {
+    let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
+    let (mut runs, mut strays, mut left) = (Vec::new(), Strays::default(), limits.max_entries - entries);
+    let mut before = &[][..];
+    let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
+    let texts = input.count()?;
+    if texts == 0 {
+        return Err(DecodeError::Malformed { rule: "only documents with text have version 4" });
+    }
+    for _ in 0..texts {
+        let start = input.rest();
+        let (steps, path) = skip_path(input)?;
+        let whole = &start[..start.len() - input.len()];
+        if whole <= before {
+            return Err(DecodeError::Malformed { rule: "texts are in the order of their paths" });
+        }
+        before = whole;
+        let mut part = pieces::decode(input, &mut writers)?;
+        left = left
+            .checked_sub(part.sequence.order.len())
+            .ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
+        let from = runs.len();
+        runs.extend(part.runs());
+        let mut text = NewText { steps, path: path.clone(), part: &mut part };
+        if !put(&runs[from..], &mut text) {
+            strays.add((steps, path), &part, &writers, max_bytes)?;
+        }
+    }
+    check_runs(&mut runs, &writers, rest)?;
+    Ok((!strays.entries.is_empty()).then(|| strays.encode()))
 }
 
 /// Skips the path of a text. Returns the number of steps and a reader of them.
@@ -241,12 +276,12 @@ impl Strays {
         Ok(())
     }
 
-    /// Reads the entries in the way of version 1, which keeps unknown fields and unreadable keys.
-    fn decode<T: Wire>(mut self, limits: &Limits) -> Result<Delta<T>, DecodeError> {
-        sort::by_key(&mut self.entries, |(dot, _)| *dot);
+    /// Writes the entries in version 1, which keeps unknown fields and unreadable keys.
+    fn encode(mut self) -> Vec<u8> {
+        sort::by_dot(&mut self.entries);
         let live = self.entries.iter().map(|(dot, _)| *dot).collect();
         let mut bytes = encode_head(PLAIN, &live, &CausalContext::default(), self.entries.len());
         self.entries.iter().for_each(|(_, entry)| bytes.raw(entry));
-        Delta::decode(&bytes.into_bytes(), &Limits { max_bytes: usize::MAX, ..*limits })
+        bytes.into_bytes()
     }
 }

@@ -9,6 +9,7 @@ use super::{
     malformed, stem,
 };
 use crate::clock::{CausalContext, Intervals, Stamp};
+use crate::codec::envelope::IntoDelta;
 use crate::codec::front::unfold;
 use crate::codec::head::{decode_ids, decode_runs};
 use crate::codec::pieces::{
@@ -16,33 +17,20 @@ use crate::codec::pieces::{
 };
 use crate::codec::unread::Found;
 use crate::codec::{DecodeError, Limits, Reader, Wire, unread};
-use crate::doc::{Delta, Doc, Late, sort_entries};
+use crate::doc::{Delta, Doc, Late};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sequence::{Path, ROOT, SEGMENT, Step};
-use crate::sort;
 use crate::view::Characters;
 use crate::view::runs::bytes_of;
 
 impl<T: Wire> Delta<T> {
     /// Decodes version 6.
     pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
-        let (mut entries, mut unread, mut originals) = (Few::default(), Vec::new(), Vec::new());
-        let (dead, _) = read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| match found {
-            Found::Read(entry) => entries.push((dot, entry)),
-            Found::InPart(entry, original) => {
-                entries.push((dot, entry));
-                originals.push((dot, original));
-            }
-            Found::Kept(kept) => unread.push((dot, kept)),
-        })?;
-        if !entries.is_sorted_by_key(|(dot, _)| *dot) {
-            sort_entries(&mut entries);
-        }
-        for kept in [&mut unread, &mut originals] {
-            sort::by_key(kept, |(dot, _)| *dot);
-        }
-        Ok(Self::new(entries, dead).with_unread(unread).with_originals(originals))
+        let mut into = IntoDelta::new(&[], 0, CausalContext::default());
+        into.delta.dead =
+            read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?.0;
+        Ok(into.finish(false))
     }
 
     /// Returns the error that [`decode`](Delta::decode) would return. It keeps no entry of version 6.

@@ -103,6 +103,7 @@ impl<'a> Route<'a> {
     ///
     /// # Errors
     /// As [`Wire::decode_entry`].
+    #[inline(never)]
     pub fn entry<T: Wire>(&mut self) -> Result<T::Entry, DecodeError> {
         let spelled;
         let bytes = if let Some(Leaf::Entry(bytes)) = self.leaf() {
