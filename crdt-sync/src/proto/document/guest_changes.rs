@@ -1,14 +1,13 @@
 //! The changes of checked guests in the document of a host.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::{DecodeError, Limits, Wire};
 use crdt_core::guest::Ledger;
 use crdt_core::{Delta, Objection, Replica, ReplicaId};
 
-use super::Typed;
+use super::typed::{Parts, join_all};
 use crate::proto::checked::{GuestKey, Rule, Terms, sha256};
 
 /// The largest number of keys in an offer. A page has one for each visit with an edit.
@@ -33,37 +32,37 @@ pub(crate) struct Offer<'a> {
 /// The hash of each change of an offer, and the dots that it adds.
 type Sources = Vec<([u8; 32], CausalContext)>;
 
+/// Decodes a change, and returns the dots that it adds.
+type Decode<'a> = dyn FnMut(&[u8], &Limits) -> Result<CausalContext, DecodeError> + 'a;
+
 impl Offer<'_> {
     pub(in crate::proto) fn bytes(&self) -> usize {
         self.deltas.iter().map(|delta| delta.len()).sum()
     }
 
-    /// Returns the sum of the changes. They share the limits of one update.
-    fn sum<T: Wire>(&self) -> Result<(Delta<T>, Sources), Objection> {
+    /// Passes each change to `decode`, and returns the replica ids of the keys, ascending. The changes share the limits of
+    /// one update.
+    fn read(&self, decode: &mut Decode<'_>) -> Result<(Vec<ReplicaId>, Sources), Objection> {
+        if self.keys.len() > MAX_KEYS {
+            return Err(format!("a change may have {MAX_KEYS} keys").into());
+        }
         let total = self.bytes().max(1) as u128;
-        let mut sums = VecDeque::new();
         let mut sources = Sources::new();
         let mut all = CausalContext::default();
         for bytes in self.deltas {
             let share = |limit: usize| (limit as u128 * bytes.len() as u128 / total) as usize;
             let (max_bytes, max_entries) = (share(self.limits.max_bytes), share(self.limits.max_entries));
-            let change = Delta::<T>::decode(bytes, &Limits { max_bytes, max_entries, ..*self.limits })
+            let added = decode(bytes, &Limits { max_bytes, max_entries, ..*self.limits })
                 .map_err(|error| format!("the change cannot be read: {error}"))?;
-            let added = change.live();
             if !added.intersection(&all).is_empty() {
                 return Err("two changes of a group add the same dot".into());
             }
             all.union_with(&added);
             sources.push((sha256(&[bytes]), added));
-            sums.push_back(change);
         }
-        // Merging in pairs takes n log n steps for any order of the dots.
-        loop {
-            let mut sum = sums.pop_front().unwrap_or_default();
-            let Some(next) = sums.pop_front() else { return Ok((sum, sources)) };
-            sum.merge(next);
-            sums.push_back(sum);
-        }
+        let mut own: Vec<ReplicaId> = self.keys.iter().map(GuestKey::id).collect();
+        own.sort_unstable();
+        Ok((own, sources))
     }
 }
 
@@ -98,20 +97,20 @@ pub(crate) trait GuestChanges {
     fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool;
 }
 
-impl<T: Wire> GuestChanges for Typed<T> {
+impl<T: Wire> GuestChanges for Parts<T> {
     fn stage_offer(
         &mut self,
         offer: &Offer<'_>,
         host: &mut Replica,
         read: &mut usize,
     ) -> Result<bool, Rejection> {
-        let Offer { user, keys, terms, .. } = *offer;
-        if keys.len() > MAX_KEYS {
-            return Err(Objection::from(format!("a change may have {MAX_KEYS} keys")).into());
-        }
-        let (change, mut sources) = offer.sum::<T>()?;
-        let mut own: Vec<ReplicaId> = keys.iter().map(GuestKey::id).collect();
-        own.sort_unstable();
+        let Offer { user, terms, .. } = *offer;
+        let mut changes = Vec::new();
+        let (mut own, mut sources) = offer.read(&mut |bytes, limits| {
+            changes.push(Delta::<T>::decode(bytes, limits)?);
+            Ok(changes[changes.len() - 1].live())
+        })?;
+        let change = join_all(changes);
         self.ledger.check_owner(&self.doc, user, &own)?;
         // The id of initial content is a hash of that content, so it needs no key.
         if own.is_empty()

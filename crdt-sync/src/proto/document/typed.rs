@@ -1,7 +1,8 @@
 //! A document of one type, as the protocol sees it.
 
 use std::any::Any;
-use std::mem;
+use std::mem::{self, ManuallyDrop};
+use std::ops::{Deref, DerefMut};
 use std::sync::Weak;
 
 use crdt_core::clock::{CausalContext, Stamp};
@@ -23,8 +24,10 @@ const WITH_LENGTHS: u8 = 2;
 /// A chunk in version 6 has this many times as many entries as another one.
 const COMPACT_CHUNK: usize = 256;
 
-/// A document of one type.
-pub(crate) struct Typed<T: Wire> {
+/// A document of one type. One function drops its parts, because the compiler would copy that code into each owner.
+pub(crate) struct Typed<T: Wire>(ManuallyDrop<Option<Parts<T>>>);
+
+pub(crate) struct Parts<T: Wire> {
     form: Form,
     is_compact: bool,
     pub(in crate::proto) doc: Doc<T>,
@@ -56,10 +59,11 @@ struct Passage<T: Wire> {
 
 impl<T: Wire> Typed<T> {
     /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
+    #[inline(never)]
     pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
         let (doc, staged) = (Doc::with_key(key), Delta::default());
         let is_compact = T::SHARES_PATHS && format == StoreFormat::Compact;
-        Self {
+        Self(ManuallyDrop::new(Some(Parts {
             form: Form::Short,
             is_compact,
             doc,
@@ -69,14 +73,38 @@ impl<T: Wire> Typed<T> {
             watched: Vec::new(),
             transfers: Vec::new(),
             last_transfer: 0,
-        }
+        })))
     }
+}
 
+impl<T: Wire> Deref for Typed<T> {
+    type Target = Parts<T>;
+
+    fn deref(&self) -> &Parts<T> {
+        self.0.as_ref().expect("a document has its parts until it is dropped")
+    }
+}
+
+impl<T: Wire> DerefMut for Typed<T> {
+    fn deref_mut(&mut self) -> &mut Parts<T> {
+        self.0.as_mut().expect("a document has its parts until it is dropped")
+    }
+}
+
+impl<T: Wire> Drop for Typed<T> {
+    #[inline(never)]
+    fn drop(&mut self) {
+        *self.0 = None;
+    }
+}
+
+impl<T: Wire> Parts<T> {
     pub(crate) fn set_form(&mut self, form: Form) {
         self.form = form;
     }
 
     /// Returns `None` if the old format needs more than `max_bytes`.
+    #[inline(never)]
     fn encode(
         &self,
         delta: &Delta<T>,
@@ -99,6 +127,7 @@ impl<T: Wire> Typed<T> {
         }
     }
 
+    #[inline(never)]
     fn decode(&self, bytes: &[u8], limits: &Limits) -> Result<Delta<T>, DecodeError> {
         self.check_version(bytes)?;
         Delta::decode(bytes, limits)
@@ -229,6 +258,7 @@ impl<T: Wire> Document for Typed<T> {
         past.answer(&self.doc, questions, pieces, most)
     }
 
+    #[inline(never)]
     fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
         self.staged = self.decode(bytes, limits)?;
         Ok(())
@@ -275,10 +305,12 @@ impl<T: Wire> Document for Typed<T> {
         self.doc.unreadable_len()
     }
 
+    #[inline(never)]
     fn staged_stamps(&self, each: &mut dyn FnMut(Stamp)) {
         self.staged.stamps().for_each(each);
     }
 
+    #[inline(never)]
     fn merge(&mut self) -> bool {
         let delta = self.take_staged();
         self.doc.merge(delta)
@@ -287,7 +319,7 @@ impl<T: Wire> Document for Typed<T> {
     #[cfg(not(crdt_guest))]
     fn merge_encoded(&mut self, bytes: &[u8]) {
         // The values of other types need not come back unchanged from their bytes.
-        if self.json().is_some() && is_tree(bytes) {
+        if T::GAINS_RIGHTS && self.json().is_some() && is_tree(bytes) {
             drop(self.take_staged());
             self.doc.merge_tree(bytes, &Limits::TRUSTED, &mut |_| {}).expect("the bytes were checked");
         } else {
@@ -301,8 +333,11 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn join(&self, deltas: &[&[u8]], limits: &Limits) -> Option<Vec<u8>> {
-        let decode = |bytes: &&[u8]| self.decode(bytes, limits).ok();
-        let joined = join_all(deltas.iter().map(decode).collect::<Option<_>>()?);
+        let mut all = Vec::with_capacity(deltas.len());
+        for bytes in deltas {
+            all.push(self.decode(bytes, limits).ok()?);
+        }
+        let joined = join_all(all);
         self.encode(&joined, self.is_compact, limits.max_bytes).ok()?
     }
 
@@ -346,12 +381,15 @@ impl<T: Wire> Document for Typed<T> {
         max_bytes: usize,
     ) -> Option<Result<Chunk, EncodeError>> {
         let at = self.transfers.iter().position(|passage| passage.id == transfer)?;
-        let (Passage { transfer, most, names, .. }, doc) = (&mut self.transfers[at], &self.doc);
+        let Parts { transfers, doc, .. } = &mut **self;
+        let Passage { transfer, most, names, .. } = &mut transfers[at];
         let is_compact = T::SHARES_PATHS && most.is_compact;
         let (mut scale, mut bytes, room) =
             (is_compact.then(Scale::default), Writer::default(), most.bytes / 4);
         let weigh = |entry: &T::Entry| {
-            if let Some(scale) = scale.as_mut().filter(|_| T::SHARES_PATHS) {
+            if T::SHARES_PATHS
+                && let Some(scale) = &mut scale
+            {
                 let content = scale.add::<T>(entry);
                 return if scale.total() < room { content } else { room };
             }
@@ -405,7 +443,7 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn for_guests(&mut self) -> Option<&mut dyn GuestChanges> {
-        if const { CAN_BE_MEMBER && T::IS_STRUCT } { Some(self) } else { None }
+        if const { CAN_BE_MEMBER && T::IS_STRUCT } { Some(&mut **self) } else { None }
     }
 
     fn has_rights(&self) -> bool {
@@ -437,13 +475,13 @@ impl<T: Wire> Document for Typed<T> {
         limits: &Limits,
         each: &mut dyn FnMut(usize, &dyn Rights),
     ) -> Vec<Drawn> {
-        let entries: Vec<_> = places.iter().map(|place| entry_at::<T>(place, limits).ok()).collect();
         self.edit(
             writer,
             None,
             &mut |editor| {
-                for (index, at) in entries.iter().enumerate() {
-                    at.iter().for_each(|at| T::rights(&editor, at, &mut |rights| each(index, rights)));
+                for (index, place) in places.iter().enumerate() {
+                    let Ok(at) = entry_at::<T>(place, limits) else { continue };
+                    T::rights(&editor, &at, &mut |rights| each(index, rights));
                 }
                 true
             },
@@ -460,6 +498,7 @@ pub(super) fn place<T: Wire>(at: &T::Entry) -> Option<CounterPath> {
 }
 
 /// Returns an entry with this path.
+#[inline(never)]
 fn entry_at<T: Wire>(place: &[u8], limits: &Limits) -> Result<T::Entry, DecodeError> {
     let mut from = Reader::new(place, limits);
     let at = T::decode_entry(&mut from)?;
@@ -468,15 +507,14 @@ fn entry_at<T: Wire>(place: &[u8], limits: &Limits) -> Result<T::Entry, DecodeEr
 
 /// Merges the deltas in pairs, then the results in pairs, and so on. This copies each entry only O(log n)
 /// times.
-fn join_all<T: Wire>(mut deltas: Vec<Delta<T>>) -> Delta<T> {
-    while deltas.len() > 1 {
-        let mut rest = deltas.into_iter();
-        let pairs = std::iter::from_fn(|| {
-            let mut pair = rest.next()?;
-            rest.next().into_iter().for_each(|other| pair.merge(other));
-            Some(pair)
-        });
-        deltas = pairs.collect();
+pub(super) fn join_all<T: Wire>(mut deltas: Vec<Delta<T>>) -> Delta<T> {
+    let mut step = 1;
+    while step < deltas.len() {
+        for at in (step..deltas.len()).step_by(2 * step) {
+            let other = mem::take(&mut deltas[at]);
+            deltas[at - step].merge(other);
+        }
+        step *= 2;
     }
-    deltas.pop().unwrap_or_default()
+    deltas.first_mut().map(mem::take).unwrap_or_default()
 }
