@@ -109,6 +109,8 @@ pub mod store;
 #[cfg(feature = "quic")]
 mod net;
 
+#[cfg(all(fuzzing, feature = "quic"))]
+pub use net::fuzz_presence;
 #[cfg(feature = "quic")]
 pub use net::{
     Access, Builder, ChangeKind, ConflictCounts, ConflictKind, ConflictRecord, Congestion, Connections,

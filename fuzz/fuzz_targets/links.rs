@@ -11,6 +11,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         (b"link", frames) => fuzzing::link(frames),
         (b"tombstones", [head, records @ ..]) => fuzzing::tombstones(head, records),
         (b"roster", [bytes]) => fuzzing::roster(bytes),
+        (b"early", [frame]) => fuzzing::early(frame),
+        (b"presence", [fields]) => crdt_sync::fuzz_presence(fields),
         (b"member", frames) => member(frames),
         _ => {}
     }

@@ -73,6 +73,8 @@ pub use status::report::{
 };
 pub use status::store_health::Health;
 pub use tasks::feed::{FeedError, FeedPosition};
+#[cfg(fuzzing)]
+pub use tasks::presence::fuzz_presence;
 pub use tls::certs;
 pub use tls::certs::Identity;
 pub use transport::link_error::LinkError;

@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
+use crdt_core::Json;
+
 use super::config::Config;
+use super::document::Typed;
+use super::machine::Machine;
 use super::membership::roster::Roster;
 use super::membership::roster::stored::disown_roster;
 use super::multidoc::mux::{CloseReason, Mux, MuxEvent, Terms};
+use super::peer_id::PeerId;
 use super::time::Now;
 use super::tombstones::tombstone::Tombstone;
 use super::tombstones::{HEAD, Horizon, Tombstones};
+use super::wire::vector;
 
 const NOW: Now = Now { mono: Duration::from_secs(1), wall_ms: 1_700_000_000_000 };
 const KEEP: Duration = Duration::from_secs(3600);
@@ -28,7 +34,10 @@ pub fn link(frames: &[&[u8]]) {
                 assert!(!running.contains(&name), "a document has one substream");
                 running.extend(mux.begin(&name, terms, name.clone()).then_some(name));
             }
-            MuxEvent::Frame(name, _) | MuxEvent::Long(name, _) | MuxEvent::Datagram(name, _) => {
+            MuxEvent::Frame(name, _)
+            | MuxEvent::Long(name, _)
+            | MuxEvent::Early(name, _)
+            | MuxEvent::Datagram(name, _) => {
                 assert!(running.contains(&name), "data belongs to a running substream");
             }
             MuxEvent::Ended(name, engine, _) => {
@@ -43,6 +52,19 @@ pub fn link(frames: &[&[u8]]) {
             _ => {}
         }
     }
+}
+
+/// Passes a frame to an empty document as early data, with and without a valid head. The hello must still follow.
+pub fn early(frame: &[u8]) {
+    let mut typed =
+        Machine::<Typed<Json>>::named(Config::new("fuzz"), [1; 32], NOW, false).expect("the defaults");
+    let (engine, peer) = (typed.any_mut(), PeerId(0));
+    engine.connected(peer, "peer", NOW);
+    let head = [&[0][..], &vector::hash(engine.vector()).to_le_bytes()].concat();
+    engine.handle_early(peer, &[&head, frame].concat(), NOW);
+    engine.handle_early(peer, frame, NOW);
+    let frames = std::iter::from_fn(|| engine.poll_transmit(peer, 8192, NOW)).take(3).count();
+    assert!(matches!(frames, 1 | 2), "only a hello and a report leave before the hello of the peer");
 }
 
 /// Reads the head of a table, and merges tombstones into it. The host must read all rows that it writes.

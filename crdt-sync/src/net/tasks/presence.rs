@@ -151,6 +151,14 @@ fn texts(mut bytes: &[u8]) -> Option<Vec<String>> {
     Some(texts)
 }
 
+/// Reads the fields of a record for the fuzzer. A host must read each record that it passes on.
+#[cfg(fuzzing)]
+pub fn fuzz_presence(fields: &[u8]) {
+    if let Some(record) = decode(fields) {
+        assert_eq!(decode(&encode(&record)[1..]), Some(record));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
