@@ -29,7 +29,10 @@ fn time_for(bytes: usize, rate: u64) -> Duration {
 
 impl World {
     fn new(hosts: usize) -> Self {
-        Self { hosts: Hosts::cluster(&HostsConfig::new(hosts), 1).unwrap(), expected: BTreeMap::new() }
+        Self {
+            hosts: Hosts::cluster(&HostsConfig::new(hosts), 1).expect("the defaults"),
+            expected: BTreeMap::new(),
+        }
     }
 
     /// Returns two hosts with an idle link.
@@ -56,7 +59,9 @@ impl World {
 
     fn set(&mut self, host: usize, name: &str, field: &str, size: usize) {
         let value: String = name.chars().cycle().take(size).collect();
-        self.hosts.write(host, name, |page| page.fields.insert(field.to_owned(), value.clone())).unwrap();
+        self.hosts
+            .write(host, name, |page| page.fields.insert(field.to_owned(), value.clone()))
+            .expect("a small update");
         self.hosts.close(host, name);
         self.expected.entry(name.to_owned()).or_default().insert(field.to_owned(), value);
     }
@@ -71,7 +76,7 @@ impl World {
     fn missing(&self, host: usize, peers: &[usize]) -> usize {
         let missing =
             |peer: &usize| self.hosts.backlog(host, *peer).map_or(usize::MAX, |(missing, _)| missing);
-        peers.iter().map(missing).max().unwrap()
+        peers.iter().map(missing).max().expect("a peer")
     }
 
     /// Checks that a host gets all values within this time and these bytes on all links.
@@ -86,8 +91,8 @@ impl World {
 
     fn check_values(&mut self, host: usize) {
         for (name, expected) in &self.expected {
-            self.hosts.open(host, name).unwrap();
-            let page = self.hosts.doc(host, name).unwrap();
+            self.hosts.open(host, name).expect("the host runs");
+            let page = self.hosts.doc(host, name).expect("it is open");
             let found: BTreeMap<_, _> =
                 page.fields.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
             assert!(found == *expected, "{name} differs on host {host}");
