@@ -194,14 +194,16 @@ fn a_large_write_passes_an_import_if_a_caller_waits_for_it() {
 
 #[test]
 fn a_reader_gets_a_new_document_during_an_import() {
-    let mut world = World::linked(4 * MBIT);
-    world.import("body", 300, 10_000);
-    world.hosts.run_for(SECOND);
-    world.set(0, "posts/1", "body", 30_000);
-    world.hosts.catch_up(1, Some("posts/1"));
-    let event = world.hosts.next_event(world.hosts.elapsed() + 2 * SECOND);
-    assert!(matches!(event, Some(HostEvent::CaughtUp { .. })));
-    assert_eq!(world.hosts.doc(1, "posts/1").unwrap().fields.len(), 1);
+    for (count, size) in [(100, 10_000), (500, 2_000)] {
+        let mut world = World::linked(MBIT);
+        world.import("body", count, size);
+        world.hosts.run_for(SECOND);
+        world.set(0, "posts/1", "body", 30_000);
+        world.hosts.catch_up(1, Some("posts/1"));
+        let event = world.hosts.next_event(world.hosts.elapsed() + 4 * SECOND);
+        assert!(matches!(event, Some(HostEvent::CaughtUp { .. })), "behind documents of {size} bytes");
+        assert_eq!(world.hosts.doc(1, "posts/1").unwrap().fields.len(), 1);
+    }
 }
 
 #[test]

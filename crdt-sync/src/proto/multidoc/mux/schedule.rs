@@ -33,9 +33,16 @@ struct Rank {
 pub(super) struct Schedule {
     ranks: BTreeMap<Arc<str>, Rank>,
     by_rank: BTreeSet<(Rank, Arc<str>)>,
-    by_age: BTreeSet<(Duration, Arc<str>)>,
+    by_age: BTreeSet<((bool, Duration), Arc<str>)>,
     /// The oldest document has the turn while this is positive.
     credit: isize,
+}
+
+impl Rank {
+    /// Urgent bulk counts as the oldest, because small documents can take all other turns.
+    fn age(self) -> (bool, Duration) {
+        (self.can_wait || !self.is_bulk, self.since.0)
+    }
 }
 
 impl Schedule {
@@ -50,12 +57,12 @@ impl Schedule {
         };
         self.ranks.insert(name.clone(), rank);
         self.by_rank.insert((rank, name.clone()));
-        self.by_age.insert((pending.since, name.clone()));
+        self.by_age.insert((rank.age(), name.clone()));
     }
 
     pub(super) fn remove(&mut self, name: &str) {
         if let Some((name, rank)) = self.ranks.remove_entry(name) {
-            self.by_age.remove(&(rank.since.0, name.clone()));
+            self.by_age.remove(&(rank.age(), name.clone()));
             self.by_rank.remove(&(rank, name));
         }
     }
