@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A link progresses each time that it has moved this many bytes. A trickle therefore keeps no timer alive.
-const STEP: u64 = 1 << 10;
+pub(crate) const STEP: u64 = 1 << 10;
 
 /// The measurements of one link. The driver writes them, and all engines on the link read them when a timer is due.
 #[derive(Debug, Default)]
@@ -37,8 +37,12 @@ impl Flow {
     /// Counts bytes, also those of an incomplete frame.
     pub(crate) fn add(&self, bytes: usize, now: impl FnOnce() -> Duration) {
         if self.bytes.fetch_add(bytes as u64, Relaxed) % STEP + bytes as u64 >= STEP {
-            self.progressed_ms.fetch_max(now().as_millis() as u64, Relaxed);
+            self.note_progress(now());
         }
+    }
+
+    pub(crate) fn note_progress(&self, at: Duration) {
+        self.progressed_ms.fetch_max(at.as_millis() as u64, Relaxed);
     }
 
     /// Returns the time of the last progress.

@@ -82,6 +82,20 @@ async fn a_join_ends_on_a_slow_link_with_loss_and_shows_its_progress() {
     }
 }
 
+/// The repeat of a lost packet takes longer than `walk_timeout`.
+#[tokio::test(start_paused = true)]
+async fn a_loss_before_a_deep_queue_restarts_no_transfer() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = server(&ca, "old").start().await.unwrap();
+    import(&old, 1, 200_000).await;
+    let deep = Weather { lost: 0.03, bytes_per_second: 12_500.0, queue: 15 * SECOND, ..FAR };
+    let (new, proxy) = join(server(&ca, "new"), &old, deep).await;
+    until("it is ready", || new.readiness().is_ready()).await;
+    assert!(has(&new.open("pages/0").await.unwrap(), &body(0, 200_000)));
+    assert!(proxy.bytes_seen()[1] < 260_000, "{:?}", proxy.bytes_seen());
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_empty_host_is_not_ready_while_its_new_link_stalls() {
     pace();

@@ -28,8 +28,9 @@ pub(crate) struct Weather {
     pub(crate) cut_back: bool,
     /// All packets to the dialling node are lost after this many bytes.
     pub(crate) bytes_back: u64,
-    /// Bytes per second in each direction. Further packets wait for up to a tenth of a second.
+    /// Bytes per second in each direction. Further packets wait for up to `queue`.
     pub(crate) bytes_per_second: f64,
+    pub(crate) queue: Duration,
     /// The delay of each packet. The order stays.
     pub(crate) distance: Duration,
 }
@@ -43,6 +44,7 @@ pub(crate) const FAIR: Weather = Weather {
     cut_back: false,
     bytes_back: u64::MAX,
     bytes_per_second: f64::INFINITY,
+    queue: Duration::from_millis(100),
     distance: Duration::ZERO,
 };
 
@@ -210,7 +212,7 @@ impl State {
         let (now, free) = (Instant::now(), &mut self.free[way as usize]);
         let begin = now.max(*free);
         let wait = begin - now;
-        if wait > Duration::from_millis(100) {
+        if wait > self.weather.queue {
             return None;
         }
         *free = begin + Duration::from_secs_f64(seconds);

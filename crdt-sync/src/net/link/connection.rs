@@ -17,7 +17,7 @@ use crate::net::status::report::{LinkStatus, Traffic};
 use crate::net::transport::link_error::Close;
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
-use crate::proto::activity::Activity;
+use crate::proto::activity::{Activity, STEP};
 use crate::proto::{PeerError, PeerId};
 
 /// An old connection has this long to answer, plus three round trips, before a new one replaces it.
@@ -136,11 +136,20 @@ impl Link {
         heard.at
     }
 
-    /// Checks regularly for received packets, and measures the round trip. QUIC itself closes a silent connection.
-    pub(in crate::net) async fn listen(self: Arc<Self>) {
+    /// Checks regularly for received packets, and measures the link. QUIC itself closes a silent connection.
+    pub(in crate::net) async fn listen(self: Arc<Self>, started: Instant) {
+        let mut before = self.connection.stats();
         loop {
             self.heard();
-            self.activity.set_round_trip(self.connection.rtt());
+            let stats = self.connection.stats();
+            self.activity.set_round_trip(stats.path.rtt);
+            // Data behind a lost packet reaches no reader until the repeat has passed the queues of the network.
+            if stats.frame_rx.stream > before.frame_rx.stream
+                && stats.udp_rx.bytes - before.udp_rx.bytes >= STEP
+            {
+                self.activity.received.note_progress(started.elapsed().saturating_sub(LISTEN));
+            }
+            before = stats;
             sleep(LISTEN).await;
         }
     }

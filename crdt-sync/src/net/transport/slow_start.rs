@@ -14,6 +14,8 @@ use quinn_proto::RttEstimator;
 const INITIAL_WINDOW: u64 = 32 * 1_200;
 /// A shorter rise of the round trip can be the noise of a busy machine.
 const NOISE: Duration = Duration::from_millis(16);
+/// The window stops growing at a queue of this length. Some slow links queue for many seconds before they drop a packet.
+const BLOAT: Duration = Duration::from_secs(1);
 
 pub(super) struct Factory;
 
@@ -29,9 +31,10 @@ impl ControllerFactory for Factory {
 
 impl Controller for Cubic {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_idle: bool, rtt: &RttEstimator) {
+        let is_bloated = rtt.get() > rtt.min() + BLOAT && self.window() >= INITIAL_WINDOW;
         // Only the slow start reads the number of bytes.
         let is_queueing = rtt.get() > rtt.min() + NOISE.max(rtt.min() / 8);
-        self.0.on_ack(now, sent, if is_queueing { bytes / 8 } else { bytes }, is_idle, rtt);
+        self.0.on_ack(now, sent, if is_queueing { bytes / 8 } else { bytes }, is_idle || is_bloated, rtt);
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {

@@ -111,7 +111,8 @@ impl Machine {
             (self.disk.as_ref().map_or(Position::MAX, Disk::cursor), self.config.walk_timeout);
         for (id, peer) in self.peers.iter_mut() {
             let Some(link) = &peer.activity else { continue };
-            let (sent, received) = (link.sent.progressed(), link.received.progressed());
+            let [sent, received] =
+                [&link.sent, &link.received].map(|flow| flow.progressed() + link.allowance());
             if let Phase::Greeting { deadline } = &mut peer.phase {
                 *deadline = (received + self.config.hello_timeout).max(*deadline);
             }
