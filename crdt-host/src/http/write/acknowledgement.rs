@@ -91,10 +91,16 @@ impl Applied {
 
     async fn replicated(&self, host: &Host, copies: usize) -> Result<(), WaitError> {
         let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, LIMIT).await };
-        if needs_tombstone(node.replicated(token, copies, LIMIT).await, self.has_tombstone)? {
-            host.deletions_replicated(copies, LIMIT).await?;
+        // The update and the deadline share one round trip.
+        let deadline = async {
+            if self.has_tombstone { host.deletions_replicated(copies, LIMIT).await } else { Ok(()) }
+        };
+        let (update, deadline) = tokio::join!(node.replicated(token, copies, LIMIT), deadline);
+        if needs_tombstone(update, false)? {
+            host.deletions_replicated(copies, LIMIT).await
+        } else {
+            deadline
         }
-        Ok(())
     }
 }
 
