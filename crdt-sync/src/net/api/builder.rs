@@ -274,7 +274,6 @@ impl Settings {
 
     async fn start_hub(self, engine: Arc<SharedMachine>, has_root: bool) -> Result<Arc<Hub>, StartError> {
         let (listen, identity) = needed(self.listen, self.identity)?;
-
         let (trust, quic, server) = Trust::new(&identity, self.revoked, self.net.clone())
             .map_err(|error| StartError::Identity { reason: explain(&error) })?;
         let allowed = networks(&self.allowed)?;

@@ -17,6 +17,8 @@ use crate::proto::time::Now;
 
 /// On a busy link, a donor waits this many further times `walk_timeout` for an answer.
 const ANSWER_TIMEOUTS: u32 = 5;
+/// On a busy link, a new substream has no exchange for this long. Most of them end sooner, and their end compares the documents.
+const FIRST_EXCHANGE: Duration = Duration::from_secs(60);
 
 impl Machine {
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
@@ -162,7 +164,13 @@ impl Machine {
 
     /// Starts an exchange with a random peer. Guests start it themselves.
     fn choose_partner(&mut self) {
-        let is_partner = |peer: &Peer| peer.is_live() && peer.is_member() && !peer.owes_answer;
+        let (now, every) = (self.now, self.config.exchange_every);
+        let is_busy =
+            |peer: &Peer| peer.activity.as_ref().is_some_and(|link| now < link.sent.progressed() + every);
+        let is_put_off =
+            |peer: &Peer| peer.is_substream && now < peer.relay.since + FIRST_EXCHANGE && is_busy(peer);
+        let is_partner =
+            |peer: &Peer| peer.is_live() && peer.is_member() && !peer.owes_answer && !is_put_off(peer);
         let live = self.peers.values().filter(|peer| is_partner(peer)).count() as u64;
         if live == 0 {
             return;
