@@ -113,12 +113,15 @@ async fn an_empty_host_is_not_ready_while_its_new_link_stalls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn writes_and_lists_pass_a_join() {
+async fn writes_and_lists_pass_a_catch_up() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old").start().await.unwrap();
     import(&old, 150, 20_000).await;
-    let (new, proxy) = join(server(&ca, "new"), &old, SLOW).await;
+    let (new, proxy) = (server(&ca, "new").start().await.unwrap(), Proxy::before(old.local_addr(), 1).await);
+    sleep(SECOND).await;
+    proxy.weather(SLOW);
+    new.add_peer(proxy.address).unwrap();
     sleep(5 * SECOND).await;
     for _ in 0..2 {
         let rounds = copy(&old, "orders").await;

@@ -203,7 +203,8 @@ impl SyncBarrier {
     /// Returns the links whose catch-up has ended, or brings only documents that the question is not about.
     fn caught_up(&self, site: &mut impl HostContext) -> Vec<u64> {
         let prefix = self.document.as_deref().unwrap_or(&self.prefix);
-        let most = if prefix.is_empty() { 0 } else { MAX_COMPARED };
+        // On a new host, callers also take an answer for the end of its join.
+        let most = if prefix.is_empty() || !site.certainty(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
         let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
         site.each_link(|link| {
             if link.backlog.is_compared() && link.backlog.missing() <= most {
