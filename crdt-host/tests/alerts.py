@@ -176,7 +176,8 @@ def limits():
 
 def bad_keys():
     keys, tokens = Path(FOLDER, "keys.json"), Path(FOLDER, "tokens.txt")
-    keys.write_text('{"keys": []}')
+    key = {"kty": "OKP", "crv": "Ed25519", "x": "WGZmZmZmZmZmZmZmZmZmZmZmZmZmZmZmZmZmZmZmZmY"}
+    keys.write_text(json.dumps({"keys": [key]}))
     token = subprocess.check_output([PROGRAM, "token", "--tokens", tokens, "prometheus", "operator"], text=True).strip()
     login = ["--jwt-keys", keys, "--jwt-issuer", "a", "--jwt-audience", "b"]
     host = Host("tokyo", "--tokens", tokens, *login, token=token)
