@@ -157,7 +157,8 @@ async fn a_new_document_gets_its_copy_in_one_round_trip_if_the_writer_has_access
 #[tokio::test(start_paused = true)]
 async fn late_packets_do_not_slow_a_node_down() {
     pace();
-    let took = fetch(200, Weather { late: 0.02, ..FAR }, Congestion::Cubic).await;
+    let took =
+        fetch(200, Weather { late: 0.02, bytes_per_second: 2_500_000.0, ..FAR }, Congestion::Cubic).await;
     assert!(took < 7 * SECOND, "{took:?}");
 }
 
