@@ -44,6 +44,8 @@ fn a_host_that_has_missed_two_moves_asks_the_holder_in_between() {
         Wait(2_000),
     ];
     check(4, first, &[&there[..], &back].concat());
+    // A host with data has no doubt of its own, and relies on that of its peers.
+    check(4, first, &[&[Write(1, SESSION, None), Wait(2_000)], &there[..], &back].concat());
 }
 
 #[test]
