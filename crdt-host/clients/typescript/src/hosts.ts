@@ -121,7 +121,11 @@ export class Hosts {
           return result;
         }
       }
-      await sleep(Math.min(wait, end - performance.now() + 1));
+      const left = end - performance.now();
+      await sleep(Math.min(wait, left + 1));
+      // A timer can fire early. A further attempt would ignore `Retry-After`, and have no time for its answer.
+      request.stream?.throwIfAborted();
+      if (wait >= left) throw unavailable(request, cause);
     }
   }
 
