@@ -12,6 +12,7 @@ use std::time::Duration;
 /// let mut hosts = Hosts::<OrSet<String>>::new(2, &[0, 1], 7)?;
 /// hosts.set_speed(0, 1, LinkSpeed::new(100_000, Duration::from_millis(150)));
 /// hosts.link(0, 1);
+/// hosts.open(1, "photo")?;
 /// hosts.write(0, "photo", |set| set.insert("x".repeat(100_000)))?;
 /// hosts.run_for(Duration::from_secs(7));
 /// assert!(hosts.doc(1, "photo").is_some_and(|set| set.is_empty()));
