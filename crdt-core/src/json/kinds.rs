@@ -15,7 +15,8 @@ use super::{Error, Kind, Value};
 /// The kinds of new values, by their places. Pass them to [`JsonEditor::with_kinds`](super::JsonEditor::with_kinds).
 ///
 /// JSON does not say how a value should merge. `[17, 23]` can be a point or two product numbers, and a string can be a name or
-/// a shared text. A step `*` in a pointer stands for each key and each list item.
+/// a shared text. A step `*` in a pointer stands for each key and each list item. The only other step into a list is an
+/// index, which applies to the item that has it during the edit.
 ///
 /// | in JSON | a value there |
 /// |---|---|
@@ -100,12 +101,26 @@ impl Kinds {
         self
     }
 
-    /// Returns the declarations for the value of a key. List items have no key, and only `*` applies to them.
+    /// Returns the declarations for the value of a key, or for a list item by its index. With `None`, only `*` applies.
     #[must_use]
     pub fn below(&self, key: Option<&str>) -> Self {
         let applies = |step: &String| step == "*" || Some(step.as_str()) == key;
         let rules = self.rules.iter().filter(|rule| rule.steps.get(self.depth).is_some_and(applies));
         Self { rules: rules.cloned().collect(), depth: self.depth + 1 }
+    }
+
+    pub(super) fn below_item(&self, index: usize) -> Self {
+        self.below(Some(&format!("{index}")))
+    }
+
+    /// Checks that no declaration names a key in the list here. After a `*`, it can be meant for the maps beside this list.
+    pub(super) fn check_list(&self) -> Result<(), Error> {
+        let names_key = |rule: &Arc<Rule>| match rule.steps.get(..=self.depth) {
+            Some([.., parent, _]) if parent == "*" => false,
+            Some([.., step]) => step != "*" && super::step_index(step).is_none(),
+            _ => false,
+        };
+        if self.rules.iter().any(names_key) { Err(Error::Declared { kind: Kind::Map }) } else { Ok(()) }
     }
 
     /// Returns the next step of each declaration below this place: a key or `*`.
@@ -144,8 +159,8 @@ impl Kinds {
             (Some(Kind::Counter), _) if integer.is_some() => Ok(()),
             (Some(Kind::Stock), _) if integer >= Some(0) => Ok(()),
             (None | Some(Kind::List), Value::List(items)) => {
-                let below = self.below(None);
-                items.iter().try_for_each(|item| below.check(item))
+                self.check_list()?;
+                items.iter().enumerate().try_for_each(|(index, item)| self.below_item(index).check(item))
             }
             (None | Some(Kind::Map), Value::Map(map)) => {
                 map.iter().try_for_each(|(key, value)| self.below(Some(key)).check(value))

@@ -108,7 +108,7 @@ impl JsonEditor<'_> {
             },
         };
         item.place.naming.set(below);
-        self.child(item, None)
+        self.child(item, |kinds| kinds.below_item(at))
     }
 
     /// Sets an item in place if the value is recognisably the same item. Otherwise the item is replaced, so that concurrent

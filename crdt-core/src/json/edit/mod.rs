@@ -200,7 +200,8 @@ impl<'a> JsonEditor<'a> {
     /// If this is no list, or the index is not below its length.
     pub fn item(&self, index: usize) -> Result<Self, Error> {
         self.check_index(index, 0)?;
-        let item = self.child(self.list.open().entry(index), None);
+        self.kinds().check_list()?;
+        let item = self.child(self.list.open().entry(index), |kinds| kinds.below_item(index));
         item.place.needs_content.set(self.list.open().needs_content(index));
         Ok(item)
     }
@@ -325,15 +326,15 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns the editor of a key. It writes nothing.
     pub(super) fn key(&self, key: &str) -> Self {
-        self.child(self.map.open().entry(key), Some(key))
+        self.child(self.map.open().entry(key), |kinds| kinds.below(Some(key)))
     }
 
-    /// Gives a node below this one its context. A list item has no key.
-    pub(super) fn child(&self, child: Self, key: Option<&str>) -> Self {
+    /// Gives a node below this one its context. `below` selects its declarations.
+    pub(super) fn child(&self, child: Self, below: impl FnOnce(&Kinds) -> Kinds) -> Self {
         child.place.depth.set(self.place.depth.get() + 1);
         child.place.naming.set(self.place.naming.get().max(child.place.naming.get()));
         match &*self.place.kinds.borrow() {
-            Some(kinds) => child.with_kinds(&kinds.below(key)),
+            Some(kinds) => child.with_kinds(&below(kinds)),
             None => child,
         }
     }
@@ -367,6 +368,9 @@ impl<'a> JsonEditor<'a> {
     /// Makes this place a container of the kind of `atom`, if it has no value.
     pub(super) fn declare(&self, atom: Atom) -> Result<(), Error> {
         let needed = atom.kind();
+        if needed == Kind::List {
+            self.kinds().check_list()?;
+        }
         match (self.kind(), self.declared_kind()) {
             (Some(found), _) if found != needed => return Err(Error::Kind { found, needed }),
             (None, Some(kind)) if kind != needed => return Err(Error::Declared { kind }),
