@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
-use super::node::notes::{self, ANSWER, CLAIM, Note, RUN, Topic};
+use super::node::notes::{self, ANSWER, CLAIM, LASTING, Note, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
@@ -29,6 +29,9 @@ use crate::view::{KeyedRun, LocalDot, Place};
 const KEPT_MILLIS: u64 = 10 * 60_000;
 /// It also keeps this number of the latest keys.
 const KEPT_KEYS: usize = 256;
+/// It keeps [lasting](Request::lasting) keys for this time, but at most about this number.
+const LASTING_MILLIS: u64 = 7 * 24 * 3_600_000;
+const LASTING_KEYS: usize = 10_000;
 /// The least and the most requests between two sweeps of old keys, on average.
 const SWEEP: (usize, usize) = (64, 2048);
 
@@ -40,6 +43,7 @@ pub struct Request {
     hashes: [u64; 2],
     /// Whether delivered units are held until an agreement.
     holds_units: bool,
+    is_lasting: bool,
 }
 
 impl Request {
@@ -54,7 +58,14 @@ impl Request {
     /// Describes a request as version 0.1.2 does.
     fn of_bytes(key: &[u8], bytes: &[u8]) -> Self {
         let hash = |bytes| SipHasher24::new().hash(bytes).as_u64();
-        Self { key: hash(key), hashes: [hash(bytes).0; 2], holds_units: false }
+        Self { key: hash(key), hashes: [hash(bytes).0; 2], holds_units: false, is_lasting: false }
+    }
+
+    /// Lets the document keep the key for seven days, as long as it is among the last 10,000 such keys. Use it for a key that
+    /// comes back late, such as the id of a payment.
+    #[must_use]
+    pub fn lasting(self) -> Self {
+        Self { is_lasting: true, ..self }
     }
 
     /// Also matches a key that [`once`](JsonEditor::once) has stored for these bytes. Unless all members are upgraded, the
@@ -91,7 +102,7 @@ impl JsonEditor<'_> {
     /// them. Until then a sale that needs them gives [`Error::Rights`]. Nodes of `crdt-sync` release them, and make the
     /// repair if the whole document is a [`Json`]. Without nodes, [`collect_tombstones`](Doc::collect_tombstones) releases them.
     ///
-    /// A document keeps the keys of the last ten minutes, and at least the last 256.
+    /// A document keeps the keys of the last ten minutes, and at least the last 256. See also [`Request::lasting`].
     ///
     /// ```
     /// use crdt_core::json::{Request, Value};
@@ -169,6 +180,9 @@ impl JsonEditor<'_> {
             self.forget_keys(stamp);
         }
         self.write_note(request.topic(CLAIM), stamp, hash.into());
+        if request.is_lasting {
+            self.write_note(request.topic(LASTING), stamp, hash.into());
+        }
         let (name, holds_units) = (notes::hash_of(&[high, low, hash]), request.holds_units);
         self.tx.run.set(Some(KeyedRun { name, step: name, stamp, holds_units, replaced: None }));
         Ok(true)
@@ -204,13 +218,18 @@ impl JsonEditor<'_> {
     fn forget_keys(&self, now: Stamp) {
         let Some(base) = self.base else { return };
         let millis = |place: &Place<Note, Latest>| place.first().map_or(0, |note| note.stamp.millis());
-        let mut times: Vec<u64> =
-            base.notes().filter(|(topic, _)| topic.0 == CLAIM).map(|(_, place)| millis(place)).collect();
-        let Some(oldest_kept) = times.len().checked_sub(KEPT_KEYS) else { return };
+        let oldest_kept = |subject: u8, kept: usize| {
+            let notes = base.notes().filter(|(topic, _)| topic.0 == subject);
+            let mut times: Vec<u64> = notes.map(|(_, place)| millis(place)).collect();
+            times.len().checked_sub(kept).map(|at| *times.select_nth_unstable(at).1)
+        };
         // The age counts from a stored key, so a clock that jumps ahead does not end the keys of the last minutes.
-        let end = now.millis().min(*times.select_nth_unstable(oldest_kept).1).saturating_sub(KEPT_MILLIS);
+        let Some(time) = oldest_kept(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
+        let lasting_end =
+            time.saturating_sub(LASTING_MILLIS).max(oldest_kept(LASTING, LASTING_KEYS).unwrap_or(0));
         let is_old = |topic: &Topic, place| {
-            [CLAIM, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
+            let end = if topic.0 == LASTING { lasting_end } else { time.saturating_sub(KEPT_MILLIS) };
+            [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
                 && millis(place) < end
                 && !base.is_reused((CLAIM, topic.1, topic.2))
         };
@@ -236,7 +255,8 @@ impl Json {
     /// # Errors
     /// If the document has the key for another request.
     pub fn has_run(&self, request: &Request) -> Result<bool, Error> {
-        let mut claims = self.notes_on(request.topic(CLAIM)).peekable();
+        let mut claims =
+            self.notes_on(request.topic(CLAIM)).chain(self.notes_on(request.topic(LASTING))).peekable();
         match claims.peek() {
             None => Ok(false),
             Some(_) => claims

@@ -44,6 +44,8 @@ pub(in crate::json) const UNITS: u8 = 8;
 pub(in crate::json) const HOLD: u8 = 9;
 /// At a stock: the sum of a concurrent counter when a `set` ended its conflict.
 pub(in crate::json) const ACCEPTED: Topic = (10, 0, 0);
+/// At the root: a copy of a [`CLAIM`] that stays for days.
+pub(in crate::json) const LASTING: u8 = 11;
 
 /// The few notes of a node that reads need. A node can have one other note for each request of the last minutes.
 #[derive(Clone, Default)]
