@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
+use super::creation::CREATION;
 use super::node::notes::{self, ANSWER, CLAIM, LASTING, Note, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
@@ -231,6 +232,7 @@ impl JsonEditor<'_> {
             let end = if topic.0 == LASTING { lasting_end } else { time.saturating_sub(KEPT_MILLIS) };
             [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
                 && millis(place) < end
+                && (CLAIM, topic.1, topic.2) != CREATION
                 && !base.is_reused((CLAIM, topic.1, topic.2))
         };
         let old = base.notes().filter(|(topic, place)| is_old(topic, place));
@@ -343,12 +345,13 @@ impl Doc<Json> {
         let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
         let (end, note) = ends.dots().zip(ends.iter()).find(|(dot, _)| is_own(dot))?;
         let (claim, mut dots) = (self.ids().dot(claim), CausalContext::default());
-        dots.insert_range(claim.replica, claim.seq, end.seq());
-        Some(Run {
-            entries: self.entries_of(&dots),
-            doubtful: (!stable.contains(claim)).then_some(note.value.1),
-            rival_ms: None,
-        })
+        let (first, doubtful) = match topic {
+            // The stamps of its values decide already.
+            CREATION => (note.value.1.clamp(1, claim.seq), Some(u64::MAX)),
+            _ => (claim.seq, (!stable.contains(claim)).then_some(note.value.1)),
+        };
+        dots.insert_range(claim.replica, first, end.seq());
+        Some(Run { entries: self.entries_of(&dots), doubtful, rival_ms: None })
     }
 
     /// Adds the entries of a run that must go to `dead`, and returns its characters.

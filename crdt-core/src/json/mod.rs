@@ -3,11 +3,12 @@
 //! [`Json`] is the type, [`Value`] is a plain JSON value, and [`JsonEditor`] makes the changes.
 
 // `node/` stores the entries, `edit/` writes them, and `value/` has plain JSON. `changes/` describes merges, and `offers/`
-// checks changes before their merge. `counter`, `stock`, `idempotency` and `conflicts` have the rules of their names.
+// checks changes before their merge. The other modules have the rules of their names.
 
 mod changes;
 mod conflicts;
 mod counter;
+mod creation;
 mod edit;
 mod error;
 mod idempotency;

@@ -38,6 +38,17 @@ pub struct Tx<'a> {
     /// The request that the edit runs, if it has a key.
     #[cfg(feature = "derive")]
     pub(crate) run: Cell<Option<KeyedRun>>,
+    #[cfg(feature = "derive")]
+    pub(crate) json: JsonRules,
+}
+
+/// The state of an edit that all nodes of a `Json` share.
+#[cfg(feature = "derive")]
+#[derive(Default)]
+pub(crate) struct JsonRules {
+    /// If the edit creates the document: the stamp of its values, and the number of its first dot.
+    pub(crate) creation: Cell<Option<(Stamp, u64)>>,
+    pub(crate) has_text: Cell<bool>,
 }
 
 /// One run of a request that can run on several replicas.
@@ -84,6 +95,8 @@ impl<'a> Tx<'a> {
             removals: Cell::new(0),
             #[cfg(feature = "derive")]
             run: Cell::new(None),
+            #[cfg(feature = "derive")]
+            json: JsonRules::default(),
         }
     }
 
@@ -101,6 +114,7 @@ impl<'a> Tx<'a> {
             hlc,
             next,
             run,
+            json: JsonRules::default(),
             ..*self
         }
     }

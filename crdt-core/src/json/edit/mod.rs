@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use core::cell::{Cell, OnceCell, RefCell};
 use core::fmt;
 
+use super::creation::strengthened;
 use super::node::child::Child;
 use super::node::lazy::{Lazy, LazyEditor};
 use super::node::notes::Notes;
@@ -260,7 +261,7 @@ impl<'a> JsonEditor<'a> {
     pub fn text(&self) -> Result<TextEditor<'a>, Error> {
         if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
             // With the old stamp, a concurrent write wins as it would against the string.
-            self.create_text(stamp, &plain);
+            self.create_text(strengthened(stamp), &plain);
         }
         self.declare(Atom::Text)?;
         self.note_values();
@@ -392,7 +393,11 @@ impl<'a> JsonEditor<'a> {
     }
 
     pub(super) fn stamp(&self) -> Stamp {
-        if self.place.naming.get() == Naming::Step { Stamp::default() } else { self.value.inner.stamp() }
+        match self.tx.json.creation.get() {
+            Some((weak, _)) => weak,
+            None if self.place.naming.get() == Naming::Step => Stamp::default(),
+            None => self.value.inner.stamp(),
+        }
     }
 
     pub(super) fn write_stamped(&self, stamp: Stamp, value: Atom) {
@@ -400,6 +405,7 @@ impl<'a> JsonEditor<'a> {
             self.hide_fragments();
         }
         self.note_values();
+        self.tx.json.has_text.update(|has_text| has_text || matches!(value, Atom::Text));
         self.value.inner.write(Stamped { stamp, value });
     }
 }

@@ -1,0 +1,43 @@
+//! Creations of a document, which lose against edits and against earlier creations.
+//!
+//! A replica that lacks a document cannot know whether another one has it. So the values of a creation get a *weak* stamp. It
+//! lies in 1970 and falls with time, so the ordinary merge of every version gives the right order.
+
+use super::JsonEditor;
+use super::node::notes::{CLAIM, RUN, Topic};
+use crate::clock::Stamp;
+
+/// Weak stamps are below this one, and above its half.
+const WEAK: u64 = 1 << 48;
+/// The claim of each creation with a text. Its note [`RUN`] has the number of the first dot.
+pub(super) const CREATION: Topic = (CLAIM, 0, 0);
+
+/// Returns the weak stamp for a time.
+pub(super) fn weak(time: Stamp) -> Stamp {
+    Stamp::from_bits(WEAK - 1 - time.millis().min(WEAK / 2 - 1))
+}
+
+/// Returns the stamp, or one that wins against all creations if it is weak.
+pub(super) fn strengthened(stamp: Stamp) -> Stamp {
+    if (WEAK / 2..WEAK).contains(&stamp.to_bits()) { Stamp::from_bits(WEAK) } else { stamp }
+}
+
+impl JsonEditor<'_> {
+    /// Makes the following changes a creation. Call it at the root of a document without a value, and
+    /// [`end_creation`](Self::end_creation) after the changes.
+    #[doc(hidden)]
+    pub fn begin_creation(&self) {
+        self.tx.json.creation.set(Some((weak(self.tx.stamp(None)), self.tx.next_seq())));
+    }
+
+    /// Makes all creations runs of one request if they have a text, so that [`repair_repeats`](crate::Doc::repair_repeats)
+    /// removes its copies. Without a creation, it does nothing.
+    #[doc(hidden)]
+    pub fn end_creation(&self) {
+        if let Some((_, first)) = self.tx.json.creation.take().filter(|_| self.tx.json.has_text.get()) {
+            let stamp = self.tx.stamp(None);
+            self.write_note(CREATION, stamp, 0);
+            self.write_note((RUN, CREATION.1, CREATION.2), stamp, first.into());
+        }
+    }
+}
