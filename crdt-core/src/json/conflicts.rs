@@ -36,8 +36,9 @@ pub enum Reason {
     /// A request of [`once`](super::JsonEditor::once) changed a stock on two replicas. The value is the amount that counts
     /// once too often.
     Repeated,
-    /// Different requests ran with one [key](super::JsonEditor::run_once), and all count. The place is the root. The value
-    /// lists the times of the runs, in milliseconds since 1970.
+    /// Different requests ran with one [key](super::JsonEditor::run_once). The place is the root. The value lists the times
+    /// of the runs, in milliseconds since 1970. All count, except on `crdt-host`, where the first one replaces like changes of
+    /// the others.
     Reused,
     /// Replicas subtracted from a counter, because they did not know the stock in this place. The value is their negative sum.
     /// It is taken from the stock, but these units may be oversold.

@@ -74,7 +74,8 @@ impl JsonEditor<'_> {
     /// Marks an amount of a request with a key, so that reads recognise its second run.
     pub(super) fn write_receipt(&self, amount: i128) {
         if let Some(step) = self.next_step().filter(|_| amount != 0) {
-            self.write_note(self.unused_topic((RECEIPT, step, 0)), self.tx.stamp(None), amount);
+            let stamp = self.stamp_of_run().unwrap_or_else(|| self.tx.stamp(None));
+            self.write_note(self.unused_topic((RECEIPT, step, 0)), stamp, amount);
         }
     }
 

@@ -16,13 +16,13 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
-use super::creation::CREATION;
+use super::creation::{CREATION, weak};
 use super::node::notes::{self, ANSWER, CLAIM, LASTING, Note, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
-use crate::register::Latest;
+use crate::register::{Latest, Stamped};
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
@@ -180,13 +180,29 @@ impl JsonEditor<'_> {
         if low % gap as u64 == 0 {
             self.forget_keys(stamp);
         }
-        self.write_note(request.topic(CLAIM), stamp, hash.into());
+        let is_upgraded = self.tx.json.is_upgraded.get();
+        self.note(request.topic(CLAIM)).write(Stamped { stamp, value: (is_upgraded, hash) });
         if request.is_lasting {
             self.write_note(request.topic(LASTING), stamp, hash.into());
         }
-        let (name, holds_units) = (notes::hash_of(&[high, low, hash]), request.holds_units);
+        let name = notes::hash_of(&[high, low, if is_upgraded { 0 } else { hash }]);
+        let holds_units = request.holds_units;
         self.tx.run.set(Some(KeyedRun { name, step: name, stamp, holds_units, replaced: None }));
         Ok(true)
+    }
+
+    /// Uses the rules of version 0.1.4 in this edit. Call it first, and only on a host whose members all have them.
+    ///
+    /// Requests with one key are then runs of one request, even if their contents differ. Delivered units are not held, but
+    /// divided among the keepers.
+    #[doc(hidden)]
+    pub fn use_rules_of_0_1_4(&self) {
+        self.tx.json.is_upgraded.set(true);
+    }
+
+    /// Returns a stamp with which the first run wins, if the runs of this request can differ.
+    pub(super) fn stamp_of_run(&self) -> Option<Stamp> {
+        self.tx.run.get().filter(|_| self.tx.json.is_upgraded.get()).map(|run| weak(run.stamp))
     }
 
     /// Keeps a part of the answer to a request that has just run, for [`Json::answer`].
@@ -285,13 +301,19 @@ impl Json {
 
     /// Returns whether different requests have run with the key of this claim.
     pub(super) fn is_reused(&self, claim: Topic) -> bool {
-        let mut hashes = self.notes_on(claim).map(|claim| claim.value);
+        let mut hashes = self.notes_on(claim).map(|claim| claim.value.1);
         hashes.next().is_some_and(|first| hashes.any(|hash| hash != first))
     }
 
     pub(super) fn reused_keys(&self) -> impl Iterator<Item = (Topic, &Place<Note, Latest>)> {
         self.indexed_notes(CLAIM).filter(|(topic, _)| self.is_reused(*topic))
     }
+}
+
+/// Returns a value that is equal for those claims of a key that are runs of one request.
+fn request_of(claim: &Note) -> Option<u64> {
+    let (is_by_key, hash) = claim.value;
+    (!is_by_key).then_some(hash)
 }
 
 /// The live entries of a run that has written values or characters.
@@ -325,9 +347,9 @@ impl Doc<Json> {
             }
             let runs = claims.dots().zip(claims.iter()).map(|(dot, claim)| {
                 let others = claims.dots().zip(claims.iter()).filter(|(other, _)| *other != dot);
-                let rival = others.filter(|(_, other)| other.value == claim.value).last();
+                let rival = others.filter(|(_, other)| request_of(other) == request_of(claim)).last();
                 let rival_ms = rival.map(|(_, other)| other.stamp.millis());
-                (claim.value, Run { rival_ms, ..self.run_of(topic, dot, stable).unwrap_or_default() })
+                (request_of(claim), Run { rival_ms, ..self.run_of(topic, dot, stable).unwrap_or_default() })
             });
             let runs: Vec<_> = runs.collect();
             let mut earlier: BTreeMap<_, Vec<Inserted<'_>>> = BTreeMap::new();

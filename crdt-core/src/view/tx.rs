@@ -49,6 +49,8 @@ pub(crate) struct JsonRules {
     /// If the edit creates the document: the stamp of its values, and the number of its first dot.
     pub(crate) creation: Cell<Option<(Stamp, u64)>>,
     pub(crate) has_text: Cell<bool>,
+    /// Whether all members have the rules of version 0.1.4 for keys and deliveries.
+    pub(crate) is_upgraded: Cell<bool>,
 }
 
 /// One run of a request that can run on several replicas.

@@ -23,7 +23,7 @@ pub(in crate::json) enum Naming {
     Content,
     /// The index. The node is in a new item whose own name stands for all its content.
     Index,
-    /// The same in an item that a [request with a key](JsonEditor::once) inserts. Its values have the time 0, so that a second
+    /// The same in an item that a [request with a key](JsonEditor::once) inserts. Its values have a time in 1970, so that a second
     /// run does not win against edits of the first one.
     Step,
     /// A dot. The node is in a new item that no other replica can write.

@@ -395,7 +395,7 @@ impl<'a> JsonEditor<'a> {
     pub(super) fn stamp(&self) -> Stamp {
         match self.tx.json.creation.get() {
             Some((weak, _)) => weak,
-            None if self.place.naming.get() == Naming::Step => Stamp::default(),
+            None if self.place.naming.get() == Naming::Step => self.stamp_of_run().unwrap_or_default(),
             None => self.value.inner.stamp(),
         }
     }

@@ -30,7 +30,7 @@ pub(in crate::json) const MARKER: Topic = (0, 0, 0);
 pub(in crate::json) const START: Topic = (1, 0, 0);
 /// At a counter or a stock: the amount of an addition, by the name of its step.
 pub(in crate::json) const RECEIPT: u8 = 2;
-/// At the root: the hash of a request that has run, by the hash of its key.
+/// At the root: the hash of a request that has run, by the hash of its key. The sign says that only the key names its steps.
 pub(in crate::json) const CLAIM: u8 = 3;
 /// At the root: the number of an update, by its replica id.
 pub(in crate::json) const FLOOR: u8 = 4;
