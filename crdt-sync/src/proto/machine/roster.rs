@@ -57,6 +57,7 @@ impl Machine {
             return Ok(());
         }
         self.roster.recall(stored, &self.config)?;
+        self.roster.excuse_former(&self.config);
         self.check_shape()
     }
 

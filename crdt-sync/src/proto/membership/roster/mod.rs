@@ -7,6 +7,7 @@
 mod addresses;
 pub(in crate::proto) mod clones;
 pub(in crate::proto) mod lags;
+mod renames;
 mod sets;
 pub(in crate::proto) mod stored;
 
@@ -36,7 +37,8 @@ const MAX_VERSION: u64 = 1 << 48;
 /// The version of a line rises by this much when its ids move to another name. So no older line brings them back.
 const MOVED: u64 = 1 << 20;
 
-/// A line with this name says that the roster came from a backup without its cluster. No member can have the name.
+/// A line with this name says that the roster came from a backup without its cluster, or from a single host with
+/// another name. No member can have the name.
 const RESTORED: &str = "(restored-as-new)";
 
 /// The sender wants the hash of the receiver.
@@ -195,6 +197,10 @@ impl Roster {
     pub(in crate::proto) fn retire(&mut self, name: &str, config: &Config) {
         let retired_rights =
             RetiredRights { heir: self.own.clone(), transfer_ids: BTreeSet::new(), is_settled: false };
+        if self.is_unshared() {
+            // No other member can take over the rights, so this store stays valid.
+            self.former.remove(name);
+        }
         if !self.is_retired(name) {
             self.join(name, Row { retired_rights: Some(retired_rights), ..Row::default() }, None, config);
         }

@@ -119,7 +119,8 @@ impl Roster {
         let name = from.str()?.to_owned();
         self.facts = from.u8()?;
         self.former = read_names(&mut from)?.into_iter().collect();
-        for _ in 0..from.number()? {
+        let rows = from.number()?;
+        for _ in 0..rows {
             let mut line = Reader::new(from.bytes()?);
             let Some((name, row)) = Row::decode(&mut line)? else { continue };
             self.join(&name, row, None, config);
@@ -138,6 +139,9 @@ impl Roster {
         self.is_unsaved = name != self.own;
         if name != self.own && !name.is_empty() {
             self.former.insert(name);
+            if rows == 1 {
+                self.drop_former_rows();
+            }
         }
         // The machine asks whether a member is retired.
         self.retired.clear();

@@ -1,0 +1,36 @@
+//! A store that starts under a new name, and that no other member has known under the old one.
+
+use super::{RESTORED, Roster, Row};
+use crate::proto::config::Config;
+
+impl Roster {
+    /// Returns whether all names on the roster are those of this store.
+    pub(super) fn is_unshared(&self) -> bool {
+        self.rows.keys().all(|name| *name == self.own || name == RESTORED || self.former.contains(name))
+    }
+
+    /// Removes the lines of former names that never had rights. Agreements would wait for them forever.
+    pub(super) fn drop_former_rows(&mut self) {
+        for name in self.former.iter().filter(|name| **name != self.own) {
+            if self.rows.get(name) == Some(&Row::default()) {
+                self.rows.remove(name);
+                self.sum = self.sum.wrapping_sub(Row::default().hash(name));
+                self.is_unsaved = true;
+            }
+        }
+    }
+
+    /// Lets the agreements of a named document leave out the former names, if no other host has had the document.
+    ///
+    /// A line with rights stays, because a copy of the store can have it too. It counts like a line from a backup.
+    pub(in crate::proto) fn excuse_former(&mut self, config: &Config) {
+        if self.former.is_empty() || !self.is_unshared() {
+            return;
+        }
+        self.drop_former_rows();
+        self.former.retain(|name| self.rows.get(name).is_some_and(|row| !row.ids.is_empty()));
+        if self.rows.len() > 1 {
+            self.join(RESTORED, Row::default(), None, config);
+        }
+    }
+}
