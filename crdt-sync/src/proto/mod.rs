@@ -153,6 +153,8 @@ pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
+#[doc(hidden)]
+pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use keepers::review;
 pub use keepers::view::Silent;

@@ -88,11 +88,24 @@ pub(super) struct Rights {
     pub(super) has_gained: bool,
     /// Whether a write lacked rights while no peer could give any.
     pub(super) lacks_peers: bool,
+    pub(super) shortage: Option<Box<Shortage>>,
     /// Whether members refuse this node, because another process has its name.
     pub(super) is_double: bool,
     /// The rights of retired members that this node is taking over, by name.
     pub(super) retirements: BTreeMap<String, RetiredRights>,
     pub(super) stranded: StrandedRights,
+}
+
+/// The last edit that has lacked rights.
+#[derive(Clone, Debug)]
+pub(super) struct Shortage {
+    /// Counts such edits.
+    pub(super) number: u64,
+    /// The progress of the document at that time.
+    pub(super) mark: (u64, u64),
+    /// The counters, and the missing rights of each.
+    pub(super) places: Vec<CounterPath>,
+    pub(super) lacking: Vec<u64>,
 }
 
 /// The peers to which a node hands over its rights.

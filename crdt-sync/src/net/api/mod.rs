@@ -13,11 +13,13 @@
 //! - `feed`: the feed of changed documents
 //! - `placement`: placement of named documents on some of the hosts
 //! - `keepers`: the waits for the answers of other members
+//! - `absence`: the members that are away
 //! - `prefixes`: the waits for all documents below a prefix
 //! - `undo`: undo and redo
 //! - `pipe`: links to guests
 //! - `presence`: the presence of guests
 
+pub(super) mod absence;
 pub(super) mod admin;
 pub(super) mod backup;
 pub(super) mod builder;

@@ -1,6 +1,7 @@
 //! The whole host, as the decisions in `proto` about all its links see it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Hub;
 use crate::net::document::access::Access;
@@ -109,6 +110,10 @@ impl HostContext for &Hub {
             awaits_peers: is_starting && (unlinked().any(is_untried) || members.iter().any(is_awaited)),
             is_rejected: links.is_rejected(),
         }
+    }
+
+    fn silence(&self, member: &str) -> Option<Duration> {
+        Some(self.links().peers.met().get(member)?.heard?.elapsed())
     }
 
     fn may_write(&self, member: &str, name: &str) -> bool {

@@ -3,8 +3,9 @@
 //! A host is unsure of a line of the placement after a start from an empty or restored store, and after it has gained the line.
 //! Without a placement, all names are in one line. [`review`](super::review::review) ends this state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::join::Join;
 use crate::proto::digest::Key;
@@ -59,6 +60,15 @@ pub(crate) struct Completeness {
     pub(super) differing: BTreeSet<String>,
     pub(super) is_refused: bool,
     pub(super) join: Join,
+    /// For each member and each unreached peer.
+    pub(super) contacts: BTreeMap<String, Contact>,
+}
+
+/// The last review at which a member was linked or relayed, or else the first one that knew it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Contact {
+    pub(super) at: Duration,
+    pub(super) was_relayed: bool,
 }
 
 impl Completeness {
@@ -87,6 +97,7 @@ impl Completeness {
             doubts_peers: is_new && !start.was_sure,
             differing: BTreeSet::new(),
             is_refused: false,
+            contacts: BTreeMap::new(),
             join: Join::new(start.is_empty, must_join || !is_sure && !is_new),
         };
         let has_had = |name: &str| is_sure && this.has_always_held(name);

@@ -1,5 +1,7 @@
 //! A whole host, as the decisions about all its links see it. The driver and the simulator implement it (I17).
 
+use std::time::Duration;
+
 use super::completeness::Completeness;
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
@@ -27,6 +29,10 @@ pub(crate) trait HostContext {
     /// Opens substreams for a document with all peers that may see it.
     fn offer(&mut self, name: &str);
     fn dialling(&self) -> Dialling;
+    /// Returns the time since the last packet of a member whose link has ended, if the transport knows it.
+    fn silence(&self, _member: &str) -> Option<Duration> {
+        None
+    }
     /// Returns whether the access rule lets a member write a document. The placement has no part in it.
     fn may_write(&self, member: &str, name: &str) -> bool;
     fn key_of(&self, name: &str) -> Key;

@@ -29,7 +29,7 @@ pub(super) struct Join {
     /// Whether a peer had documents that the host lacked.
     was_behind: bool,
     /// Whether the host has had everything once. Later links are no reason to keep requests away from it.
-    is_over: bool,
+    pub(super) is_over: bool,
 }
 
 /// The links of a host at one moment.

@@ -7,7 +7,9 @@
 //! - `review`: the question *sure*
 //! - `sole_holder`: whether a host alone decides about a name
 //! - `barrier`: the question *heard*
+//! - `absence`: the members that are away, and the waits that cannot end without them
 
+pub(crate) mod absence;
 pub(crate) mod barrier;
 pub(crate) mod completeness;
 pub(crate) mod context;

@@ -1,8 +1,9 @@
 //! The question *sure*, and the other conclusions that a host draws from the state of its links.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use super::completeness::Completeness;
+use super::completeness::{Completeness, Contact};
 use super::context::HostContext;
 use super::join::{LinkSummary, NotReady};
 use super::view::{ClusterView, Linked, Member, Silent};
@@ -45,6 +46,7 @@ pub(crate) fn review(site: &mut impl HostContext) -> Review {
     let (is_empty, has_retired) = (site.document_count() == 0, !site.root(Machine::retired).is_empty());
     let (lack, unsure, silent, is_refused, has_become_sure) = site.certainty(|ours| {
         let was_sure = ours.is_sure;
+        note_contacts(ours, &survey, now.mono);
         ours.differing = survey.last_differing();
         let silent = resolve(ours, &survey, &donors, has_retired);
         let sight = sight(ours, &survey, is_empty);
@@ -110,6 +112,18 @@ pub(crate) fn note_horizon(
 pub(crate) fn standing(site: &mut impl HostContext, survey: &ClusterView, times: Times) -> Standing {
     let trust = site.certainty(|ours| ours.trust());
     Standing { wall_ms: site.now().wall_ms, times, roster: survey.roster, trust, takes_early_data: true }
+}
+
+fn note_contacts(ours: &mut Completeness, survey: &ClusterView, at: Duration) {
+    let unreached = &survey.dialling.unreached;
+    ours.contacts.retain(|name, _| survey.members.contains_key(name) || unreached.contains(name));
+    for name in survey.members.keys().chain(unreached) {
+        let member = survey.members.get(name);
+        if member.is_some_and(Member::is_reached) || !ours.contacts.contains_key(name) {
+            let was_relayed = member.is_some_and(|member| member.is_relayed);
+            ours.contacts.insert(name.clone(), Contact { at, was_relayed });
+        }
+    }
 }
 
 /// Ends doubts. Returns the members that have not delivered their data.

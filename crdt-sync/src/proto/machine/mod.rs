@@ -20,6 +20,7 @@ mod query;
 mod rights;
 mod roster;
 mod saved;
+pub(super) mod shortage;
 mod stability;
 mod stock;
 mod stranded;

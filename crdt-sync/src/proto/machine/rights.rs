@@ -363,6 +363,7 @@ impl Machine {
         if drawn.is_empty() || !self.moves_rights() || self.rights.is_leaving() {
             return;
         }
+        self.note_shortage(&drawn);
         // The order of the scratches is random.
         drawn.sort_unstable();
         let longest = self.longest_place();

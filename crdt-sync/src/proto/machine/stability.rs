@@ -147,7 +147,7 @@ impl Machine {
         if is_idle { None } else { self.stability.due }
     }
 
-    fn progress_mark(&self) -> (u64, u64) {
+    pub(super) fn progress_mark(&self) -> (u64, u64) {
         (self.state.log().end(), self.state.claims())
     }
 

@@ -1,0 +1,39 @@
+//! The members that are away. `proto::keepers::absence` has the rules.
+
+use super::host::Host;
+use crate::proto::Silent;
+use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
+
+impl Host {
+    /// Checks that a wait can still end without the members that are away.
+    #[doc(hidden)]
+    pub fn check_absence(&self, check: &mut AbsenceCheck) -> Result<(), Silent> {
+        check.poll(&mut &**self.hub())
+    }
+
+    /// Call it before each attempt of a sale, so that the check takes no other sale for this one.
+    #[doc(hidden)]
+    pub fn begin_attempt(&self, check: &mut AbsenceCheck) {
+        check.begin_attempt(&mut &**self.hub());
+    }
+
+    /// Checks that this many other members can store a change. The error has the number that can.
+    #[doc(hidden)]
+    pub fn check_copies(&self, name: &str, count: usize) -> Result<(), (usize, Silent)> {
+        absence::check_copies(&mut &**self.hub(), name, count)
+    }
+
+    /// Returns whether the host may take a document that it lacks for missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_report_missing(&self) -> bool {
+        absence::may_report_missing(&mut &**self.hub())
+    }
+
+    /// Returns the members that block some calls now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn obstacles(&self) -> Vec<(String, Obstacle)> {
+        absence::obstacles(&self.hub().survey())
+    }
+}

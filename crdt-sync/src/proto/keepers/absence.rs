@@ -1,0 +1,224 @@
+//! The members that are away, and the waits that cannot end without them.
+//!
+//! A member is *away* if it has no link, is not relayed, and has sent nothing for [`AWAY_AFTER`]. So a request outlasts a
+//! restart. No safety depends on these decisions: they only end a wait before its limit.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::barrier::SyncBarrier;
+use super::context::HostContext;
+use super::join::NotReady;
+use super::review::review;
+use super::view::{ClusterView, Member, Silent};
+use crate::proto::machine::shortage::Supply;
+use crate::proto::tombstones::MemberFlags;
+
+pub(crate) const AWAY_AFTER: Duration = Duration::from_secs(10);
+/// The time in which the linked keepers take their shares of held units.
+const SHARING: Duration = Duration::from_millis(400);
+
+/// The thing that a request waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Need {
+    /// The changes of all keepers of the name.
+    All,
+    /// The same for all names with this beginning.
+    AllBelow,
+    /// The state of a session token.
+    Session,
+    /// The removal of an expired document.
+    ExpiredName,
+    /// The data that makes a new or restored host sure of the name.
+    Certainty,
+    /// The confirmation that no other host holds the name.
+    SoleHolder,
+    /// The rights that the last edit of the document lacked. Check directly after each refused attempt.
+    Rights,
+}
+
+/// Accompanies one wait, and finds out whether it is hopeless.
+#[derive(Debug)]
+pub struct AbsenceCheck {
+    name: String,
+    need: Need,
+    /// Brings the data of the linked keepers. It is asked only while a keeper is away.
+    barrier: SyncBarrier,
+    /// The number of refused edits of the document before the attempt.
+    refusals: Option<u64>,
+    /// The time since which only held units could serve the sale.
+    held_since: Option<Duration>,
+}
+
+/// The reason why a member blocks some calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// It has no link.
+    Unlinked,
+    /// It has no link, and has never announced its features. It can be an earlier name of a host.
+    Unknown,
+    /// It runs an older version.
+    Outdated,
+    /// It is a configured peer that has never answered.
+    Unreached,
+}
+
+impl AbsenceCheck {
+    /// Begins the check for a name, or for a prefix.
+    #[must_use]
+    pub fn new(name: &str, need: Need) -> Self {
+        Self {
+            name: name.to_owned(),
+            need,
+            barrier: SyncBarrier::about(name),
+            refusals: None,
+            held_since: None,
+        }
+    }
+
+    /// Call it before each attempt of a sale, if other edits can come between the attempt and [`poll`](Self::poll).
+    pub(crate) fn begin_attempt(&mut self, site: &mut impl HostContext) {
+        self.refusals = site.input(&self.name, |engine, _| engine.refusals());
+    }
+
+    /// Call it while the wait lasts.
+    ///
+    /// # Errors
+    /// The members that are away, if the others have nothing more to give. Their last data can have just arrived, so test
+    /// the condition of the wait once more.
+    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Result<(), Silent> {
+        let view = ClusterView::of(site);
+        let away = away(site, &view);
+        if away.is_empty() {
+            return Ok(());
+        }
+        let (absent, others): (Vec<_>, Vec<_>) =
+            self.needed(site, &view).into_iter().partition(|member| away.contains(member));
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let has_link = |name: &String| view.members.get(name).is_some_and(|member| member.link.is_some());
+        let is_hopeless = match self.need {
+            Need::All | Need::AllBelow | Need::SoleHolder => true,
+            Need::Certainty => others.is_empty(),
+            Need::Session => others.iter().all(has_link) && self.has_heard(site, has_link),
+            // A linked keeper can have a later deadline, or the deletion.
+            Need::ExpiredName => self.has_heard(site, has_link),
+            Need::Rights => self.has_heard(site, has_link) && self.lacks_supply(site, &others),
+        };
+        if is_hopeless { Silent::check(&absent) } else { Ok(()) }
+    }
+
+    /// Returns the members that can end the wait, alone or together.
+    fn needed(&self, site: &mut impl HostContext, view: &ClusterView) -> Vec<String> {
+        let name = self.name.as_str();
+        let exchanged = site.input(name, |engine, _| engine.others()).unwrap_or_default();
+        let members: Vec<_> = match self.need {
+            Need::Certainty => return review(site).check_sure_of(name).err().unwrap_or_default().names,
+            Need::SoleHolder => {
+                let review = review(site);
+                let silent =
+                    review.check_sure_of(name).ok().and_then(|()| review.is_sole_holder(site, name).err());
+                return silent.unwrap_or_default().names;
+            }
+            Need::ExpiredName if !is_expired(site, name) => return Vec::new(),
+            Need::ExpiredName if view.links().next().is_none() => {
+                // The host also needs the clock of one other host.
+                let has_clock =
+                    |member: &Member| member.traits.has(MemberFlags::PROMISES) && !member.is_device();
+                let clocks = view.members.iter().filter(|(_, member)| has_clock(member));
+                let away = away(site, view);
+                let has_none = clocks.clone().all(|(other, _)| away.contains(other));
+                let keepers = view.keepers(site, name, Some(&exchanged));
+                if has_none { keepers.chain(clocks).collect() } else { keepers.collect() }
+            }
+            Need::ExpiredName | Need::Rights => view.keepers(site, name, Some(&exchanged)).collect(),
+            Need::All | Need::Session => view.keepers(site, name, None).collect(),
+            Need::AllBelow => view.hosts_below(name).collect(),
+        };
+        members.into_iter().map(|(member, _)| member).chain(&view.unreached).cloned().collect()
+    }
+
+    /// Returns whether this host has the data of all linked keepers.
+    fn has_heard(&mut self, site: &mut impl HostContext, has_link: impl Fn(&String) -> bool) -> bool {
+        !self.barrier.catch_up(site).is_err_and(|silent| silent.names.iter().any(has_link))
+    }
+
+    /// Returns whether these members have too few rights for the refused sale.
+    fn lacks_supply(&mut self, site: &mut impl HostContext, members: &[String]) -> bool {
+        let now = site.now().mono;
+        match site.input(&self.name, |engine, now| engine.supply(members, self.refusals, now)).flatten() {
+            None | Some(Supply::Enough) => false,
+            Some(Supply::Held) => now >= *self.held_since.get_or_insert(now) + SHARING,
+            Some(Supply::Short) => true,
+        }
+    }
+}
+
+/// Returns the members and the configured peers that are away.
+pub(crate) fn away(site: &mut impl HostContext, view: &ClusterView) -> BTreeSet<String> {
+    let (now, mut away) = (site.now().mono, BTreeSet::new());
+    let unlinked = view.members.iter().filter(|(_, member)| !member.is_reached()).map(|(name, _)| name);
+    for name in unlinked.chain(&view.dialling.unreached) {
+        let Some(contact) = site.certainty(|ours| ours.contacts.get(name).copied()) else { continue };
+        // A link outlasts the last packet of a crashed peer.
+        let silence = if contact.was_relayed { None } else { site.silence(name) };
+        if silence.unwrap_or(now.saturating_sub(contact.at)) >= AWAY_AFTER {
+            away.insert(name.clone());
+        }
+    }
+    away
+}
+
+/// Checks that this many other members can store a change of a name.
+///
+/// # Errors
+/// The number that can, and the holders that are away. Wait for that many copies.
+pub(crate) fn check_copies(
+    site: &mut impl HostContext,
+    name: &str,
+    count: usize,
+) -> Result<(), (usize, Silent)> {
+    let view = ClusterView::of(site);
+    let away = away(site, &view);
+    let mut holders: BTreeSet<_> =
+        view.members.keys().filter(|other| view.placement.holds(other, name)).collect();
+    if holders.len() < count {
+        holders.extend(&view.dialling.unreached);
+    }
+    let (absent, others): (Vec<_>, Vec<_>) = holders.into_iter().partition(|other| away.contains(*other));
+    if others.len() >= count { Ok(()) } else { Silent::check(absent).map_err(|away| (others.len(), away)) }
+}
+
+/// Returns whether the host may take a document that it lacks for missing. Until then a request for such a document waits,
+/// with [`Need::Certainty`].
+pub(crate) fn may_report_missing(site: &mut impl HostContext) -> bool {
+    site.certainty(|ours| ours.join.is_over) || !review(site).lack.is_some_and(NotReady::blocks)
+}
+
+/// Returns the members that block some calls now, and the configured peers that count as members.
+pub(crate) fn obstacles(view: &ClusterView) -> Vec<(String, Obstacle)> {
+    let of_member = |(name, member): (&String, &Member)| {
+        let obstacle = match &member.link {
+            None if member.is_relayed => return None,
+            None if member.traits == MemberFlags::default() => Obstacle::Unknown,
+            None => Obstacle::Unlinked,
+            Some(link) if link.may_be_host && !link.is_compared => return None,
+            Some(link) if link.traits()?.has(MemberFlags::PROMISES) => return None,
+            Some(_) => Obstacle::Outdated,
+        };
+        Some((name.clone(), obstacle))
+    };
+    let peers = view.unreached.iter().filter(|peer| !view.members.contains_key(*peer));
+    view.members
+        .iter()
+        .filter_map(of_member)
+        .chain(peers.map(|peer| (peer.clone(), Obstacle::Unreached)))
+        .collect()
+}
+
+fn is_expired(site: &mut impl HostContext, name: &str) -> bool {
+    let (key, now) = (site.key_of(name), site.now());
+    site.tombstones(|known| known.is_due(&key, known.early(now)))
+}
