@@ -96,7 +96,7 @@ mod config;
 mod digest;
 mod document;
 #[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
-mod duties;
+pub(crate) mod duties;
 mod engine;
 mod error;
 mod event;
@@ -158,8 +158,6 @@ pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use keepers::review;
 pub use keepers::view::Silent;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use machine::handover::Handover;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use machine::{Machine, ParkedWriter};
 #[cfg(any(feature = "quic", feature = "sim"))]

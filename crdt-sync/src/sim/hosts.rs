@@ -6,17 +6,17 @@
 //! - `host`: the documents of one host, and its tombstones
 //! - `link`: one link of a host
 //! - `site`: a whole host, as `proto` sees it
-//! - `duties`: its reviews, questions, expiry, purge and handover
-//! - `visits`: its work on all documents, for stock and for a stop
+//! - `effects`: its memory and its disk, for the duties in `proto`
+//! - `duties`: the timers of these duties
 //! - `cluster`: the calls for whole hosts
 
 mod cluster;
 mod disk;
 mod duties;
+mod effects;
 mod host;
 mod link;
 mod site;
-mod visits;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -324,7 +324,7 @@ impl<T: Wire> Hosts<T> {
         for peer in closed {
             self.cut(at, peer);
         }
-        if std::mem::take(&mut self.hosts[at].visits.has_ended) {
+        if std::mem::take(&mut self.hosts[at].duties.has_ended) {
             self.crash(at);
         }
         result

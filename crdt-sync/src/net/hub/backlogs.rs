@@ -11,8 +11,7 @@ use super::Hub;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::link::connection::Link;
-use crate::proto::drain::Drain;
-use crate::proto::{Backlog, CloseReason, Key, Machine, PeerId, StoredLag, TotalLag, policy};
+use crate::proto::{Backlog, CloseReason, Machine, PeerId, StoredLag, TotalLag, policy};
 
 /// The largest number of absent peers with a backlog. Each can have one entry for each document.
 const MAX_ABSENT: usize = 16;
@@ -154,21 +153,5 @@ impl Hub {
         drop(absent);
         self.each_link(|link| _ = lags.insert(link.name.clone(), link.substreams.backlog.lock().total(now)));
         lags
-    }
-
-    /// Tells a stop of the copies that present and former peers have.
-    pub(in crate::net) fn note_copies(&self, drain: &mut Drain) {
-        self.documents.loaded().iter().for_each(|document| self.track(document));
-        let retired = self.retired().clone();
-        self.each_link(|link| {
-            if !retired.contains(&link.name) {
-                drain.note_link(&mut self.port(link));
-            }
-        });
-        for (peer, backlog) in self.absent.lock().iter().filter(|(peer, _)| !retired.contains(peer)) {
-            let may_see =
-                |key: &Key| self.documents.name_of(key).is_some_and(|name| self.may_see(peer, &name));
-            drain.note_absent(backlog, may_see);
-        }
     }
 }

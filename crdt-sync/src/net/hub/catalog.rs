@@ -37,13 +37,6 @@ impl Hub {
         link.substreams.mux().peer_keeps_all() == Some(self.keeps_all)
     }
 
-    /// Returns the names of the linked hosts that are [equal](Self::is_equal) to this one.
-    pub(in crate::net) fn equal_peers(&self) -> Vec<String> {
-        let mut names = Vec::new();
-        self.each_link(|link| names.extend(self.is_equal(link).then(|| link.name.clone())));
-        names
-    }
-
     /// Returns a loaded document.
     pub(in crate::net) fn find(&self, name: &str) -> Option<DocumentGuard> {
         self.documents.find(&self.key_of(name))

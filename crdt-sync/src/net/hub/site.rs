@@ -1,5 +1,6 @@
 //! The whole host, as the decisions in `proto` about all its links see it.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ impl Hub {
     }
 }
 
-impl HostContext for &Hub {
+impl<H: Deref<Target = Hub>> HostContext for H {
     type Peer = Arc<Substream>;
 
     fn now(&self) -> Now {

@@ -32,7 +32,7 @@ pub(in crate::net) struct Substreams {
 }
 
 /// One substream. It is a peer of the document's engine.
-pub(in crate::net) struct Substream {
+pub(crate) struct Substream {
     pub(in crate::net) owner: Weak<Substreams>,
     pub(in crate::net) document: DocumentGuard,
     pub(in crate::net) peer: PeerId,
@@ -66,11 +66,6 @@ impl Substreams {
 
     pub(in crate::net) fn mux(&self) -> MutexGuard<'_, Mux<Arc<Substream>>> {
         self.mux.lock()
-    }
-
-    /// Returns whether a program uses the document of a substream, here or at the peer.
-    pub(in crate::net) fn is_used(&self, name: &str) -> bool {
-        self.mux().is_used(name)
     }
 
     /// Ends a substream. Returns whether there was one.

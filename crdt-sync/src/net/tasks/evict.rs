@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::effects::Driver;
 use crate::net::document::activity::Dormant;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
@@ -13,9 +14,8 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::totals::Figures;
 use crate::proto::Machine;
+use crate::proto::duties::idle;
 use crate::proto::eviction::{SWEEP, Usage};
-use crate::proto::keepers::view::ClusterView;
-use crate::proto::policy;
 
 /// The pause for each active document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
@@ -26,7 +26,7 @@ const KEEPERS_AGAIN: Duration = Duration::from_secs(10);
 
 /// Ends substreams in which both sides are silent, and moves unused documents out of memory.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
-    let mut known = None;
+    let (mut hub, mut known) = (Driver(hub), None);
     loop {
         if hub.documents.loaded_len() == 0 {
             hub.documents.measured(0);
@@ -40,8 +40,8 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
         for key in &active {
             let Some(document) = hub.documents.find(key) else { continue };
             bytes += document.measure();
-            name_keepers(&hub, &survey, &document);
-            evict_if_idle(&hub, document);
+            idle::name_keepers(&mut hub, &survey, &document);
+            evict_if_idle(&mut hub, document);
             tokio::task::coop::consume_budget().await;
         }
         hub.documents.measured(bytes);
@@ -49,20 +49,10 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     }
 }
 
-/// Tells the engine of a document which members its agreements need.
-pub(super) fn name_keepers(hub: &Hub, survey: &ClusterView, document: &DocumentGuard) {
-    survey.instruct(&mut &*hub, &document.name, document.read(Machine::needs));
-}
-
-fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
+fn evict_if_idle(hub: &mut Driver, document: DocumentGuard) {
     document.alarm.set();
-    let retired = hub.retired().clone();
-    if document.read(|engine| engine.lacks_retired(&retired)) {
-        document.input(hub, |engine, now| engine.retire_all(&retired, now));
-    }
-    hub.track(&document);
     let name = document.name.as_str();
-    let usage = Usage {
+    let (usage, compared) = idle::sweep(hub, &document, |hub| Usage {
         idle: document.idle(),
         rest_after: hub.net.rest_after,
         was_visited: document.visits() > 0,
@@ -71,19 +61,9 @@ fn evict_if_idle(hub: &Hub, document: DocumentGuard) {
         is_stored: document.read(Machine::is_stored_everywhere),
         is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
         is_full: hub.is_full(),
-    };
-    hub.each_link(|link| {
-        if !usage.closes(link.substreams.is_used(name)) {
-            return;
-        }
-        let state = document.read(Machine::state_hash);
-        if policy::close_idle(&mut hub.port(link), name, state) {
-            document.compared(state);
-        }
     });
-    if usage.evicts() && document.read(Machine::lists_starts) {
-        // The status keeps the last count while the document rests.
-        document.input(hub, Machine::count_stranded);
+    if let Some(state) = compared {
+        document.compared(state);
     }
     let (key, is_draft) = (hub.key_of(name), document.is_draft.load(Ordering::Acquire));
     if !is_draft

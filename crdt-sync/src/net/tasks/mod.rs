@@ -6,6 +6,7 @@
 //! - `persist`: writes to the store
 //! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
+//! - `effects`: the I/O and the locks for the duties in `proto`
 //! - `keepers`: reviews the links, and waits for the answers of other members
 //! - `handover`: hands over and drops the documents that the host no longer holds
 //! - `deletions`: deletes named documents, and merges the tombstones of peers
@@ -33,6 +34,7 @@ pub(super) mod count_conflicts;
 pub(super) mod deletions;
 pub(super) mod dial;
 pub(super) mod documents;
+mod effects;
 pub(super) mod evict;
 pub(super) mod expiry;
 pub(super) mod feed;

@@ -1,23 +1,38 @@
-//! The question *copied*: whether a peer has stored a document, its deletions and its deadline.
+//! The orderly stop, and its question *copied*: whether a peer has stored a document, its deletions and its deadline.
 //!
-//! Each link works off its [`Backlog`]. An orderly stop waits for that, and counts the names that no peer has stored. The
-//! driver and the simulator both call these functions (I17).
+//! Each link works off its [`Backlog`]. A stop waits for that, and counts the names that no peer has stored.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use super::effects::HostEffects;
+use super::links::publish_members;
+use super::stock::{StockHandover, with_rights};
 use crate::proto::digest::{Key, Range};
+use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy::{self, LinkContext};
 use crate::proto::status::{PeerState, PeerStatus};
-use crate::proto::tombstones::{Tombstones, twin};
+use crate::proto::tombstones::twin;
 
-/// The data that a host had at its stop, as far as no peer has stored it.
-#[derive(Debug)]
-pub(crate) struct Drain {
+/// The interval between two requests to the stores of peers.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+
+/// The stop of a host, which [hands over its stock](Self::hand_over) and then [flushes its data](Self::flush).
+pub(crate) struct Drain<H: HostEffects> {
+    /// The data that the host had at its stop, as far as no peer has stored it.
     documents: BTreeSet<Key>,
     tombstones: BTreeSet<Key>,
     had_data: bool,
+    /// The time for the stock.
+    pub(crate) stock_limit: Duration,
+    stock: Option<StockHandover<H>>,
+    /// The documents whose stock was not handed over, and the units that are known to stay here.
+    pub(crate) stock_left: (usize, u64),
+    /// `None` before the flush.
+    unflushed: Option<Vec<H::Document>>,
+    ask_at: Duration,
 }
 
 /// The facts about one name that no backlog has.
@@ -39,21 +54,99 @@ pub(crate) struct DrainCounts {
     pub(crate) unsaved: usize,
 }
 
-impl Drain {
-    /// Begins with the documents and tombstones at the stop. Without other members, no deleted document can return.
-    pub(crate) fn new(
-        documents: impl IntoIterator<Item = Key>,
-        tombstones: &Tombstones,
-        has_other_members: bool,
-    ) -> Self {
-        let documents: BTreeSet<Key> = documents.into_iter().collect();
-        let digests = if has_other_members { tombstones.digests(Range::ALL.keys()) } else { Vec::new() };
-        let had_data = !documents.is_empty() || !digests.is_empty();
-        Self { documents, tombstones: digests.into_iter().map(|(key, _)| twin(key)).collect(), had_data }
+impl<H: HostEffects> Drain<H> {
+    /// Begins a stop that may take this long. Without other members, no deleted document can return.
+    pub(crate) fn begin(host: &mut H, limit: Duration) -> Self {
+        publish_members(host);
+        let has_other_members = !host.root(Machine::others).is_empty();
+        let documents: BTreeSet<Key> = host.names().iter().map(|name| host.key_of(name)).collect();
+        let digests = if has_other_members {
+            host.tombstones(|known| known.digests(Range::ALL.keys()))
+        } else {
+            Vec::new()
+        };
+        Self {
+            had_data: !documents.is_empty() || !digests.is_empty(),
+            documents,
+            tombstones: digests.into_iter().map(|(key, _)| twin(key)).collect(),
+            // A quarter of the time is reserved for the data.
+            stock_limit: limit - limit / 4,
+            stock: None,
+            stock_left: (0, 0),
+            unflushed: None,
+            ask_at: Duration::ZERO,
+        }
     }
 
-    /// Notes the copies of a linked peer. [Track](policy::track) all loaded documents first: later changes do not count.
-    pub(crate) fn note_link(&mut self, port: &mut impl LinkContext) {
+    /// Gives the units of all stocks to hosts that stay. Returns whether that has ended.
+    pub(crate) async fn hand_over(&mut self, host: &mut H) -> bool {
+        // The report tells of a store that fails.
+        if self.stock.is_none()
+            && self.unflushed.is_none()
+            && !host.root(Machine::others).is_empty()
+            && let Ok(names) = with_rights(host).await
+        {
+            self.stock.insert(StockHandover::new(names)).begin(host, self.stock_limit / 3).await;
+        }
+        let Some(stock) = &mut self.stock else { return true };
+        stock.poll(host).await
+    }
+
+    /// Returns whether the store and all linked peers have all documents, and each one is in the store of a peer.
+    pub(crate) async fn flush(&mut self, host: &mut H) -> bool {
+        self.stock_left = self.stock.take().map_or(self.stock_left, StockHandover::end);
+        let unflushed = self.unflushed.get_or_insert_with(|| {
+            let documents = host.loaded();
+            for document in &documents {
+                host.drive(document, |engine, now| {
+                    engine.leave(now);
+                    // A slow peer of one document must not keep the others from the store.
+                    engine.flush_store(&engine.token(), now);
+                    engine.ask_to_save(&engine.token(), now);
+                });
+            }
+            documents
+        });
+        // A document must be able to leave memory, so that others can be loaded for the peers.
+        while let Some(document) = unflushed.last() {
+            if !host.is_deleted(document) && !host.flushed(document).await {
+                return false;
+            }
+            unflushed.pop();
+        }
+        self.note_copies(host);
+        let (survey, now) = (ClusterView::of(host), host.now().mono);
+        let waits = host.links().iter().any(|link| {
+            let is_old = survey.links().any(|(name, it)| !it.may_be_host && name == host.peer(link));
+            !is_old && self.waits_for(&mut host.port(link))
+        });
+        if waits && now >= self.ask_at {
+            self.ask_at = now + ASK_AGAIN;
+            host.links().iter().for_each(|link| self.ask(host, link));
+        }
+        !waits
+    }
+
+    /// Notes the copies that present and former peers have.
+    fn note_copies(&mut self, host: &mut H) {
+        host.loaded().iter().filter(|it| !it.as_ref().is_empty()).for_each(|it| host.track(it));
+        let retired = host.retired();
+        for link in host.links() {
+            if !retired.contains(host.peer(&link)) {
+                self.note_link(&mut host.port(&link));
+            }
+        }
+        host.each_absent(|host, peer, backlog| {
+            if !retired.contains(peer) {
+                let may_see = |key: &Key| host.name_of(key).is_some_and(|name| host.may_see(peer, &name));
+                self.tombstones.retain(|key| !backlog.has_tombstone(key));
+                self.documents.retain(|key| !backlog.has_document(key) || !may_see(key));
+            }
+        });
+    }
+
+    /// Notes the copies of a linked peer. Later changes do not count.
+    fn note_link(&mut self, port: &mut impl LinkContext) {
         port.backlog(Backlog::finish);
         self.tombstones.retain(|key| !port.backlog(|backlog| backlog.has_tombstone(key)));
         self.documents.retain(|key| {
@@ -62,31 +155,32 @@ impl Drain {
         });
     }
 
-    /// Notes the copies of an absent peer that keeps all documents that it may see.
-    pub(crate) fn note_absent(&mut self, backlog: &Backlog, may_see: impl Fn(&Key) -> bool) {
-        self.tombstones.retain(|key| !backlog.has_tombstone(key));
-        self.documents.retain(|key| !backlog.has_document(key) || !may_see(key));
-    }
-
     /// Returns whether the stop waits for a linked host. Each one must receive all documents that it takes, and store the
     /// tombstones. For a document, one store is enough.
-    pub(crate) fn waits_for(&self, port: &mut impl LinkContext) -> bool {
+    fn waits_for(&self, port: &mut impl LinkContext) -> bool {
         self.had_data && (!port.backlog(|backlog| backlog.is_delivered()) || !self.unstored(port).is_empty())
     }
 
-    /// Asks a peer for everything that the stop waits for. Returns the documents whose engines must ask it to store them.
-    pub(crate) fn ask(&self, port: &mut impl LinkContext) -> Vec<String> {
-        policy::pursue(port);
-        let names = self.unstored(port);
-        names.iter().for_each(|name| policy::open(port, name));
-        names
+    /// Asks a peer for everything that the stop waits for.
+    fn ask(&self, host: &mut H, link: &H::Link) {
+        policy::pursue(&mut host.port(link));
+        let names = self.unstored(&mut host.port(link));
+        for name in names {
+            policy::open(&mut host.port(link), &name);
+            host.input(&name, |engine, now| engine.ask_to_save(&engine.token(), now));
+        }
     }
 
     /// Counts the names that depend on this host. `standing` returns `None` for one that does not count.
-    pub(crate) fn report(&self, mut standing: impl FnMut(&Key) -> Option<CopyStatus>) -> DrainCounts {
+    pub(crate) fn report(
+        &mut self,
+        host: &mut H,
+        standing: impl Fn(&H, &Key) -> Option<CopyStatus>,
+    ) -> DrainCounts {
+        self.note_copies(host);
         let mut left = DrainCounts::default();
         for key in self.documents.union(&self.tombstones) {
-            let Some(standing) = standing(key) else { continue };
+            let Some(standing) = standing(host, key) else { continue };
             let has_document = self.documents.contains(key) && !standing.is_elsewhere;
             let has_tombstone = self.tombstones.contains(key);
             let is_unsaved =
@@ -103,6 +197,13 @@ impl Drain {
             port.backlog(|backlog| backlog.unstored().intersection(&self.documents).copied().collect());
         keys.iter().filter_map(|key| port.name_of(key)).collect()
     }
+}
+
+/// Returns whether the engine has left, and no linked peer and no store lacks data. Sent data is not enough: the peer's
+/// process may not have read it when the connection closes, or may need a state transfer first.
+pub(crate) fn is_flushed(engine: &Machine) -> bool {
+    let is_behind = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates != Some(0);
+    engine.is_stored() && engine.has_left() && !engine.status().peers.iter().any(is_behind)
 }
 
 /// Returns whether a lasting store has all updates.

@@ -45,7 +45,7 @@ pub struct Silent {
 pub(crate) struct ClusterView {
     pub(crate) own: String,
     pub(crate) keeps_all: bool,
-    pub(super) few_links: bool,
+    pub(crate) few_links: bool,
     pub(crate) placement: Arc<Placement>,
     /// All others on the roster or with a link, by name.
     pub(crate) members: BTreeMap<String, Member>,

@@ -12,8 +12,14 @@ use crdt_core::codec::{Limits, Wire};
 
 use super::cluster::HostEvent;
 use super::disk::{CLUSTER, FAULTLESS, HostDisk};
+use super::effects::run;
 use super::host::Host;
 use super::site::HANDSHAKE;
+use crate::proto::drain::{self, CopyStatus, Drain};
+use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::idle::name_keepers;
+use crate::proto::duties::links::{FEW_PEERS, ReviewTask};
+use crate::proto::duties::stock::{Reclaim, StockReview};
 use crate::proto::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::{self, POLL, SyncBarrier};
 use crate::proto::keepers::completeness::HISTORY;
@@ -22,13 +28,16 @@ use crate::proto::keepers::join::NotReady;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::moves::{self, Departure};
 use crate::proto::placement::Progress;
-use crate::proto::review::{Review, review};
-use crate::proto::tombstones::{Purge, Tombstones};
+use crate::proto::review::Review;
+use crate::proto::tombstones::Purge;
 use crate::proto::{Backlog, CloseReason, Machine, key_of, policy};
 use crate::store::Store;
 
 /// The interval of polls without news, while something is under way.
 const AGAIN: Duration = Duration::from_millis(250);
+/// The time for a stop, and for `reclaim`.
+const DRAIN: Duration = Duration::from_secs(2);
+const RECLAIM: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Duties {
@@ -38,8 +47,11 @@ pub(super) struct Duties {
     pub(super) has_news: bool,
     /// Whether a link has ended with the refusal of a store.
     pub(super) is_rejected: bool,
-    /// Whether the disk has the data that made the host sure.
-    pub(super) is_confirmed: bool,
+    /// Whether a stop has begun, and whether it has ended, so that the process ends.
+    pub(super) is_stopping: bool,
+    pub(super) has_ended: bool,
+    pub(super) review: ReviewTask,
+    stock: StockReview,
     /// The history of the placement on the disk.
     pub(super) history: Vec<u8>,
     upkeep: ExpiryTask,
@@ -65,7 +77,9 @@ struct Wait {
 impl<T: Wire> Host<T> {
     /// Notes an input that can end a wait.
     pub(super) fn poll_soon(&mut self) {
-        if self.is_whole() && (self.is_busy() || !self.duties.is_confirmed || self.certainty.is_in_doubt()) {
+        if self.is_whole()
+            && (self.is_busy() || !self.duties.review.is_confirmed || self.certainty.is_in_doubt())
+        {
             self.duties.due = Some(self.duties.due.unwrap_or(Duration::MAX).min(self.now.mono + POLL));
         }
     }
@@ -76,14 +90,13 @@ impl<T: Wire> Host<T> {
             || !waits.is_empty()
             || !reuses.is_empty()
             || !departures.is_empty()
-            || self.visits.is_busy()
+            || self.reclaim.is_some()
+            || self.drain.is_some()
     }
 
     /// Returns whether a duty keeps a document in memory.
     pub(super) fn uses(&self, name: &str) -> bool {
-        self.duties.reuses.contains_key(name)
-            || self.duties.departures.contains_key(name)
-            || self.visits.uses(name)
+        self.duties.reuses.contains_key(name) || self.duties.departures.contains_key(name)
     }
 
     pub(super) fn poll(&mut self) {
@@ -96,22 +109,21 @@ impl<T: Wire> Host<T> {
         self.poll_reuses();
         self.poll_departures();
         self.poll_waits();
-        self.poll_visits();
+        self.poll_reclaim();
+        self.poll_drain();
         self.duties.due = self.is_busy().then_some(self.now.mono + AGAIN);
     }
 
     /// Does the work of each second.
     pub(super) fn tick(&mut self) {
-        if self.duties.has_news || !self.loaded.is_empty() || self.now.mono < 2 * HANDSHAKE {
+        let may_have_news = self.now.mono < 2 * HANDSHAKE || self.links.len() >= FEW_PEERS;
+        if self.duties.has_news || may_have_news || !self.loaded.is_empty() {
             let survey = self.review().survey;
-            self.review_stock(&survey);
-            self.loaded
-                .keys()
-                .cloned()
-                .collect::<Vec<_>>()
-                .iter()
-                .for_each(|name| self.name_keepers(&survey, name));
+            self.loaded().iter().for_each(|document| name_keepers(self, &survey, document));
         }
+        let mut stock = std::mem::take(&mut self.duties.stock);
+        run(stock.poll(self));
+        self.duties.stock = stock;
         self.each_link(|port| policy::compare_with_donor(port));
         self.keep_up();
         self.follow_placement();
@@ -119,31 +131,10 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn review(&mut self) -> Review {
-        let review = review(self);
-        self.duties.has_news = false;
-        if let Some(entries) = self.tombstones(Tombstones::take_new_members) {
-            self.links.values_mut().for_each(|link| link.mux.tell_members(entries.clone()));
-        }
-        if self.certainty.is_sure() && !self.duties.is_confirmed {
-            self.commit_soon(true);
-        }
+        let mut task = self.duties.review;
+        let review = run(task.poll(self));
+        (self.duties.review, self.duties.has_news) = (task, false);
         review
-    }
-
-    /// Tells the engine of a document which members its agreements need.
-    pub(super) fn name_keepers(&mut self, survey: &ClusterView, name: &str) {
-        if let Some(needs) = self.engine(name).map(Machine::needs) {
-            survey.instruct(self, name, needs);
-        }
-    }
-
-    /// Continues after a commit of everything.
-    pub(super) fn committed(&mut self) {
-        if self.certainty.is_sure() && !std::mem::replace(&mut self.duties.is_confirmed, true) {
-            self.disk.is_confirmed = true;
-            self.tombstones(Tombstones::note_sure);
-        }
-        self.poll_soon();
     }
 
     /// Answers the *sync* of a peer, at once or after the next commit.
@@ -305,7 +296,7 @@ impl<T: Wire> Host<T> {
                 self.input(&name, Machine::stay);
             }
             self.duties.leaving.clear();
-            self.visits.forget_peers();
+
             self.follow_placement();
         }
     }
@@ -367,5 +358,49 @@ impl<T: Wire> Host<T> {
         self.remove(name);
         self.disk.store.forget_document(name).expect(FAULTLESS);
         self.events.push(HostEvent::HandedOver { host: self.settings.at, name: name.to_owned() });
+    }
+}
+
+/// Stranded units, and the stop.
+impl<T: Wire> Host<T> {
+    pub(super) fn reclaim(&mut self) {
+        self.reclaim = Some((run(Reclaim::begin(self)).expect(FAULTLESS), self.now.mono));
+        self.poll_soon();
+    }
+
+    fn poll_reclaim(&mut self) {
+        let Some((mut reclaim, begun)) = self.reclaim.take() else { return };
+        if self.now.mono < begun + RECLAIM && !run(reclaim.poll(self)) {
+            self.reclaim = Some((reclaim, begun));
+        }
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.duties.is_stopping
+    }
+
+    pub(super) fn stop(&mut self) {
+        if !std::mem::replace(&mut self.duties.is_stopping, true) {
+            self.drain = Some((Drain::begin(self, DRAIN), self.now.mono));
+            self.poll_soon();
+        }
+    }
+
+    fn poll_drain(&mut self) {
+        let Some((mut drain, begun)) = self.drain.take() else { return };
+        let time = self.now.mono - begun;
+        if time < drain.stock_limit && !run(drain.hand_over(self)) || !run(drain.flush(self)) && time < DRAIN
+        {
+            self.drain = Some((drain, begun));
+            return;
+        }
+        self.commit();
+        let left = drain.report(self, |host, key| {
+            let name = host.keys.get(key);
+            let is_elsewhere = name.is_none_or(|name| host.engine(name).is_some_and(drain::is_elsewhere));
+            Some(CopyStatus { is_elsewhere, is_stored: true, is_tombstone_stored: true })
+        });
+        self.events.push(HostEvent::Stopped { host: self.settings.at, only_here: left.only_here });
+        self.duties.has_ended = true;
     }
 }

@@ -1,6 +1,7 @@
 //! One simulated host: its documents in memory, those at rest, its tombstones and its timers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::Doc;
@@ -11,10 +12,15 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{HostEvent, HostsConfig};
 use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::duties::Duties;
+use super::effects::IN_MEMORY;
 use super::link::{Link, LinkPort};
-use super::visits::Visits;
+use crate::proto::drain::Drain;
+use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::idle;
+use crate::proto::duties::stock::Reclaim;
 use crate::proto::eviction::{Reach, SWEEP, Usage, named_config};
 use crate::proto::keepers::completeness::Completeness;
+use crate::proto::keepers::context::HostContext;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::tombstones::tombstone::Tombstone;
 use crate::proto::{
@@ -45,7 +51,7 @@ pub(super) struct Settings {
     /// Whether the host has got another disk, and so knows that it has a cluster.
     pub(super) is_replaced: bool,
     /// The names of retired hosts.
-    retired: Vec<String>,
+    pub(super) retired: Vec<String>,
     /// The number of documents that fit into memory.
     pub(super) memory: usize,
     /// The hosts that may only read.
@@ -79,7 +85,9 @@ pub(super) struct Host<T: Wire> {
     pub(super) substreams: BTreeMap<PeerId, (usize, String)>,
     pub(super) next_peer: u64,
     pub(super) duties: Duties,
-    pub(super) visits: Visits,
+    /// The duties that keep documents in memory, each with the time of its beginning.
+    pub(super) reclaim: Option<(Reclaim<Self>, Duration)>,
+    pub(super) drain: Option<(Drain<Self>, Duration)>,
     /// The next timer, in the time of the simulation.
     pub(super) due: Option<Duration>,
     pub(super) root_due: Option<Duration>,
@@ -93,6 +101,8 @@ pub(super) struct Host<T: Wire> {
 
 pub(super) struct Loaded<T: Wire> {
     pub(super) machine: Machine<Typed<T>>,
+    /// The name. A duty keeps the document in memory with a clone.
+    pub(super) guard: Arc<str>,
     pub(super) is_open: bool,
     /// Whether the next change opens substreams.
     pub(super) is_quiet: bool,
@@ -175,7 +185,8 @@ impl<T: Wire> Host<T> {
             substreams: BTreeMap::new(),
             next_peer: 0,
             duties: Duties::default(),
-            visits: Visits::default(),
+            reclaim: None,
+            drain: None,
             due: None,
             root_due: None,
             sweep_at: if settings.cluster.is_some() { TICK.mul_f32(rng.random()) } else { SWEEP },
@@ -268,10 +279,7 @@ impl<T: Wire> Host<T> {
         if self.is_whole() {
             self.tick();
         }
-        for name in self.loaded.keys().cloned().collect::<Vec<_>>() {
-            self.track(&name);
-            self.evict_if_idle(&name);
-        }
+        self.loaded().iter().for_each(|document| self.evict_if_idle(document));
         self.each_link(|port| port.tick());
     }
 }
@@ -361,10 +369,6 @@ impl<T: Wire> Host<T> {
         self.loaded.get(name).is_some_and(|loaded| loaded.is_open)
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.loaded.contains_key(name) || self.evicted.contains_key(name)
-    }
-
     pub(super) fn names(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.keys.values().map(String::as_str).collect();
         names.sort_unstable();
@@ -376,9 +380,9 @@ impl<T: Wire> Host<T> {
     }
 
     /// Moves a document into memory. It is empty if the disk does not have it.
-    pub(super) fn load(&mut self, name: &str) -> Result<(), SimError> {
-        if self.loaded.contains_key(name) {
-            return Ok(());
+    pub(super) fn load(&mut self, name: &str) -> Result<Arc<str>, SimError> {
+        if let Some(document) = self.find(name) {
+            return Ok(document);
         }
         if self.unsaved.documents.contains(name) {
             self.commit_deletions();
@@ -395,11 +399,20 @@ impl<T: Wire> Host<T> {
         }
         self.keys.insert(key_of(CLUSTER, name), name.to_owned());
         let (tracked, active) = (engine.vector().len(), ((0, 0, 0), now.mono));
+        let guard = Arc::from(name);
         let loaded =
-            Loaded { machine, is_open: false, is_quiet: true, due: None, visits: 0, tracked, active };
+            Loaded { machine, guard, is_open: false, is_quiet: true, due: None, visits: 0, tracked, active };
         self.loaded.insert(name.to_owned(), loaded);
-        self.prepare(name);
-        Ok(())
+        let is_stopping = self.is_stopping();
+        self.input(name, |engine, now| {
+            if engine.lists_starts() {
+                engine.count_stranded(now);
+            }
+            if is_stopping {
+                engine.leave_stock(now);
+            }
+        });
+        Ok(self.loaded[name].guard.clone())
     }
 
     /// Passes an input to an engine, and performs the actions that it requests.
@@ -443,40 +456,13 @@ impl<T: Wire> Host<T> {
         }
     }
 
-    fn evict_if_idle(&mut self, name: &str) {
-        if self.engine(name).is_some_and(|engine| engine.lacks_retired(&self.settings.retired)) {
-            let retired = self.settings.retired.clone();
-            self.input(name, |machine, now| machine.retire_all(&retired, now));
-        }
+    fn evict_if_idle(&mut self, document: &Arc<str>) {
+        let name = &**document;
         if !self.is_whole() && self.engine(name).is_some_and(Machine::needs_keepers) {
             // Such a host knows only the members that have exchanged the document.
             self.input(name, |machine, now| machine.set_keepers(Vec::new(), now));
         }
-        let (is_full, is_used) = (self.is_full(), self.uses(name));
-        let Some(loaded) = self.loaded.get_mut(name) else { return };
-        let (engine, peers) =
-            (loaded.machine.any(), self.substreams.values().filter(|(_, of)| of == name).count());
-        let activity = (engine.vector().len(), peers, loaded.visits);
-        if loaded.active.0 != activity {
-            loaded.active = (activity, self.now.mono);
-        }
-        let usage = Usage {
-            idle: self.now.mono - loaded.active.1,
-            rest_after: self.settings.rest_after,
-            was_visited: loaded.visits > 0,
-            is_held: loaded.is_open || peers > 0 || is_used,
-            is_settled: peers > 0 && engine.is_settled(),
-            is_stored: engine.is_stored_everywhere(),
-            is_only_copy: false,
-            is_full,
-        };
-        self.each_link(|port| {
-            if usage.closes(port.link().mux.is_used(name))
-                && let Some(state) = port.host.engine(name).map(Machine::state_hash)
-            {
-                policy::close_idle(port, name, state);
-            }
-        });
+        let (usage, _) = idle::sweep(self, document, |host| host.usage(name));
         let Some(engine) = self.loaded.get_mut(name).map(|loaded| loaded.machine.any_mut()) else { return };
         if usage.evicts() && engine.can_evict() {
             self.evicted.insert(
@@ -484,6 +470,28 @@ impl<T: Wire> Host<T> {
                 Evicted { state: engine.state_hash(), parked: engine.park_writer() },
             );
             self.loaded.remove(name);
+        }
+    }
+
+    fn usage(&mut self, name: &str) -> Usage {
+        let (is_full, is_used) = (self.is_full(), self.uses(name));
+        let loaded = self.loaded.get_mut(name).expect(IN_MEMORY);
+        let (engine, peers) =
+            (loaded.machine.any(), self.substreams.values().filter(|(_, of)| of == name).count());
+        let activity = (engine.vector().len(), peers, loaded.visits);
+        if loaded.active.0 != activity {
+            loaded.active = (activity, self.now.mono);
+        }
+        Usage {
+            idle: self.now.mono - loaded.active.1,
+            rest_after: self.settings.rest_after,
+            was_visited: loaded.visits > 0,
+            // The table and the sweep have one guard each.
+            is_held: loaded.is_open || peers > 0 || Arc::strong_count(&loaded.guard) > 2 || is_used,
+            is_settled: peers > 0 && engine.is_settled(),
+            is_stored: engine.is_stored_everywhere(),
+            is_only_copy: false,
+            is_full,
         }
     }
 
@@ -564,7 +572,8 @@ impl<T: Wire> Host<T> {
             self.commit_document(&name);
         }
         self.commit_at = None;
-        self.committed();
+        self.duties.has_news |= !self.duties.review.is_confirmed;
+        self.poll_soon();
     }
 
     pub(super) fn commit_deletions(&mut self) {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use crdt_core::codec::Wire;
 
-use super::disk::{CLUSTER, FAULTLESS};
+use super::disk::CLUSTER;
+use super::effects::run;
 use super::host::{Host, name_of_host};
-use crate::proto::eviction::{Capacity, admit};
+use crate::proto::duties::effects::HostEffects;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::output::take_turn;
 use crate::proto::policy::{self, Action, LinkContext, RESUME_AFTER, RETRY_AFTER};
@@ -232,17 +233,11 @@ impl<T: Wire> LinkPort<'_, T> {
         if !deletion::agrees(self, name, theirs) {
             return deletion::decline(self, name);
         }
-        let host = &mut *self.host;
-        if !host.loaded.contains_key(name) {
-            let keeps_all = host.settings.keeps_all && host.certainty.holds(name);
-            let room = Capacity { keeps_all, documents: host.keys.len(), is_full: host.is_full() };
-            if let Err(reason) = admit(host.evicted.contains_key(name), room) {
-                self.link().mux.close(name, reason);
-                return;
-            }
-            host.load(name).expect(FAULTLESS);
+        if let Err(reason) = run(self.host.find_or_load(name)) {
+            self.link().mux.close(name, reason);
+            return;
         }
-        let peer = host.new_peer();
+        let peer = self.host.new_peer();
         let Some(terms) = self.own_terms(name) else { return };
         self.link().is_read_only = theirs.is_read_only;
         if self.link().mux.begin(name, terms, peer) {

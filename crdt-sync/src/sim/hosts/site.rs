@@ -37,7 +37,7 @@ impl<T: Wire> Host<T> {
             ..Start::default()
         });
         self.root.set_sure(is_confirmed);
-        self.duties.is_confirmed = is_confirmed;
+        self.duties.review.is_confirmed = is_confirmed;
     }
 }
 

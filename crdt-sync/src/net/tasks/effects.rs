@@ -1,0 +1,190 @@
+//! The I/O and the locks for the duties in `proto`.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use super::wait::within;
+use super::{documents, persist};
+use crate::net::document::loaded::Loaded;
+use crate::net::document::registry::DocumentGuard;
+use crate::net::error::OpenError;
+use crate::net::hub::Hub;
+use crate::net::link::connection::Link;
+use crate::net::status::store_health::Health;
+use crate::proto::drain::is_flushed;
+use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::links::TICK;
+use crate::proto::eviction::named_config;
+use crate::proto::policy::LinkContext;
+use crate::proto::{Backlog, CloseReason, Machine, Now, Terms, Token};
+
+/// The pause between two polls of a duty that waits for peers.
+pub(super) const POLL: Duration = Duration::from_millis(20);
+
+/// A host, as its duties see it.
+pub(super) struct Driver(pub(super) Arc<Hub>);
+
+impl Deref for Driver {
+    type Target = Hub;
+
+    fn deref(&self) -> &Hub {
+        &self.0
+    }
+}
+
+impl AsRef<str> for DocumentGuard {
+    fn as_ref(&self) -> &str {
+        &self.name
+    }
+}
+
+impl HostEffects for Driver {
+    type Document = DocumentGuard;
+    type Link = Arc<Link>;
+    type Error = OpenError;
+
+    fn retired(&self) -> Vec<String> {
+        self.0.retired().clone()
+    }
+
+    fn may_see(&self, peer: &str, name: &str) -> bool {
+        self.0.may_see(peer, name)
+    }
+
+    fn links(&self) -> Vec<Arc<Link>> {
+        self.0.links().live.values().cloned().collect()
+    }
+
+    fn peer<'a>(&'a self, link: &'a Arc<Link>) -> &'a String {
+        &link.name
+    }
+
+    fn port<'a>(&'a mut self, link: &'a Arc<Link>) -> impl LinkContext {
+        self.0.port(link)
+    }
+
+    fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
+        self.absent.lock().iter_mut().for_each(|(peer, backlog)| each(self, peer, backlog));
+    }
+
+    async fn silent_peers(&self, limit: Duration) -> Vec<String> {
+        let mut probes = JoinSet::new();
+        for link in self.links() {
+            probes.spawn(async move {
+                (within(limit, link.answers()).await != Some(true)).then(|| link.name.clone())
+            });
+        }
+        probes.join_all().await.into_iter().flatten().collect()
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.documents.names()
+    }
+
+    fn loaded(&self) -> Vec<DocumentGuard> {
+        self.0.loaded()
+    }
+
+    fn find(&self, name: &str) -> Option<DocumentGuard> {
+        if name.is_empty() { Some(DocumentGuard::new(self.root.clone())) } else { self.0.find(name) }
+    }
+
+    async fn find_or_load(&mut self, name: &str) -> Result<DocumentGuard, CloseReason<'static>> {
+        let is_held = || self.documents.contains(&self.key_of(name));
+        documents::find_or_load(&self.0, name, Terms::default(), is_held).await
+    }
+
+    fn may_fit(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
+        let (key, config) = (self.key_of(name), self.0.read(|engine| named_config(engine.config())));
+        self.documents.maker(&key, true)(name, config, self.now()).is_ok_and(|empty| empty.loaded.read(fits))
+    }
+
+    fn is_deleted(&self, document: &DocumentGuard) -> bool {
+        document.is_deleted()
+    }
+
+    fn read<R>(&self, document: &DocumentGuard, read: impl FnOnce(&Machine) -> R) -> R {
+        document.read(read)
+    }
+
+    fn drive<R>(&mut self, document: &DocumentGuard, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        document.input(self, input)
+    }
+
+    fn track(&mut self, document: &DocumentGuard) {
+        self.0.track(document);
+    }
+
+    async fn stored(&self, document: &DocumentGuard, token: &Token) -> bool {
+        let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(token);
+        document.wait(self, TICK, is_stored).await == Ok(true)
+    }
+
+    async fn flushed(&self, document: &DocumentGuard) -> bool {
+        document.flushed(self).await;
+        if document.is_root() {
+            // No backlog has this document.
+            document.copied(self).await;
+        }
+        true
+    }
+
+    async fn stored_with_rights(&mut self) -> Result<Vec<String>, OpenError> {
+        let stored = self.store_handle.with(|store| store.documents_with_starts()).await;
+        stored.unwrap_or(Ok(Vec::new())).map_err(OpenError::Store)
+    }
+
+    async fn commit_tombstones(&mut self) -> bool {
+        persist::deletions::write(&self.0).await.is_ok()
+    }
+
+    async fn confirm_store(&mut self) -> bool {
+        matches!(self.store.health(), Health::Healthy)
+            && self.store_handle.with(|store| store.confirm().is_ok()).await == Some(true)
+    }
+}
+
+impl Loaded {
+    /// Waits until the document [is flushed](is_flushed).
+    pub(super) async fn flushed(&self, hub: &Hub) {
+        let (mut progress, mut flushed_at) = (self.progress(), None);
+        loop {
+            progress.mark_unchanged();
+            // The list of members is in the same file. Named documents write theirs after the end, too.
+            let needs_roster = self.is_root() && hub.store_handle.is_given;
+            let is_stored =
+                |engine: &Machine| engine.is_stored() && (!needs_roster || engine.is_roster_stored());
+            let state = |engine: &Machine| (engine.status().updates, is_stored(engine), is_flushed(engine));
+            let (updates, is_stored, is_flushed) = self.read(state);
+            if !is_stored && flushed_at != Some(updates) {
+                // Makes the store write at once. Giving away rights may have added an update.
+                flushed_at = Some(updates);
+                self.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
+            }
+            let is_over = hub.is_orphaned() || self.is_deleted();
+            if is_stored && is_flushed || is_over || progress.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits until a peer has stored the present updates, as long as one has received them.
+    pub(super) async fn copied(&self, hub: &Hub) {
+        let (mut progress, token) = (self.progress(), self.read(Machine::token));
+        if token.updates().is_empty() {
+            return;
+        }
+        self.input(hub, |engine, now| engine.ask_to_save(&token, now));
+        loop {
+            progress.mark_unchanged();
+            let waits =
+                |engine: &Machine| engine.replicas_covering(&token) == 0 && engine.is_received(&token);
+            if !self.read(waits) || hub.is_orphaned() || progress.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The regular look at a document in memory.
+
+use super::effects::HostEffects;
+use crate::proto::keepers::view::ClusterView;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::Usage;
+use crate::proto::multidoc::policy::{self, LinkContext};
+
+/// Tells the engine of a named document which members its agreements need.
+pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, survey: &ClusterView, document: &H::Document) {
+    if !document.as_ref().is_empty() {
+        let needs = host.read(document, Machine::needs);
+        survey.instruct(host, document.as_ref(), needs);
+    }
+}
+
+/// Ends the silent substreams of a document, and prepares its eviction. Returns its usage, which
+/// [decides](Usage::evicts) on that, and its state hash if a substream has ended.
+pub(crate) fn sweep<H: HostEffects>(
+    host: &mut H,
+    document: &H::Document,
+    measure: impl FnOnce(&mut H) -> Usage,
+) -> (Usage, Option<u64>) {
+    let (name, retired) = (document.as_ref(), host.retired());
+    if host.read(document, |engine| engine.lacks_retired(&retired)) {
+        host.drive(document, |engine, now| engine.retire_all(&retired, now));
+    }
+    host.track(document);
+    let (usage, mut compared) = (measure(host), None);
+    for link in host.links() {
+        if usage.closes(host.port(&link).mux(|mux| mux.is_used(name))) {
+            let state = host.read(document, Machine::state_hash);
+            if policy::close_idle(&mut host.port(&link), name, state) {
+                compared = Some(state);
+            }
+        }
+    }
+    if usage.evicts() && host.read(document, Machine::lists_starts) {
+        // The status keeps the last count while the document rests.
+        host.drive(document, Machine::count_stranded);
+    }
+    (usage, compared)
+}

@@ -1,0 +1,62 @@
+//! The regular review of the links.
+
+use std::time::Duration;
+
+use super::effects::HostEffects;
+use crate::proto::keepers::context::HostContext;
+use crate::proto::keepers::review::{Review, review};
+use crate::proto::machine::Machine;
+use crate::proto::tombstones::Tombstones;
+
+/// The longest pause between two reviews.
+pub(crate) const TICK: Duration = Duration::from_secs(1);
+/// With fewer peers than this, a host passes on each new member at once.
+pub(crate) const FEW_PEERS: usize = 9;
+
+/// Reviews the links, passes on new members, and confirms the store of a host that has become sure.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReviewTask {
+    /// Whether the store has the data that made the host sure.
+    pub(crate) is_confirmed: bool,
+    published: Duration,
+}
+
+impl ReviewTask {
+    /// Call it after news of a link, and each [`TICK`].
+    pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Review {
+        let (review, now) = (review(host), host.now().mono);
+        // In a large cluster, each tick sends all news at once.
+        if now >= self.published + TICK
+            || review.survey.links().count() < FEW_PEERS && !review.survey.few_links
+        {
+            publish_members(host);
+            self.published = now;
+        }
+        if !self.is_confirmed && host.certainty(|ours| ours.is_sure()) && confirm(host).await {
+            self.is_confirmed = true;
+            host.tombstones(Tombstones::note_sure);
+        }
+        review
+    }
+}
+
+/// Stores and sends the list of members, if it has news.
+pub(super) fn publish_members(host: &mut impl HostContext) {
+    let has_documents = host.certainty(|ours| ours.keeps_all)
+        || host.document_count() > 0
+        || host.tombstones(|known| known.len() > 0);
+    if has_documents && let Some(entries) = host.tombstones(Tombstones::take_new_members) {
+        host.each_link(|link| link.mux.tell_members(entries.clone()));
+    }
+}
+
+async fn confirm(host: &mut impl HostEffects) -> bool {
+    let documents: Vec<_> =
+        host.loaded().into_iter().map(|it| (host.read(&it, Machine::token), it)).collect();
+    for (token, document) in documents {
+        if !host.stored(&document, &token).await && !host.is_deleted(&document) {
+            return false;
+        }
+    }
+    host.commit_tombstones().await && host.confirm_store().await
+}

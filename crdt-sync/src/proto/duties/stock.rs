@@ -1,0 +1,250 @@
+//! Visits the documents with stock, also resting ones: after a start, at a stop, and to reclaim stranded units.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::effects::HostEffects;
+use super::idle::name_keepers;
+use crate::proto::keepers::view::ClusterView;
+use crate::proto::machine::Machine;
+use crate::proto::machine::handover::Handover;
+use crate::proto::multidoc::mux::CloseReason;
+use crate::proto::placement::Placement;
+
+/// The number of documents that wait for peers at the same time.
+const AT_ONCE: usize = 512;
+/// The longest time for loading further ones in a poll. A poll causes commits, and a load waits for the running commit.
+const LOADING: Duration = Duration::from_millis(250);
+
+/// Loads and offers each document with stock, so that the host gets its shares and counts stranded units. It does so after
+/// the start, at the end of a doubt, and for each host that is linked for the first time or has ended a move.
+#[derive(Default)]
+pub(crate) struct StockReview {
+    placement: Arc<Placement>,
+    met: BTreeSet<String>,
+    cleared: BTreeSet<String>,
+    was_in_doubt: bool,
+    is_due: bool,
+    names: Vec<String>,
+}
+
+impl StockReview {
+    /// Returns whether no document waits for its visit.
+    pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> bool {
+        if self.names.is_empty()
+            && self.check_due(host)
+            && let Ok(names) = with_rights(host).await
+        {
+            (self.names, self.is_due) = (names, false);
+        }
+        let mut visit = Visit::new(std::mem::take(&mut self.names));
+        visit.load(host, Machine::may_have_stock).await;
+        let has_ended = visit.step(host, |host, document, _| {
+            let survey = ClusterView::of(host);
+            name_keepers(host, &survey, document);
+            host.offer(document.as_ref());
+            true
+        });
+        self.names = visit.names;
+        has_ended
+    }
+
+    fn check_due(&mut self, host: &mut impl HostEffects) -> bool {
+        let (is_in_doubt, placement) = host.certainty(|ours| (ours.is_in_doubt(), ours.placement().clone()));
+        self.is_due |= self.was_in_doubt && !is_in_doubt || !Arc::ptr_eq(&self.placement, &placement);
+        (self.was_in_doubt, self.placement) = (is_in_doubt, placement);
+        for name in equal_peers(host) {
+            self.is_due |= self.met.insert(name);
+        }
+        if !self.placement.is_empty() {
+            let before = std::mem::replace(&mut self.cleared, ClusterView::of(host).cleared());
+            self.is_due |= !self.cleared.is_subset(&before);
+        }
+        self.is_due
+    }
+}
+
+/// Gives the units of all stocks to hosts that stay.
+pub(super) struct StockHandover<H: HostEffects> {
+    visit: Visit<H>,
+    silent: Vec<String>,
+    /// The units in each visited document, and the number of documents whose units no peer takes.
+    units: BTreeMap<String, u64>,
+    kept: usize,
+}
+
+impl<H: HostEffects> StockHandover<H> {
+    pub(super) fn new(names: Vec<String>) -> Self {
+        Self { visit: Visit::new(names), silent: Vec::new(), units: BTreeMap::new(), kept: 0 }
+    }
+
+    /// Leaves out the peers that do not answer within the limit.
+    pub(super) async fn begin(&mut self, host: &mut H, limit: Duration) {
+        if !self.visit.names.is_empty() {
+            self.silent = host.silent_peers(limit).await;
+        }
+        for document in host.loaded() {
+            if host.read(&document, Machine::may_have_stock) {
+                host.drive(&document, |engine, now| {
+                    engine.withhold_shares(&self.silent);
+                    engine.leave_stock(now);
+                });
+            }
+        }
+    }
+
+    /// Returns whether the handover has ended.
+    pub(super) async fn poll(&mut self, host: &mut H) -> bool {
+        self.visit.load(host, Machine::may_have_stock).await;
+        self.visit.step(host, |host, document, handover| {
+            let (name, mut linked) = (document.as_ref(), equal_peers(host));
+            linked
+                .retain(|peer| !self.silent.contains(peer) && (name.is_empty() || host.may_see(peer, name)));
+            if !host.certainty(|ours| ours.keeps_all) {
+                let others = host.read(document, Machine::others);
+                linked.retain(|peer| others.contains(peer));
+            }
+            let (has_ended, units) = host.drive(document, |engine, now| {
+                (engine.hand_over_stock(handover, &linked, now), engine.own_units(now))
+            });
+            if !has_ended {
+                host.offer(name);
+            }
+            self.kept += usize::from(has_ended && units > 0);
+            self.units.insert(name.to_owned(), units);
+            has_ended
+        })
+    }
+
+    /// Returns the documents in which the handover has failed, and the units that are known to stay here.
+    pub(super) fn end(self) -> (usize, u64) {
+        (self.visit.unfinished() + self.kept, self.units.into_values().fold(0, u64::saturating_add))
+    }
+}
+
+/// Takes over the stranded rights of all documents.
+pub(crate) struct Reclaim<H: HostEffects> {
+    visit: Visit<H>,
+    begun: BTreeSet<String>,
+    /// The members that each document waits for.
+    pub(crate) awaited: BTreeMap<String, Vec<String>>,
+    /// The reclaimed units of each document that had any.
+    pub(crate) units: Vec<u64>,
+    still_stranded: usize,
+}
+
+impl<H: HostEffects> Reclaim<H> {
+    pub(crate) async fn begin(host: &mut H) -> Result<Self, H::Error> {
+        let visit = Visit::new(with_rights(host).await?);
+        Ok(Self {
+            visit,
+            begun: BTreeSet::new(),
+            awaited: BTreeMap::new(),
+            units: Vec::new(),
+            still_stranded: 0,
+        })
+    }
+
+    /// Returns whether all documents are done.
+    pub(crate) async fn poll(&mut self, host: &mut H) -> bool {
+        self.visit.load(host, |_| true).await;
+        self.visit.step(host, |host, document, _| {
+            let name = document.as_ref();
+            if !name.is_empty() && !self.begun.contains(name) {
+                let survey = ClusterView::of(host);
+                if let Err(silent) = survey.check_handed_over(name) {
+                    self.awaited.insert(name.to_owned(), silent.names);
+                    return false;
+                }
+                name_keepers(host, &survey, document);
+                self.begun.insert(name.to_owned());
+            }
+            let Some(units) = host.drive(document, Machine::reclaim_stock) else {
+                host.offer(name);
+                self.awaited.insert(name.to_owned(), host.read(document, Machine::awaited));
+                return false;
+            };
+            self.awaited.remove(name);
+            self.units.extend((units > 0).then_some(units));
+            self.still_stranded += usize::from(host.read(document, Machine::status).stranded_rights > 0);
+            true
+        })
+    }
+
+    /// Returns the number of documents that may still have stranded units.
+    pub(crate) fn unfinished(&self) -> usize {
+        self.visit.unfinished() + self.still_stranded
+    }
+}
+
+/// A pass over documents, of which only some are in memory at a time.
+struct Visit<H: HostEffects> {
+    names: Vec<String>,
+    open: Vec<(H::Document, Handover)>,
+    unreadable: usize,
+}
+
+impl<H: HostEffects> Visit<H> {
+    fn new(names: Vec<String>) -> Self {
+        Self { names, open: Vec::new(), unreadable: 0 }
+    }
+
+    /// Opens further documents. `fits` selects their types. A cancelled call loses no name.
+    async fn load(&mut self, host: &mut H, fits: fn(&Machine) -> bool) {
+        let until = host.now().mono + LOADING;
+        while self.open.len() < AT_ONCE
+            && host.now().mono < until
+            && let Some(name) = self.names.last()
+        {
+            let mut found = host.find(name);
+            if found.is_none() && host.has(name) && host.may_fit(name, fits) {
+                match host.find_or_load(name).await {
+                    Ok(document) => found = Some(document),
+                    // The memory is full.
+                    Err(CloseReason::Later) => break,
+                    Err(_) => self.unreadable += 1,
+                }
+            }
+            self.open.extend(found.filter(|it| host.read(it, fits)).map(|it| (it, Handover::default())));
+            self.names.pop();
+        }
+    }
+
+    /// Closes each open document for which `step` returns `true`. Returns whether the pass has ended.
+    fn step(
+        &mut self,
+        host: &mut H,
+        mut step: impl FnMut(&mut H, &H::Document, &mut Handover) -> bool,
+    ) -> bool {
+        self.open
+            .retain_mut(|(document, handover)| !host.is_deleted(document) && !step(host, document, handover));
+        self.open.is_empty() && self.names.is_empty()
+    }
+
+    fn unfinished(&self) -> usize {
+        self.names.len() + self.open.len() + self.unreadable
+    }
+}
+
+/// Returns the names of the documents that have or had rights.
+pub(super) async fn with_rights<H: HostEffects>(host: &mut H) -> Result<Vec<String>, H::Error> {
+    let mut names = BTreeSet::new();
+    if host.document_count() > 0 {
+        names.extend(host.stored_with_rights().await?);
+    }
+    let loaded = host.loaded().into_iter().filter(|document| host.read(document, Machine::lists_starts));
+    names.extend(loaded.map(|document| document.as_ref().to_owned()));
+    Ok(names.into_iter().collect())
+}
+
+/// Returns the linked hosts of this host's kind. A server and a device do not share stock evenly.
+fn equal_peers(host: &mut impl HostEffects) -> Vec<String> {
+    let mut names = Vec::new();
+    host.each_link(|link| {
+        if link.mux.peer_keeps_all() == Some(link.mux.keeps_all()) {
+            names.push(link.name.to_owned());
+        }
+    });
+    names
+}
