@@ -172,7 +172,7 @@ pub(crate) use multidoc::backlog::TotalLag;
 #[cfg(feature = "quic")]
 pub(crate) use multidoc::mux::MAX_NAME;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::mux::{CloseReason, Mux, Report, Terms};
+pub(crate) use multidoc::mux::{CloseReason, Mux, Terms};
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use multidoc::{backlog::Backlog, deletion, eviction, output, policy};
 pub use peer_id::PeerId;

@@ -3,7 +3,7 @@
 //! This file has the network and the time. The hosts only perform: each decision is one of `proto` (I17).
 //!
 //! - `disk`: the disk of a host, and its commits
-//! - `host`: the documents of one host, and its tombstones
+//! - `host`: the documents of one host, and its commits
 //! - `link`: one link of a host
 //! - `site`: a whole host, as `proto` sees it
 //! - `effects`: its memory and its disk, for the duties in `proto`

@@ -5,6 +5,7 @@ mod collect;
 mod deletions;
 mod distance;
 mod documents;
+mod duties;
 mod few;
 mod history;
 mod month;

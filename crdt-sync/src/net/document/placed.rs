@@ -24,10 +24,6 @@ pub(in crate::net) struct Placed {
 }
 
 impl Placed {
-    pub(in crate::net) fn current(&self) -> Arc<Placement> {
-        self.certainty.read().placement().clone()
-    }
-
     pub(in crate::net) fn is_current(&self, placement: &Arc<Placement>) -> bool {
         self.certainty.read().is_current(placement)
     }

@@ -29,7 +29,7 @@ pub(in crate::net) struct Documents {
     /// Tells that a document waits for the count of its conflicts, or a summary for the store.
     pub(in crate::net) has_uncounted: Notify,
     /// One document is loaded at a time, because there is one store.
-    pub(in crate::net) loading: tokio::sync::Mutex<()>,
+    pub(in crate::net) loading: Arc<tokio::sync::Mutex<()>>,
     /// About how much memory the documents take, in bytes.
     bytes: AtomicUsize,
     /// Whether a document was forgotten since the start. After an error, the store can still have it.

@@ -129,6 +129,10 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         self.documents.name_of(key).filter(|_| self.documents.contains(key))
     }
 
+    fn has(&self, name: &str) -> bool {
+        self.documents.contains(&Hub::key_of(self, name))
+    }
+
     fn state_of(&self, name: &str) -> Option<u64> {
         Hub::state_of(self, name)
     }

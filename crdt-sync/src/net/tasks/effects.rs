@@ -2,27 +2,34 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use super::wait::within;
 use super::{documents, persist};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::registry::DocumentGuard;
+use crate::net::document::store::is_volatile;
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::status::store_health::Health;
 use crate::proto::drain::is_flushed;
-use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::duties::links::TICK;
 use crate::proto::eviction::named_config;
+use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::policy::LinkContext;
-use crate::proto::{Backlog, CloseReason, Machine, Now, Terms, Token};
+use crate::proto::{Backlog, CloseReason, Key, Machine, Now, Placement, Terms, Token};
 
 /// The pause between two polls of a duty that waits for peers.
 pub(super) const POLL: Duration = Duration::from_millis(20);
+/// The number of checks whether the last task has let go of a document.
+const REMOVALS: usize = 10;
 
 /// A host, as its duties see it.
 pub(super) struct Driver(pub(super) Arc<Hub>);
@@ -44,7 +51,29 @@ impl AsRef<str> for DocumentGuard {
 impl HostEffects for Driver {
     type Document = DocumentGuard;
     type Link = Arc<Link>;
+    type Lock = OwnedMutexGuard<()>;
     type Error = OpenError;
+
+    fn is_stopping(&self) -> bool {
+        self.0.is_stopping()
+    }
+
+    fn report(&mut self, outcome: Outcome<'_, OpenError>) {
+        match outcome {
+            Outcome::NotLoaded(document, error) if !self.is_stopping() => {
+                tracing::error!(node = %self.name, document, %error, "document not loaded");
+            }
+            Outcome::Leaving(count, awaited) => {
+                *self.placed.awaited.lock() = awaited;
+                self.placed.leaving.store(count, Ordering::Relaxed);
+            }
+            _ => {}
+        }
+    }
+
+    async fn lock(&self) -> Self::Lock {
+        self.documents.loading.clone().lock_owned().await
+    }
 
     fn retired(&self) -> Vec<String> {
         self.0.retired().clone()
@@ -52,6 +81,10 @@ impl HostEffects for Driver {
 
     fn may_see(&self, peer: &str, name: &str) -> bool {
         self.0.may_see(peer, name)
+    }
+
+    fn may_delete(&self, peer: &str, name: Option<&str>) -> bool {
+        self.0.may_delete(peer, name)
     }
 
     fn links(&self) -> Vec<Arc<Link>> {
@@ -97,6 +130,13 @@ impl HostEffects for Driver {
         documents::find_or_load(&self.0, name, Terms::default(), is_held).await
     }
 
+    async fn load_locked(&mut self, name: &str) -> Result<DocumentGuard, OpenError> {
+        match self.0.find(name) {
+            Some(document) => Ok(document),
+            None => documents::load_any(&self.0, name, false).await,
+        }
+    }
+
     fn may_fit(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
         let (key, config) = (self.key_of(name), self.0.read(|engine| named_config(engine.config())));
         self.documents.maker(&key, true)(name, config, self.now()).is_ok_and(|empty| empty.loaded.read(fits))
@@ -116,6 +156,83 @@ impl HostEffects for Driver {
 
     fn track(&mut self, document: &DocumentGuard) {
         self.0.track(document);
+    }
+
+    fn opened(&self, document: &DocumentGuard) -> Option<u64> {
+        let opened = document.opened();
+        (!document.has_handles()).then_some(opened)
+    }
+
+    fn suspend(&self, document: &DocumentGuard) {
+        document.is_suspended.store(true, Ordering::SeqCst);
+    }
+
+    fn bury(&self, document: &DocumentGuard, test: impl FnOnce(&Machine, bool) -> bool) -> bool {
+        let engine = document.write_lock(&document.engine);
+        if test(&*engine, document.has_handles() || document.is_draft.load(Ordering::Acquire)) {
+            document.mark_deleted();
+        }
+        document.is_suspended.store(false, Ordering::SeqCst);
+        document.is_deleted()
+    }
+
+    fn remove(&mut self, name: &str) -> bool {
+        self.documents.remove(&self.key_of(name)) == Some(true)
+    }
+
+    async fn forget_volatile(&self, name: &str) {
+        if is_volatile(name) {
+            let name = name.to_owned();
+            self.memory.with(move |store| store.forget_document(&name)).await;
+        }
+    }
+
+    async fn forget(
+        &mut self,
+        document: DocumentGuard,
+        (opened, placement): (u64, &Arc<Placement>),
+        test: &(dyn Fn(&Machine) -> bool + Sync),
+    ) -> Result<(), DocumentGuard> {
+        let (name, loaded) = (document.name.clone(), Arc::clone(&document));
+        let is_same = |present: &Loaded| {
+            std::ptr::eq(present, &raw const *loaded)
+                && present.opened() == opened
+                && self.placed.is_current(placement)
+                && present.try_read(Duration::ZERO, test) == Some(true)
+        };
+        drop(document);
+        for _ in 0..REMOVALS {
+            if self.documents.remove_unused(&self.key_of(&name), is_same) {
+                self.documents.has_forgotten.store(true, Ordering::SeqCst);
+                self.forgotten(&name);
+                match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
+                    // The next start finds the document, and hands it over again.
+                    Some(Err(error)) => {
+                        tracing::warn!(document = loaded.name, %error, "document not removed from the store")
+                    }
+                    _ => _ = self.tombstones.removed.fetch_add(1, Ordering::Relaxed),
+                }
+                return Ok(());
+            }
+            sleep(POLL / 10).await;
+        }
+        Err(DocumentGuard::new(loaded))
+    }
+
+    fn save_tombstone(&mut self, key: Key, name: Option<&str>, is_dropped: bool) {
+        match name.filter(|name| !is_volatile(name)) {
+            Some(name) if !is_dropped => self.tombstones.save_deadline(key, name),
+            removed => self.tombstones.save(key, removed),
+        }
+        self.dirty.wake();
+    }
+
+    fn save_history(&mut self, row: Option<Vec<u8>>) {
+        self.tombstones.unsaved().tombstones.insert(HISTORY, row);
+    }
+
+    async fn has_untyped_rights(&self, name: &str) -> bool {
+        documents::has_untyped_rights(self, name).await
     }
 
     async fn stored(&self, document: &DocumentGuard, token: &Token) -> bool {

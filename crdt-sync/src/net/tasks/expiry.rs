@@ -1,24 +1,47 @@
-//! Deletes expired documents when their keepers have answered.
+//! Runs expiry and purge, and lets the store shrink.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::deletions::delete_if_due;
-use super::documents::find_or_load;
-use super::{keepers, purge};
+use super::effects::Driver;
+use super::persist;
 use crate::net::env::{self, Boxed};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
+use crate::proto::Key;
 use crate::proto::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::POLL;
-use crate::proto::{Key, Terms};
 
-/// Performs the decisions of [`ExpiryTask`] until the host ends.
+/// The store may shrink after this many ticks with deletions, even if they do not pause.
+const BUSY_TICKS: u32 = 600;
+
+/// Waits for a pause of the deletions.
+#[derive(Default)]
+struct Shrinking {
+    removed: u64,
+    busy: u32,
+}
+
+impl Shrinking {
+    /// Call it about once a second.
+    async fn tick(&mut self, hub: &Hub) {
+        let before = std::mem::replace(&mut self.removed, hub.tombstones.removed.load(Ordering::Relaxed));
+        self.busy += u32::from(self.removed != before);
+        if self.busy > 0 && (self.removed == before || self.busy >= BUSY_TICKS) {
+            persist::deletions::shrink(hub).await;
+            self.busy = 0;
+        }
+    }
+}
+
+/// Polls the [`ExpiryTask`] until the host ends.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
-    let (mut upkeep, mut shrinking) = (ExpiryTask::default(), purge::Shrinking::default());
+    let (mut host, mut task, mut shrinking) =
+        (Driver(hub.clone()), ExpiryTask::default(), Shrinking::default());
     let (mut expired, mut pause) = (BTreeSet::new(), Duration::from_secs(1));
     loop {
         sleep(pause).await;
@@ -26,20 +49,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
             report_expired(&hub, &mut expired).await;
             shrinking.tick(&hub).await;
         }
-        let chores = upkeep.poll(&mut &*hub);
-        for name in &chores.expired {
-            match delete_if_due(&hub, name, chores.time_ms).await {
-                Err(_) if hub.is_stopping() => return,
-                Err(error) => {
-                    tracing::error!(node = %hub.name, document = name, %error, "document not loaded")
-                }
-                Ok(()) => tokio::task::coop::consume_budget().await,
-            }
-        }
-        if let Some(right) = chores.purge {
-            purge::purge(&hub, right).await;
-        }
-        pause = chores.pause;
+        pause = task.poll(&mut host).await;
     }
 }
 
@@ -47,26 +57,17 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
 #[inline(never)]
 pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<(), OpenError>> {
     hub.boxed(async move {
-        let (key, begun) = (hub.key_of(name), env::instant());
-        while hub.is_expired(&key) && (hub.holds(name) || hub.documents.contains(&key)) {
+        if !hub.is_expired(&hub.key_of(name)) {
+            return Ok(());
+        }
+        hub.check_running()?;
+        let (mut host, mut wait, begun) = (Driver(hub.clone()), ExpiredNameWait::new(), env::instant());
+        while let Some(silent) = wait.poll(&mut host, name).await? {
             hub.check_running()?;
-            // The roster of the document names the devices among its keepers.
-            let is_held = || hub.documents.contains(&key);
-            let document =
-                if is_held() { find_or_load(hub, name, Terms::default(), is_held).await.ok() } else { None };
-            let mut reuse = ExpiredNameWait::default();
-            let heard = keepers::until(hub, ANSWERS.saturating_sub(begun.elapsed()), |site| {
-                if hub.is_expired(&key) && !hub.is_stopping() {
-                    reuse.poll(site, name).map(Some)
-                } else {
-                    Ok(None)
-                }
-            });
-            let heard = heard.await.map_err(|silent| OpenError::Expired { name: name.to_owned(), silent })?;
-            drop(document);
-            if let Some(time_ms) = heard {
-                delete_if_due(hub, name, time_ms).await?;
+            if begun.elapsed() >= ANSWERS {
+                return Err(OpenError::Expired { name: name.to_owned(), silent });
             }
+            sleep(POLL).await;
         }
         Ok(())
     })

@@ -9,9 +9,8 @@
 //! - `effects`: the I/O and the locks for the duties in `proto`
 //! - `keepers`: reviews the links, and waits for the answers of other members
 //! - `handover`: hands over and drops the documents that the host no longer holds
-//! - `deletions`: deletes named documents, and merges the tombstones of peers
-//! - `purge`: purges tombstones, and shrinks the store
-//! - `expiry`: deletes expired documents
+//! - `deletions`: checks the calls that delete, and answers *syncs*
+//! - `expiry`: runs expiry and purge, and shrinks the store
 //! - `named_stream`: moves the frames of named documents
 //! - `presence`: exchanges the presence of guests
 //! - `stream`: moves the frames of the document without a name
@@ -47,7 +46,6 @@ pub(super) mod monitor;
 pub(super) mod named_stream;
 pub(super) mod persist;
 pub(super) mod presence;
-mod purge;
 pub(super) mod readiness;
 pub(super) mod shutdown;
 pub(super) mod stock;

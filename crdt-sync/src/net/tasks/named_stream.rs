@@ -10,6 +10,7 @@ use std::time::Duration;
 use quinn::{RecvStream, SendStream};
 use tokio::time::sleep;
 
+use super::effects::Driver;
 use super::{deletions, documents};
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
@@ -19,9 +20,9 @@ use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
 use crate::net::transport::framing::{BATCH, Sender, next_frame};
 use crate::net::transport::link_error::{LinkError, readable};
+use crate::proto::duties::links::learn;
 use crate::proto::output::{FRAME, take_turn};
-use crate::proto::policy::{self, Action, Payload, RESUME_AFTER, RETRY_AFTER};
-use crate::proto::review;
+use crate::proto::policy::{self, Action, News, Payload, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::{CloseReason, DeletionMark, Terms, deletion, put_frame};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
@@ -86,8 +87,8 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
         .await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.port(link), &frame).map_err(LinkError::Protocol)?;
-        if let Action::Deletes(theirs) = action {
-            review::note_horizon(&mut &**hub, &link.name, theirs).map_err(LinkError::Protocol)?;
+        if let Action::Learn(news) = &action {
+            learn(&mut Driver(hub.clone()), link, news).await.map_err(LinkError::Protocol)?;
         }
         if let Some(pause) = perform(hub, link, action).await {
             sleep(pause).await;
@@ -100,7 +101,7 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
 /// Does the work that the policy leaves to the driver. Returns how long not to read from the peer.
 async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substream>>) -> Option<Duration> {
     match action {
-        Action::Nothing => {}
+        Action::Nothing | Action::Learn(News::Tombstone(_)) => {}
         Action::Attach(name, theirs) => {
             if link.substreams.mux().is_open(&name) || hub.find(&name).is_some() {
                 // The peer may send frames of its engine now.
@@ -114,15 +115,9 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         Action::Deliver(substream, payload) => {
             return deliver(hub, link, &substream, &payload);
         }
-        Action::Deletes(_) => hub.placed.needs_review.notify_one(),
-        Action::Members(entries) => {
-            hub.tombstones.lock().add_members(entries);
-            hub.placed.needs_review.notify_one();
-        }
-        Action::Merge(theirs) => deletions::merge(hub, link, &theirs).await,
         Action::Sync(number) => deletions::answer_sync(hub, link, number),
-        Action::Noted(times) => {
-            deletions::adopt(hub, times).await;
+        Action::Learn(News::Horizon(_) | News::Members(_)) => hub.placed.needs_review.notify_one(),
+        Action::Learn(News::Note(_)) => {
             hub.placed.changed.notify_one();
             hub.placed.needs_review.notify_one();
         }

@@ -1,25 +1,46 @@
 //! The effects that the duties need from the driver or the simulator.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::proto::digest::Key;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
+use crate::proto::placement::Placement;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 
+/// A step of a duty, for the log, the status or the events of the host.
+pub(crate) enum Outcome<'a, E> {
+    /// The deletion of an expired name, and whether the host had its document.
+    Expired(#[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "for events"))] (&'a str, bool)),
+    NotLoaded(&'a str, E),
+    Purged,
+    /// The number of documents that the host no longer holds, and their holders that have no link or another setting.
+    Leaving(usize, Vec<String>),
+}
+
 /// The documents, the links and the store of a host. In the simulator, each future is ready at once.
+///
+/// The defaults suit a host with one thread, one store and one type of documents, whose links end with their peers.
 pub(crate) trait HostEffects: HostContext {
     /// Keeps a document in memory, and gives its name.
     type Document: AsRef<str>;
     type Link;
+    type Lock;
     type Error;
 
+    fn is_stopping(&self) -> bool;
+    fn report(&mut self, outcome: Outcome<'_, Self::Error>);
+    /// Takes the lock for loading. No other task loads or creates a document, or changes a tombstone, meanwhile.
+    async fn lock(&self) -> Self::Lock;
     fn retired(&self) -> Vec<String>;
     /// Returns whether the placement and the access rule let a peer read a document.
     fn may_see(&self, peer: &str, name: &str) -> bool;
+    fn may_delete(&self, peer: &str, name: Option<&str>) -> bool;
 
     fn links(&self) -> Vec<Self::Link>;
     fn peer<'a>(&'a self, link: &'a Self::Link) -> &'a String;
@@ -27,7 +48,9 @@ pub(crate) trait HostEffects: HostContext {
     /// Calls `each` with the name and the backlog of each former peer.
     fn each_absent(&mut self, each: impl FnMut(&Self, &String, &mut Backlog));
     /// Returns the linked peers that do not answer. The link to a host that has crashed lasts for some seconds.
-    async fn silent_peers(&self, limit: Duration) -> Vec<String>;
+    async fn silent_peers(&self, _limit: Duration) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the names of all documents, without drafts.
     fn names(&self) -> Vec<String>;
@@ -37,15 +60,46 @@ pub(crate) trait HostEffects: HostContext {
     fn find(&self, name: &str) -> Option<Self::Document>;
     /// Returns a document that the host has, and loads it unless the memory is full.
     async fn find_or_load(&mut self, name: &str) -> Result<Self::Document, CloseReason<'static>>;
+    /// The same for a caller with the lock, also if the memory is full.
+    async fn load_locked(&mut self, name: &str) -> Result<Self::Document, Self::Error>;
     /// Returns `false` if a test is known to fail for the type of a resting document.
-    fn may_fit(&self, name: &str, fits: fn(&Machine) -> bool) -> bool;
+    fn may_fit(&self, _name: &str, _fits: fn(&Machine) -> bool) -> bool {
+        true
+    }
     /// Check this before any other use of a document from an earlier poll.
     fn is_deleted(&self, document: &Self::Document) -> bool;
     fn read<R>(&self, document: &Self::Document, read: impl FnOnce(&Machine) -> R) -> R;
     fn drive<R>(&mut self, document: &Self::Document, input: impl FnOnce(&mut Machine, Now) -> R) -> R;
     /// Adds the new updates of a named document to all backlogs.
     fn track(&mut self, document: &Self::Document);
+    /// Returns how often programs have opened a document, or `None` while it is open.
+    fn opened(&self, document: &Self::Document) -> Option<u64>;
 
+    /// Lets no substream of a document begin until [`bury`](Self::bury).
+    fn suspend(&self, _document: &Self::Document) {}
+    /// Ends a document if the test holds, with no write in between. The test learns whether a program has it open.
+    fn bury(&self, document: &Self::Document, test: impl FnOnce(&Machine, bool) -> bool) -> bool;
+    /// Removes a buried or resting document from memory. Returns `false` for a draft, or if there is none.
+    fn remove(&mut self, name: &str) -> bool;
+    /// Frees the content of a removed document that is not in the store with the tombstones.
+    async fn forget_volatile(&self, _name: &str) {}
+    /// Removes a document from memory and from the store. Gives it back if it is in use, if it was [opened](Self::opened)
+    /// again, if the placement has changed, or if the test fails.
+    async fn forget(
+        &mut self,
+        document: Self::Document,
+        since: (u64, &Arc<Placement>),
+        test: &(dyn Fn(&Machine) -> bool + Sync),
+    ) -> Result<(), Self::Document>;
+
+    /// Adds a tombstone to the next commit, together with the removal of its document if that was dropped.
+    fn save_tombstone(&mut self, key: Key, name: Option<&str>, is_dropped: bool);
+    /// Adds the history of the placement to the next commit.
+    fn save_history(&mut self, row: Option<Vec<u8>>);
+    /// Returns whether this host may have rights in a document that is loaded without its type.
+    async fn has_untyped_rights(&self, _name: &str) -> bool {
+        false
+    }
     /// Returns whether the store has these updates. The host may wait for that.
     async fn stored(&self, document: &Self::Document, token: &Token) -> bool;
     /// Returns whether a document [is flushed](super::drain::is_flushed). The host may wait for that.

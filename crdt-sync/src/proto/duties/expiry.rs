@@ -1,11 +1,16 @@
-//! When a host removes expired documents and old tombstones. Both steps are final, so both need answers.
+//! Removes expired documents and old tombstones. Both steps are final, so both need answers.
 
+use std::ops::Bound;
 use std::time::Duration;
 
-use crate::proto::keepers::barrier::{Acks, POLL, SyncBarrier};
+use super::deletions::{delete_if_due, purge};
+use super::effects::{HostEffects, Outcome};
+use crate::proto::digest::Key;
+use crate::proto::keepers::barrier::{self, Acks, POLL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::view::{ClusterView, Silent};
 use crate::proto::machine::Machine;
+use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::tombstones::clocks::Clocks;
 use crate::proto::tombstones::{MemberFlags, Purge, Times};
 
@@ -22,6 +27,8 @@ const TURN_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryTask {
     round: Option<Round>,
+    /// The position of a purge that is under way.
+    purge: Option<(Bound<Key>, Purge)>,
     /// The times of the next purge, and of the next [contact](crate::proto::tombstones::Tombstones::note_contact).
     purge_at: Duration,
     contact_at: Duration,
@@ -36,48 +43,50 @@ struct Round {
     until: Duration,
 }
 
-/// The work after a call of [`ExpiryTask::poll`].
-#[derive(Debug, Default)]
-pub(crate) struct ExpiryActions {
-    /// Delete each of these documents if it [is still due](crate::proto::tombstones::Tombstones::is_due) at `time_ms`.
-    pub(crate) expired: Vec<String>,
-    pub(crate) time_ms: u64,
-    /// Call [`Tombstones::purge`](crate::proto::tombstones::Tombstones::purge) for each old tombstone without a document.
-    pub(crate) purge: Option<Purge>,
-    /// The time until the next call.
-    pub(crate) pause: Duration,
+/// The wait of a program that opens an expired name.
+pub(crate) struct ExpiredNameWait<H: HostEffects> {
+    round: Option<Round>,
+    /// The roster of the document names the devices among its keepers.
+    document: Option<Result<H::Document, CloseReason<'static>>>,
 }
 
-/// The wait of a program that opens an expired name.
-#[derive(Debug, Default)]
-pub(crate) struct ExpiredNameWait(Option<Round>);
-
 impl ExpiryTask {
-    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> ExpiryActions {
+    /// Returns the time until the next call.
+    pub(crate) async fn poll(&mut self, site: &mut impl HostEffects) -> Duration {
+        let pause = if self.purge.is_none() { self.ask(site).await } else { TICK };
+        if let Some((from, right)) = self.purge {
+            self.purge = purge(site, from, right).await.map(|next| (next, right));
+        }
+        if self.purge.is_some() { Duration::ZERO } else { pause }
+    }
+
+    async fn ask(&mut self, site: &mut impl HostEffects) -> Duration {
         let now = site.now();
         if self.round.is_none() {
             self.begin(site);
         }
-        let Some(round) = &mut self.round else {
-            return ExpiryActions { pause: TICK, ..ExpiryActions::default() };
-        };
+        let Some(round) = &mut self.round else { return TICK };
         let answers = round.question.poll(site);
         if answers.are_pending() && now.mono < round.until {
-            return ExpiryActions { pause: POLL, ..ExpiryActions::default() };
+            return POLL;
         }
         let (times, time_ms) = (round.times, round.time_ms);
         self.round = None;
-        let expired = due(site, &answers, time_ms).collect();
-        let mut purge = None;
+        let expired: Vec<String> = due(site, &answers, time_ms).collect();
         if now.mono >= self.purge_at && answers.check_members().is_ok() {
             let is_alone = answers.survey.members.is_empty();
             let is_sure = site.certainty(|ours| ours.is_sure());
             site.tombstones(|known| {
                 self.purge_at = now.mono + interval(known.keep());
-                purge = is_sure.then(|| known.begin_purge(times, time_ms, is_alone));
+                self.purge = is_sure.then(|| (Bound::Unbounded, known.begin_purge(times, time_ms, is_alone)));
             });
         }
-        ExpiryActions { expired, time_ms, purge, pause: TICK }
+        for name in expired {
+            if let Err(error) = delete_if_due(site, &name, time_ms).await {
+                site.report(Outcome::NotLoaded(&name, error));
+            }
+        }
+        TICK
     }
 
     /// Starts a round if there is a reason for one, and if the links allow its success.
@@ -103,27 +112,43 @@ impl ExpiryTask {
     }
 }
 
-impl ExpiredNameWait {
-    /// Asks the keepers of an expired name. On success, delete its document if it
-    /// [is due](crate::proto::tombstones::Tombstones::is_due) at the returned time. The document must be in memory, if the host has it.
-    pub(crate) fn poll(&mut self, site: &mut impl HostContext, name: &str) -> Result<u64, Silent> {
-        if self.0.is_none() {
+impl<H: HostEffects> ExpiredNameWait<H> {
+    pub(crate) fn new() -> Self {
+        Self { round: None, document: None }
+    }
+
+    /// Returns the keepers that the name waits for, until its document is deleted or a keeper has brought a later deadline.
+    pub(crate) async fn poll(&mut self, site: &mut H, name: &str) -> Result<Option<Silent>, H::Error> {
+        if !is_expired(site, name) || !site.certainty(|ours| ours.holds(name)) && !site.has(name) {
+            return Ok(None);
+        }
+        if self.document.is_none() && site.has(name) {
+            self.document = Some(site.find_or_load(name).await);
+        }
+        match self.ask(site, name) {
+            Ok(time_ms) => delete_if_due(site, name, time_ms).await?,
+            Err(silent) => return Ok(Some(silent)),
+        }
+        self.document = None;
+        Ok(is_expired(site, name).then(Silent::default))
+    }
+
+    /// Returns the time to compare the deadline with, when all keepers have answered.
+    fn ask(&mut self, site: &mut H, name: &str) -> Result<u64, Silent> {
+        if self.round.is_none() {
             let survey = ClusterView::of(site);
-            self.0 = Round::new(site, &survey);
-            if self.0.is_none() {
+            self.round = Round::new(site, &survey);
+            if self.round.is_none() {
                 Silent::check(survey.members.keys())?;
             }
         }
-        let Some(round) = &mut self.0 else { return Err(Silent::default()) };
+        let Some(round) = &mut self.round else { return Err(Silent::default()) };
         let (answers, time_ms) = (round.question.poll(site), round.time_ms);
         let exchanged = site.input(name, |engine: &mut Machine, _| engine.others()).unwrap_or_default();
         answers.check_deadline(site, name, Some(&exchanged))?;
-        self.0 = None;
+        self.round = None;
         let key = site.key_of(name);
-        let now = site.now();
-        let is_early =
-            site.tombstones(|known| known.is_due(&key, known.early(now)) && !known.is_due(&key, time_ms));
-        if is_early {
+        if is_expired(site, name) && !site.tombstones(|known| known.is_due(&key, time_ms)) {
             // The clocks of the linked members have not reached the deadline. The others would outvote them.
             Silent::check(
                 answers.survey.members.iter().filter(|it| it.1.link.is_none()).map(|(other, _)| other),
@@ -154,12 +179,22 @@ impl Round {
     }
 }
 
-/// Gives the store an age before it answers a *sync*. A copy of its file without one would pass for a new store.
-pub(crate) fn prepare_answer(site: &mut impl HostContext) {
+/// Returns whether the deadline of a name has passed.
+pub(crate) fn is_expired(site: &mut impl HostContext, name: &str) -> bool {
+    let (key, now) = (site.key_of(name), site.now());
+    site.tombstones(|known| known.is_due(&key, known.early(now)))
+}
+
+/// Answers a *sync* when the store has all tombstones, because the peer may purge them after the answer.
+pub(crate) async fn answer_sync(site: &mut impl HostEffects, link_id: u64, number: u64) {
+    // The store gets an age first. A copy of its file without one would pass for a new store.
     let (survey, now) = (ClusterView::of(site), site.now());
     note_contact(site, &survey);
     if site.document_count() > 0 {
         site.tombstones(|known| known.cover_backup(now));
+    }
+    if site.commit_tombstones().await {
+        barrier::answer(site, link_id, number);
     }
 }
 

@@ -1,11 +1,14 @@
-//! The regular review of the links.
+//! The news of peers, and the regular review of the links.
 
 use std::time::Duration;
 
+use super::deletions;
 use super::effects::HostEffects;
+use crate::proto::error::PeerError;
 use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::review::{Review, review};
+use crate::proto::keepers::review::{Review, note_horizon, review};
 use crate::proto::machine::Machine;
+use crate::proto::multidoc::policy::News;
 use crate::proto::tombstones::Tombstones;
 
 /// The longest pause between two reviews.
@@ -38,6 +41,26 @@ impl ReviewTask {
         }
         review
     }
+}
+
+/// Processes the news of a peer. After an error, the link must end.
+pub(crate) async fn learn<H: HostEffects>(
+    host: &mut H,
+    link: &H::Link,
+    news: &News,
+) -> Result<(), PeerError> {
+    match news {
+        News::Horizon(theirs) => note_horizon(host, &host.peer(link).clone(), *theirs)?,
+        News::Members(entries) => host.tombstones(|known| known.add_members(entries.clone())),
+        News::Tombstone(theirs) => deletions::merge(host, link, theirs).await,
+        News::Note(times) if host.tombstones(|known| known.has_times(*times)) => {}
+        News::Note(times) => {
+            // A deadline that was set before is then on its way to that peer.
+            let _lock = host.lock().await;
+            host.tombstones(|known| known.adopt(*times));
+        }
+    }
+    Ok(())
 }
 
 /// Stores and sends the list of members, if it has news.

@@ -3,13 +3,15 @@
 //! A duty that waits for peers is a state machine, which its host polls. A poll is `async` only for the effects of the host.
 //!
 //! - `effects`: the documents, the links and the store of a host
-//! - `links`: the regular review of the links
+//! - `deletions`: changes tombstones, and drops the copies that they bury
+//! - `links`: the news of peers, and the regular review of the links
 //! - `idle`: ends the substreams of an unused document
 //! - `stock`: visits the documents with stock, for their shares, their handover and stranded units
 //! - `drain`: the orderly stop
 //! - `expiry`: removes expired documents and old tombstones
 //! - `moves`: documents that the placement moves
 
+pub(crate) mod deletions;
 pub(crate) mod drain;
 pub(crate) mod effects;
 pub(crate) mod expiry;

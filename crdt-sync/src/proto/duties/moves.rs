@@ -1,22 +1,151 @@
-//! The decisions of a host while the placement moves documents to it or away from it.
+//! The work of a host while the placement moves documents to it or away from it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::effects::{HostEffects, Outcome};
 use crate::proto::keepers::completeness::Completeness;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::machine::handover::Handover;
+use crate::proto::multidoc::mux::CloseReason;
+use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::{Placement, Progress};
 
 /// The time for one attempt. The exchange of a large document continues after it.
 const ATTEMPT: Duration = Duration::from_secs(10);
+/// The number of attempts at the same time.
+const AT_ONCE: usize = 64;
+
+/// Hands over and drops the documents that the host no longer holds. Each round tries those whose holders are all linked,
+/// with the same setting.
+pub(crate) struct MoveTask<H: HostEffects> {
+    placement: Arc<Placement>,
+    /// The history of the placement in the store. After an error, the store can have either row.
+    stored: Option<Vec<u8>>,
+    /// Whether that history is the last one of this setting.
+    is_settled: bool,
+    /// The documents and drafts that do not belong here.
+    pub(crate) leaving: BTreeMap<String, Progress>,
+    untried: Vec<String>,
+    attempts: Vec<(Departure, H::Document)>,
+}
+
+/// The time for the next [poll](MoveTask::poll).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextPoll {
+    Soon,
+    AfterPause,
+    /// After a new setting, or a note of a peer.
+    AfterNews,
+}
+
+impl<H: HostEffects> MoveTask<H> {
+    pub(crate) fn new(stored: Vec<u8>) -> Self {
+        let (placement, leaving, untried, attempts) = Default::default();
+        Self { placement, stored: Some(stored), is_settled: false, leaving, untried, attempts }
+    }
+
+    pub(crate) async fn poll(&mut self, host: &mut H) -> NextPoll {
+        if !self.attempts.is_empty() || self.begin_round(host).await {
+            for attempt in std::mem::take(&mut self.attempts) {
+                self.advance(host, attempt).await;
+            }
+            while self.attempts.len() < AT_ONCE
+                && host.certainty(|ours| ours.is_current(&self.placement))
+                && let Some(name) = self.untried.pop()
+            {
+                if let Some(attempt) = Departure::begin(host, &self.placement, name).await {
+                    self.advance(host, attempt).await;
+                }
+            }
+            if !self.attempts.is_empty() || !host.certainty(|ours| ours.is_current(&self.placement)) {
+                return NextPoll::Soon;
+            }
+            self.plan(host);
+            let progress = self.leaving.values().copied().min().unwrap_or(Progress::Clear);
+            host.each_link(|link| link.mux.tell_progress(&self.placement, progress));
+        }
+        let is_done = self.stored.is_some() && self.is_settled && self.leaving.is_empty();
+        if is_done { NextPoll::AfterNews } else { NextPoll::AfterPause }
+    }
+
+    /// Returns whether the round can begin.
+    async fn begin_round(&mut self, host: &mut H) -> bool {
+        if !host.certainty(|ours| ours.is_current(&self.placement)) {
+            self.placement = host.certainty(|ours| ours.placement().clone());
+            self.leaving.clear();
+            if !self.placement.is_empty() {
+                // No further ones can be created under this setting.
+                let (own, _lock) = (host.certainty(|ours| ours.name.clone()), host.lock().await);
+                let names = host.loaded().into_iter().map(|it| it.as_ref().to_owned()).chain(host.names());
+                let names = names.filter(|name| !name.is_empty() && !self.placement.holds(&own, name));
+                self.leaving.extend(names.map(|name| (name, Progress::Pending)));
+            }
+        }
+        self.plan(host);
+        let history;
+        (history, self.is_settled) = host.certainty(|ours| (ours.history(), !ours.is_in_doubt()));
+        // After a restart, the host must know which names it has given up.
+        if self.stored.as_ref() != Some(&history) && host.tombstones(|known| known.is_enabled()) {
+            host.save_history((!history.is_empty()).then(|| history.clone()));
+            self.stored = host.commit_tombstones().await.then_some(history);
+        }
+        self.stored.is_some() && !self.placement.is_empty() && !host.is_stopping()
+    }
+
+    /// Selects the documents for the next round, and reports the holders that the others wait for.
+    fn plan(&mut self, host: &mut H) {
+        self.leaving.retain(|name, _| host.find(name).is_some() || host.has(name));
+        self.untried.clear();
+        if self.leaving.is_empty() {
+            return host.report(Outcome::Leaving(0, Vec::new()));
+        }
+        let survey = ClusterView::of(host);
+        self.untried
+            .extend(self.leaving.keys().filter(|name| survey.awaited(name).next().is_none()).cloned());
+        let awaited: BTreeSet<_> = self.leaving.keys().flat_map(|name| survey.awaited(name)).collect();
+        host.report(Outcome::Leaving(self.leaving.len(), awaited.into_iter().cloned().collect()));
+    }
+
+    /// Continues an attempt, and drops its document if all holders have stored it and no program has opened it.
+    async fn advance(&mut self, host: &mut H, (mut departure, mut document): (Departure, H::Document)) {
+        if host.is_deleted(&document) {
+            return;
+        }
+        let Some(is_stored) = departure.poll(host) else { return self.attempts.push((departure, document)) };
+        let is_delivered =
+            |host: &H, document: &_| is_stored && host.opened(document) == Some(departure.opened);
+        let is_dispensable = |engine: &Machine| departure.is_dispensable(engine);
+        if is_delivered(host, &document) && host.read(&document, is_dispensable) {
+            let _lock = host.lock().await;
+            for link in host.links() {
+                let mut port = host.port(&link);
+                if let Some(peer) = port.mux(|mux| mux.release(&departure.name, CloseReason::Absent)) {
+                    port.detach(peer);
+                }
+            }
+            match host.forget(document, (departure.opened, &self.placement), &is_dispensable).await {
+                Ok(()) => {
+                    self.leaving.remove(&departure.name);
+                    return;
+                }
+                Err(kept) => document = kept,
+            }
+        }
+        host.drive(&document, Machine::stay);
+        if is_delivered(host, &document) {
+            self.leaving.insert(departure.name, Progress::Delivered);
+        }
+    }
+}
 
 /// One attempt to hand over a document that the host no longer holds (I51).
-#[derive(Debug)]
-pub(crate) struct Departure {
+struct Departure {
     name: String,
+    opened: u64,
     placement: Arc<Placement>,
     /// The former holders that had delivered their documents when the attempt began.
     delivered: Vec<String>,
@@ -26,23 +155,35 @@ pub(crate) struct Departure {
 }
 
 impl Departure {
-    /// Begins the attempt. The document must be in memory, and no program may use it.
-    pub(crate) fn begin(site: &mut impl HostContext, placement: &Arc<Placement>, name: &str) -> Self {
+    /// Loads the document and begins the attempt, unless a program uses it.
+    async fn begin<H: HostEffects>(
+        site: &mut H,
+        placement: &Arc<Placement>,
+        name: String,
+    ) -> Option<(Self, H::Document)> {
+        if !site.has(&name) {
+            return None;
+        }
+        let document = site.find_or_load(&name).await.ok()?;
+        let opened = site.opened(&document)?;
+        if site.has_untyped_rights(&name).await {
+            return None;
+        }
         let mut this = Self {
-            name: name.to_owned(),
+            name,
+            opened,
             placement: placement.clone(),
             delivered: ClusterView::of(site).placed(Progress::Delivered),
             had_all_rights: false,
             handover: Handover::default(),
             until: site.now().mono + ATTEMPT,
         };
-        this.had_all_rights = site.input(name, |engine, _| this.has_all_rights(engine)) == Some(true);
-        this
+        this.had_all_rights = site.read(&document, |engine| this.has_all_rights(engine));
+        Some((this, document))
     }
 
-    /// Returns whether all holders have stored the document, or `None` while the attempt continues. If the host does not drop
-    /// the document afterwards, it calls [`Machine::stay`].
-    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Option<bool> {
+    /// Returns whether all holders have stored the document, or `None` while the attempt continues.
+    fn poll(&mut self, site: &mut impl HostContext) -> Option<bool> {
         site.offer(&self.name);
         let holders = self.placement.holders(&self.name).unwrap_or_default();
         let is_stored =
@@ -58,7 +199,7 @@ impl Departure {
     }
 
     /// Returns whether the host may drop the document, after [`poll`](Self::poll) has succeeded under the current setting.
-    pub(crate) fn is_dispensable(&self, engine: &Machine) -> bool {
+    fn is_dispensable(&self, engine: &Machine) -> bool {
         self.had_all_rights && engine.is_handed_over(&self.handover) && self.has_all_rights(engine)
     }
 
@@ -97,11 +238,6 @@ impl ClusterView {
         holders.sort_by_key(|holder| link(holder).is_none());
         holders
     }
-}
-
-/// Tells the progress of the handover to the peers that know this setting. Store the history of the placement first.
-pub(crate) fn tell_progress(site: &mut impl HostContext, placement: &Arc<Placement>, progress: Progress) {
-    site.each_link(|link| link.mux.tell_progress(placement, progress));
 }
 
 /// Returns whether this host has gained a name, and may still lack its document.

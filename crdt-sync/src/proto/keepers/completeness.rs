@@ -39,7 +39,7 @@ pub(crate) struct Start<'a> {
 /// The placement of a host, and its certainty.
 #[derive(Debug, Default)]
 pub(crate) struct Completeness {
-    pub(super) name: String,
+    pub(crate) name: String,
     pub(crate) keeps_all: bool,
     pub(super) few_links: bool,
     pub(super) has_fixed_peers: bool,

@@ -40,11 +40,8 @@ pub(crate) trait HostContext {
     fn name_of(&self, key: &Key) -> Option<String>;
     fn state_of(&self, name: &str) -> Option<u64>;
     fn document_count(&self) -> usize;
-
     /// Returns whether the host has a document, in memory or at rest. A draft does not count.
-    fn has(&self, name: &str) -> bool {
-        self.name_of(&self.key_of(name)).is_some()
-    }
+    fn has(&self, name: &str) -> bool;
 }
 
 /// One link of a host.

@@ -74,16 +74,18 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`note_horizon`](crate::proto::keepers::review::note_horizon) before the next frame, and then [review](crate::proto::keepers::review).
-    Deletes(Horizon),
-    /// Call [`Tombstones::add_members`]. After [`Tombstones::take_new_members`], call [`Mux::tell_members`] for all links.
-    Members(Vec<String>),
-    /// Merge the tombstone before the next frame, and then call [`received`](super::deletion::received).
-    Merge(Report),
-    /// Call [`prepare_answer`](crate::proto::duties::expiry::prepare_answer), store all tombstones, and then [answer](crate::proto::keepers::barrier::answer).
+    /// Call [`learn`](crate::proto::duties::links::learn) before the next frame.
+    Learn(News),
+    /// Call [`answer_sync`](crate::proto::duties::expiry::answer_sync).
     Sync(u64),
-    /// Call [`Tombstones::adopt`] before the next frame, between two changes of tombstones. Then [review](crate::proto::keepers::review).
-    Noted(Times),
+}
+
+/// The content of a frame that concerns the whole host.
+pub(crate) enum News {
+    Horizon(Horizon),
+    Members(Vec<String>),
+    Tombstone(Report),
+    Note(Times),
 }
 
 /// Data for an engine.
@@ -129,19 +131,19 @@ pub(crate) fn handle<'a, H: LinkContext>(
             let now = Now { mono: port.now(), wall_ms: port.wall_ms() };
             let times = if let Note::Standing(theirs) = &note { theirs.times } else { Times::default() };
             port.mux(|mux| mux.notes.receive(note, now));
-            return Ok(Action::Noted(times));
+            return Ok(Action::Learn(News::Note(times)));
         }
         MuxEvent::Deletes(theirs) => {
             greet_deleter(port);
-            return Ok(Action::Deletes(theirs));
+            return Ok(Action::Learn(News::Horizon(theirs)));
         }
-        MuxEvent::Horizon(theirs) => return Ok(Action::Deletes(theirs)),
-        MuxEvent::Members(names) => return Ok(Action::Members(names)),
+        MuxEvent::Horizon(theirs) => return Ok(Action::Learn(News::Horizon(theirs))),
+        MuxEvent::Members(names) => return Ok(Action::Learn(News::Members(names))),
         MuxEvent::Tombstone(report) => {
             if report.name.as_ref().is_some_and(|name| port.key_of(name) != report.key) {
                 return Err(FrameError::Value.into());
             }
-            return Ok(Action::Merge(report));
+            return Ok(Action::Learn(News::Tombstone(report)));
         }
         MuxEvent::Sync(number) => return Ok(Action::Sync(number)),
         MuxEvent::Asked(name, theirs) => {

@@ -7,7 +7,9 @@ use crdt_core::codec::Wire;
 
 use super::Hosts;
 use super::disk::{HostDisk, NameRecord};
+use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
+use crate::proto::duties::{deletions, expiry};
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::{Placement, TryUpdateError, key_of};
 use crate::sim::error::SimError;
@@ -163,12 +165,12 @@ impl<T: Wire> Hosts<T> {
 
     /// Lets a document expire after this time, or never. Returns whether the host has set the deadline.
     pub fn expire(&mut self, host: usize, name: &str, after: Option<Duration>) -> bool {
-        self.act(host, |host| host.expire(name, after))
+        self.act(host, |host| host.is_up && run(deletions::expire(host, name, after)))
     }
 
     /// Returns whether a host hides a name, because its deadline has passed.
     pub fn is_expired(&mut self, host: usize, name: &str) -> bool {
-        self.act(host, |host| host.is_expired(name))
+        self.act(host, |host| expiry::is_expired(host, name))
     }
 
     /// Asks the keepers of an expired name and then removes its document, as a host does before a write to it.

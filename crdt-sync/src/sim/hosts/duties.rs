@@ -1,17 +1,14 @@
-//! The work of a whole host beside its documents: reviews, questions, expiry, purge and handover.
+//! The timers of the duties of a whole host. `proto::duties` has their steps.
 //!
 //! The driver polls each of them in a task. Here they are polled after news of a link, and a few times a second while one
 //! is under way. So idle time costs little.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::time::Duration;
 
-use crdt_core::Doc;
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::Wire;
 
 use super::cluster::HostEvent;
-use super::disk::{CLUSTER, FAULTLESS, HostDisk};
+use super::disk::{FAULTLESS, HostDisk};
 use super::effects::run;
 use super::host::Host;
 use super::site::HANDSHAKE;
@@ -21,17 +18,12 @@ use crate::proto::duties::idle::name_keepers;
 use crate::proto::duties::links::{FEW_PEERS, ReviewTask};
 use crate::proto::duties::stock::{Reclaim, StockReview};
 use crate::proto::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
-use crate::proto::keepers::barrier::{self, POLL, SyncBarrier};
-use crate::proto::keepers::completeness::HISTORY;
+use crate::proto::keepers::barrier::{POLL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::join::NotReady;
-use crate::proto::keepers::view::ClusterView;
-use crate::proto::moves::{self, Departure};
-use crate::proto::placement::Progress;
+use crate::proto::moves::NextPoll;
 use crate::proto::review::Review;
-use crate::proto::tombstones::Purge;
-use crate::proto::{Backlog, CloseReason, Machine, key_of, policy};
-use crate::store::Store;
+use crate::proto::{Backlog, policy};
 
 /// The interval of polls without news, while something is under way.
 const AGAIN: Duration = Duration::from_millis(250);
@@ -52,17 +44,12 @@ pub(super) struct Duties {
     pub(super) has_ended: bool,
     pub(super) review: ReviewTask,
     stock: StockReview,
-    /// The history of the placement on the disk.
-    pub(super) history: Vec<u8>,
     upkeep: ExpiryTask,
     /// Whether the upkeep waits for answers.
     is_asking: bool,
     waits: Vec<Wait>,
-    /// The expired names that a program wants to write, and the end of each wait.
-    reuses: BTreeMap<String, (ExpiredNameWait, Duration)>,
-    /// The documents that the host no longer holds, and the running attempts.
-    leaving: BTreeMap<String, Progress>,
-    departures: BTreeMap<String, Departure>,
+    /// Whether a handover is under way.
+    is_moving: bool,
 }
 
 /// A wait for the keepers of a document, or for all members.
@@ -85,18 +72,13 @@ impl<T: Wire> Host<T> {
     }
 
     fn is_busy(&self) -> bool {
-        let Duties { is_asking, waits, reuses, departures, .. } = &self.duties;
+        let Duties { is_asking, is_moving, is_stopping, waits, .. } = &self.duties;
         *is_asking
+            || *is_moving
+            || *is_stopping
             || !waits.is_empty()
-            || !reuses.is_empty()
-            || !departures.is_empty()
+            || !self.reuses.is_empty()
             || self.reclaim.is_some()
-            || self.drain.is_some()
-    }
-
-    /// Returns whether a duty keeps a document in memory.
-    pub(super) fn uses(&self, name: &str) -> bool {
-        self.duties.reuses.contains_key(name) || self.duties.departures.contains_key(name)
     }
 
     pub(super) fn poll(&mut self) {
@@ -107,7 +89,9 @@ impl<T: Wire> Host<T> {
             self.keep_up();
         }
         self.poll_reuses();
-        self.poll_departures();
+        if self.duties.is_moving {
+            self.follow_placement();
+        }
         self.poll_waits();
         self.poll_reclaim();
         self.poll_drain();
@@ -142,14 +126,15 @@ impl<T: Wire> Host<T> {
         if !self.is_whole() {
             return self.port(to).link().mux.answer_sync(number);
         }
-        expiry::prepare_answer(self);
         self.port(to).link().sync = Some(number);
         if self.unsaved.tombstones.is_empty() { self.answer_syncs() } else { self.commit_soon(true) }
     }
 
     pub(super) fn answer_syncs(&mut self) {
         let asked = self.links.values_mut().filter_map(|link| Some((link.peer.0, link.sync.take()?)));
-        asked.collect::<Vec<_>>().into_iter().for_each(|(link, number)| barrier::answer(self, link, number));
+        for (link, number) in asked.collect::<Vec<_>>() {
+            run(expiry::answer_sync(self, link, number));
+        }
     }
 }
 
@@ -197,92 +182,27 @@ impl<T: Wire> Host<T> {
     }
 }
 
-/// Expiry and purge.
+/// Expiry, purge and the placement.
 impl<T: Wire> Host<T> {
-    pub(super) fn expire(&mut self, name: &str, after: Option<Duration>) -> bool {
-        let key = key_of(CLUSTER, name);
-        let is_set = self.is_up && self.has(name) && self.tombstones.expire(key, after, self.now).is_some();
-        if is_set {
-            self.publish(key, Some(name), false);
-        }
-        is_set
-    }
-
-    pub(super) fn is_expired(&self, name: &str) -> bool {
-        self.tombstones.is_due(&key_of(CLUSTER, name), self.tombstones.early(self.now))
-    }
-
     pub(super) fn reap(&mut self, name: &str) {
-        if self.has(name) {
-            self.load(name).expect(FAULTLESS);
-        }
-        self.duties.reuses.insert(name.to_owned(), (ExpiredNameWait::default(), self.now.mono + ANSWERS));
+        self.reuses.insert(name.to_owned(), (ExpiredNameWait::new(), self.now.mono));
         self.poll_soon();
     }
 
     fn poll_reuses(&mut self) {
-        for (name, (mut reuse, until)) in std::mem::take(&mut self.duties.reuses) {
-            if !self.is_expired(&name) || self.is_stopping() || self.now.mono >= until {
-                continue;
-            }
-            if let Ok(time_ms) = reuse.poll(self, &name) {
-                self.delete_if_due(&name, time_ms);
-            }
-            self.duties.reuses.insert(name, (reuse, until));
-        }
+        let mut reuses = std::mem::take(&mut self.reuses);
+        reuses.retain(|name, (wait, begun)| {
+            self.now.mono < *begun + ANSWERS && run(wait.poll(self, name)).expect(FAULTLESS).is_some()
+        });
+        self.reuses = reuses;
     }
 
     fn keep_up(&mut self) {
         let mut upkeep = std::mem::take(&mut self.duties.upkeep);
-        let chores = upkeep.poll(self);
-        (self.duties.upkeep, self.duties.is_asking) = (upkeep, chores.pause <= POLL);
-        chores.expired.iter().for_each(|name| self.delete_if_due(name, chores.time_ms));
-        chores.purge.into_iter().for_each(|right| self.purge(right));
+        self.duties.is_asking = run(upkeep.poll(self)) <= POLL;
+        self.duties.upkeep = upkeep;
     }
 
-    fn delete_if_due(&mut self, name: &str, time_ms: u64) {
-        let key = key_of(CLUSTER, name);
-        if !self.tombstones.is_due(&key, time_ms) || self.is_stopping() {
-            return;
-        }
-        let doc = self.copy_of(name);
-        if !self.delete(name).expect(FAULTLESS) {
-            // The document has not arrived here. Its deadline must not end the next one.
-            let stamp = self.tombstones.stamp(self.now);
-            self.edit_tombstone(key, Some(name), |record| record.delete_unseen(stamp));
-        }
-        let (host, stamp) = (self.settings.at, self.tombstones.record(&key).latest());
-        self.events.push(HostEvent::Expired { host, name: name.to_owned(), doc, stamp });
-    }
-
-    fn purge(&mut self, right: Purge) {
-        let mut position = Some(Bound::Unbounded).filter(|_| self.tombstones.len() > 0);
-        while let Some(from) = position {
-            // A name without a tombstone has no deleted document on the disk.
-            self.commit_deletions();
-            let (old, next) = self.tombstones.old(from, right);
-            for key in old {
-                if !self.keys.contains_key(&key) && self.tombstones(|known| known.purge(key, right)) {
-                    self.save(key);
-                    self.events.push(HostEvent::Purged { host: self.settings.at });
-                }
-            }
-            position = next;
-        }
-    }
-
-    /// Returns the value of a document for an event. It is empty if the host lacks the document.
-    fn copy_of(&mut self, name: &str) -> Box<Doc<T>> {
-        if self.has(name) {
-            self.load(name).expect(FAULTLESS);
-        }
-        let bytes = self.doc(name).and_then(|doc| doc.encode().ok());
-        Box::new(bytes.and_then(|bytes| Doc::decode(&bytes, &Limits::TRUSTED).ok()).unwrap_or_default())
-    }
-}
-
-/// The placement.
-impl<T: Wire> Host<T> {
     pub(super) fn place(&mut self) {
         if self.certainty.place(self.settings.placement.clone()) {
             self.closed.extend(self.links.keys());
@@ -292,72 +212,15 @@ impl<T: Wire> Host<T> {
                 .map(|link| &mut link.backlog)
                 .chain(self.absent.values_mut())
                 .for_each(Backlog::restart);
-            for name in std::mem::take(&mut self.duties.departures).into_keys() {
-                self.input(&name, Machine::stay);
-            }
-            self.duties.leaving.clear();
-
-            self.follow_placement();
+            self.duties.is_moving = true;
+            self.poll_soon();
         }
     }
 
-    /// Stores the history of the placement, begins handovers, and tells their progress.
-    pub(super) fn follow_placement(&mut self) {
-        let (placement, history) = (self.certainty.placement().clone(), self.certainty.history());
-        if history != self.duties.history {
-            self.unsaved.tombstones.insert(HISTORY, (!history.is_empty()).then(|| history.clone()));
-            self.duties.history = history;
-            self.commit_soon(true);
-        }
-        // After a restart, the host must know which names it has given up.
-        if placement.is_empty() || self.unsaved.tombstones.contains_key(&HISTORY) || self.is_stopping() {
-            return;
-        }
-        let leaving: Vec<String> =
-            self.keys.values().filter(|name| !self.certainty.holds(name)).cloned().collect();
-        self.duties.leaving.retain(|name, _| leaving.contains(name));
-        for name in leaving {
-            self.duties.leaving.entry(name.clone()).or_default();
-            let is_free = !self.duties.departures.contains_key(&name) && !self.is_open(&name);
-            if is_free && ClusterView::of(self).awaited(&name).next().is_none() {
-                self.load(&name).expect(FAULTLESS);
-                let departure = Departure::begin(self, &placement, &name);
-                self.duties.departures.insert(name, departure);
-            }
-        }
-        let progress = self.duties.leaving.values().copied().min().unwrap_or(Progress::Clear);
-        moves::tell_progress(self, &placement, progress);
-    }
-
-    fn poll_departures(&mut self) {
-        let before = self.keys.len();
-        for (name, mut departure) in std::mem::take(&mut self.duties.departures) {
-            let Some(is_stored) = departure.poll(self).map(|is_stored| is_stored && !self.is_open(&name))
-            else {
-                self.duties.departures.insert(name, departure);
-                continue;
-            };
-            if is_stored && self.engine(&name).is_some_and(|engine| departure.is_dispensable(engine)) {
-                self.drop_document(&name);
-            } else if self.input(&name, Machine::stay).is_some() && is_stored {
-                self.duties.leaving.insert(name, Progress::Delivered);
-            }
-        }
-        if self.keys.len() < before {
-            self.follow_placement();
-        }
-    }
-
-    fn drop_document(&mut self, name: &str) {
-        let key = key_of(CLUSTER, name);
-        self.each_link(|port| {
-            port.release(name, CloseReason::Absent);
-            let now = port.host.now.mono;
-            port.link().backlog.forget(&key, now);
-        });
-        self.remove(name);
-        self.disk.store.forget_document(name).expect(FAULTLESS);
-        self.events.push(HostEvent::HandedOver { host: self.settings.at, name: name.to_owned() });
+    fn follow_placement(&mut self) {
+        let Some(mut moves) = self.moves.take() else { return };
+        self.duties.is_moving = run(moves.poll(self)) == NextPoll::Soon;
+        self.moves = Some(moves);
     }
 }
 
@@ -373,10 +236,6 @@ impl<T: Wire> Host<T> {
         if self.now.mono < begun + RECLAIM && !run(reclaim.poll(self)) {
             self.reclaim = Some((reclaim, begun));
         }
-    }
-
-    pub(super) fn is_stopping(&self) -> bool {
-        self.duties.is_stopping
     }
 
     pub(super) fn stop(&mut self) {

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
-use crdt_core::codec::Wire;
+use crdt_core::Doc;
+use crdt_core::codec::{Limits, Wire};
 
+use super::cluster::HostEvent;
 use super::disk::FAULTLESS;
 use super::host::{Host, name_of_host};
-use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::eviction::{Capacity, admit};
+use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::policy::LinkContext;
-use crate::proto::{Backlog, CloseReason, Machine, Now, Token, drain};
+use crate::proto::{Backlog, CloseReason, Key, Machine, Now, Placement, Token, drain};
 use crate::sim::error::SimError;
 use crate::store::Store;
 
@@ -26,10 +28,39 @@ pub(super) fn run<R>(duty: impl Future<Output = R>) -> R {
     }
 }
 
+/// Returns whether a document has a guard beside those of the host and the caller.
+pub(super) fn is_shared(document: &Arc<str>) -> bool {
+    Arc::strong_count(document) > 2
+}
+
 impl<T: Wire> HostEffects for Host<T> {
     type Document = Arc<str>;
     type Link = usize;
+    type Lock = ();
     type Error = SimError;
+
+    fn is_stopping(&self) -> bool {
+        self.duties.is_stopping
+    }
+
+    fn report(&mut self, outcome: Outcome<'_, SimError>) {
+        let host = self.settings.at;
+        match outcome {
+            Outcome::Expired((name, had_document)) => {
+                let bytes =
+                    self.removed.take_if(|_| had_document).and_then(|it| it.machine.doc().encode().ok());
+                let doc =
+                    bytes.and_then(|bytes| Doc::decode(&bytes, &Limits::TRUSTED).ok()).unwrap_or_default();
+                let (name, stamp) = (name.to_owned(), self.tombstones.record(&self.key_of(name)).latest());
+                self.events.push(HostEvent::Expired { host, name, doc: Box::new(doc), stamp });
+            }
+            Outcome::Purged => self.events.push(HostEvent::Purged { host }),
+            Outcome::NotLoaded(name, error) => unreachable!("{FAULTLESS} has lost {name}: {error}"),
+            Outcome::Leaving(..) => {}
+        }
+    }
+
+    async fn lock(&self) {}
 
     fn retired(&self) -> Vec<String> {
         self.settings.retired.clone()
@@ -37,6 +68,10 @@ impl<T: Wire> HostEffects for Host<T> {
 
     fn may_see(&self, peer: &str, name: &str) -> bool {
         self.settings.placement.holds(peer, name)
+    }
+
+    fn may_delete(&self, peer: &str, name: Option<&str>) -> bool {
+        self.may_write(peer, name.unwrap_or_default())
     }
 
     fn links(&self) -> Vec<usize> {
@@ -55,10 +90,6 @@ impl<T: Wire> HostEffects for Host<T> {
         let mut absent = std::mem::take(&mut self.absent);
         absent.iter_mut().for_each(|(peer, backlog)| each(self, &name_of_host(*peer), backlog));
         self.absent = absent;
-    }
-
-    async fn silent_peers(&self, _: Duration) -> Vec<String> {
-        Vec::new()
     }
 
     fn names(&self) -> Vec<String> {
@@ -84,8 +115,8 @@ impl<T: Wire> HostEffects for Host<T> {
         Ok(self.load(name).expect(FAULTLESS))
     }
 
-    fn may_fit(&self, _: &str, _: fn(&Machine) -> bool) -> bool {
-        true
+    async fn load_locked(&mut self, name: &str) -> Result<Arc<str>, SimError> {
+        self.load(name)
     }
 
     fn is_deleted(&self, document: &Arc<str>) -> bool {
@@ -102,6 +133,49 @@ impl<T: Wire> HostEffects for Host<T> {
 
     fn track(&mut self, document: &Arc<str>) {
         Host::track(self, document);
+    }
+
+    fn opened(&self, document: &Arc<str>) -> Option<u64> {
+        self.loaded.get(&**document).filter(|loaded| !loaded.is_open).map(|loaded| loaded.visits)
+    }
+
+    fn bury(&self, document: &Arc<str>, test: impl FnOnce(&Machine, bool) -> bool) -> bool {
+        self.read(document, |engine| test(engine, self.is_open(document)))
+    }
+
+    fn remove(&mut self, name: &str) -> bool {
+        self.removed = self.loaded.remove(name);
+        self.evicted.remove(name);
+        self.keys.remove(&self.key_of(name)).is_some()
+    }
+
+    async fn forget(
+        &mut self,
+        document: Arc<str>,
+        _: (u64, &Arc<Placement>),
+        test: &(dyn Fn(&Machine) -> bool + Sync),
+    ) -> Result<(), Arc<str>> {
+        if is_shared(&document) || !self.read(&document, test) {
+            return Err(document);
+        }
+        let key = self.key_of(&document);
+        let backlogs = self.links.values_mut().map(|link| &mut link.backlog).chain(self.absent.values_mut());
+        backlogs.for_each(|backlog| backlog.forget(&key, self.now.mono));
+        self.remove(&document);
+        self.disk.store.forget_document(&document).expect(FAULTLESS);
+        self.events.push(HostEvent::HandedOver { host: self.settings.at, name: document.to_string() });
+        Ok(())
+    }
+
+    fn save_tombstone(&mut self, key: Key, name: Option<&str>, is_dropped: bool) {
+        if is_dropped {
+            self.unsaved.documents.extend(name.map(str::to_owned));
+        }
+        self.save(key);
+    }
+
+    fn save_history(&mut self, row: Option<Vec<u8>>) {
+        self.unsaved.tombstones.insert(HISTORY, row);
     }
 
     async fn stored(&self, document: &Arc<str>, token: &Token) -> bool {

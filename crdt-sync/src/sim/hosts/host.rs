@@ -12,20 +12,20 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{HostEvent, HostsConfig};
 use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::duties::Duties;
-use super::effects::IN_MEMORY;
+use super::effects::{IN_MEMORY, is_shared, run};
 use super::link::{Link, LinkPort};
 use crate::proto::drain::Drain;
 use crate::proto::duties::effects::HostEffects;
-use crate::proto::duties::idle;
 use crate::proto::duties::stock::Reclaim;
+use crate::proto::duties::{deletions, idle};
 use crate::proto::eviction::{Reach, SWEEP, Usage, named_config};
+use crate::proto::expiry::ExpiredNameWait;
 use crate::proto::keepers::completeness::Completeness;
-use crate::proto::keepers::context::HostContext;
+use crate::proto::moves::MoveTask;
 use crate::proto::tombstones::Tombstones;
-use crate::proto::tombstones::tombstone::Tombstone;
 use crate::proto::{
-    Backlog, Config, Event, Key, Machine, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError, deletion,
-    key_of, policy,
+    Backlog, Config, Event, Key, Machine, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError, key_of,
+    policy,
 };
 use crate::sim::error::SimError;
 use crate::store::{DeletionBatch, DocumentInfo, NamedBatch, Store, inherit};
@@ -88,6 +88,11 @@ pub(super) struct Host<T: Wire> {
     /// The duties that keep documents in memory, each with the time of its beginning.
     pub(super) reclaim: Option<(Reclaim<Self>, Duration)>,
     pub(super) drain: Option<(Drain<Self>, Duration)>,
+    pub(super) reuses: BTreeMap<String, (ExpiredNameWait<Self>, Duration)>,
+    /// `None` during its poll.
+    pub(super) moves: Option<MoveTask<Self>>,
+    /// The last removed document, for an event.
+    pub(super) removed: Option<Loaded<T>>,
     /// The next timer, in the time of the simulation.
     pub(super) due: Option<Duration>,
     pub(super) root_due: Option<Duration>,
@@ -187,6 +192,9 @@ impl<T: Wire> Host<T> {
             duties: Duties::default(),
             reclaim: None,
             drain: None,
+            reuses: BTreeMap::new(),
+            moves: None,
+            removed: None,
             due: None,
             root_due: None,
             sweep_at: if settings.cluster.is_some() { TICK.mul_f32(rng.random()) } else { SWEEP },
@@ -329,6 +337,12 @@ impl<T: Wire> Host<T> {
             return Err(SimError::Down { node: self.settings.at });
         }
         self.load(name)?;
+        if !self.certainty.holds(name)
+            && let Some(moves) = &mut self.moves
+        {
+            // The driver refuses to create such a document.
+            moves.leaving.entry(name.to_owned()).or_default();
+        }
         let is_whole = self.is_whole();
         let Some(loaded) = self.loaded.get_mut(name) else { return Ok(()) };
         if !std::mem::replace(&mut loaded.is_open, true) {
@@ -474,7 +488,7 @@ impl<T: Wire> Host<T> {
     }
 
     fn usage(&mut self, name: &str) -> Usage {
-        let (is_full, is_used) = (self.is_full(), self.uses(name));
+        let is_full = self.is_full();
         let loaded = self.loaded.get_mut(name).expect(IN_MEMORY);
         let (engine, peers) =
             (loaded.machine.any(), self.substreams.values().filter(|(_, of)| of == name).count());
@@ -486,8 +500,7 @@ impl<T: Wire> Host<T> {
             idle: self.now.mono - loaded.active.1,
             rest_after: self.settings.rest_after,
             was_visited: loaded.visits > 0,
-            // The table and the sweep have one guard each.
-            is_held: loaded.is_open || peers > 0 || Arc::strong_count(&loaded.guard) > 2 || is_used,
+            is_held: loaded.is_open || peers > 0 || is_shared(&loaded.guard),
             is_settled: peers > 0 && engine.is_settled(),
             is_stored: engine.is_stored_everywhere(),
             is_only_copy: false,
@@ -495,54 +508,9 @@ impl<T: Wire> Host<T> {
         }
     }
 
-    /// Removes a loaded document from memory.
-    pub(super) fn remove(&mut self, name: &str) {
-        let key = key_of(CLUSTER, name);
-        self.keys.remove(&key);
-        self.absent.values_mut().for_each(|backlog| backlog.forget(&key, self.now.mono));
-        self.loaded.remove(name);
-    }
-}
-
-/// The tombstones.
-impl<T: Wire> Host<T> {
     /// Deletes a document. Returns whether this host had it.
     pub(super) fn delete(&mut self, name: &str) -> Result<bool, SimError> {
-        if !self.has(name) || !self.is_up {
-            return Ok(false);
-        }
-        self.load(name)?;
-        self.close(name);
-        let (copy, stamp) = (self.loaded[name].machine.any().lineage(), self.tombstones.stamp(self.now));
-        self.edit_tombstone(key_of(CLUSTER, name), Some(name), |record| record.delete(&copy, stamp));
-        Ok(true)
-    }
-
-    /// Changes a tombstone, drops the copy that it buries, and tells the disk and the peers.
-    pub(super) fn edit_tombstone(&mut self, key: Key, name: Option<&str>, edit: impl FnOnce(&mut Tombstone)) {
-        let Some(change) = self.tombstones.update(key, edit) else { return };
-        if let Some(name) = name.filter(|_| change.has_deletion) {
-            self.each_link(|port| deletion::interrupt(port, name));
-            if self.has(name) {
-                self.load(name).expect(FAULTLESS);
-                let loaded = &self.loaded[name];
-                if change.buries(&loaded.machine.any().lineage_with_peers(), loaded.is_open) {
-                    self.remove(name);
-                    self.unsaved.documents.insert(name.to_owned());
-                }
-            }
-        }
-        self.publish(key, name, change.has_deletion);
-    }
-
-    pub(super) fn publish(&mut self, key: Key, name: Option<&str>, has_deletion: bool) {
-        self.save(key);
-        self.each_link(|port| {
-            // A former holder can still have a copy. It gets the tombstone without the name.
-            let name = name.filter(|name| port.peer_holds(name));
-            deletion::spread(port, key, name, has_deletion);
-        });
-        self.absent.values_mut().for_each(|backlog| backlog.tombstone_changed(key, None, self.now.mono));
+        Ok(self.is_up && run(deletions::delete(self, name, |_, _| true))?)
     }
 }
 
@@ -563,6 +531,7 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn commit(&mut self) {
+        self.answer_syncs();
         self.commit_deletions();
         if let Some(batch) = self.root.poll_roster().filter(|_| self.is_whole()) {
             self.disk.store.commit(&batch).expect(FAULTLESS);
@@ -581,7 +550,6 @@ impl<T: Wire> Host<T> {
         if !batch.tombstones.is_empty() {
             self.disk.store.commit_deletions(&batch).expect(FAULTLESS);
         }
-        self.answer_syncs();
     }
 
     fn commit_document(&mut self, name: &str) {

@@ -10,13 +10,13 @@ use super::disk::CLUSTER;
 use super::effects::run;
 use super::host::{Host, name_of_host};
 use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::links::learn;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::output::take_turn;
-use crate::proto::policy::{self, Action, LinkContext, RESUME_AFTER, RETRY_AFTER};
-use crate::proto::review;
+use crate::proto::policy::{self, Action, LinkContext, News, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{
-    Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerError, PeerId, Report, Terms, deletion, key_of,
+    Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerError, PeerId, Terms, deletion, key_of,
 };
 
 /// The ways of a frame on a link. The roster and the named documents can overtake each other.
@@ -166,28 +166,11 @@ impl<T: Wire> LinkPort<'_, T> {
             }
             Action::Resume => _ = self.link().resume_at.get_or_insert(now + RESUME_AFTER),
             Action::Retry(name, _) => self.link().retries.push((now + RETRY_AFTER, name.to_string())),
-            Action::Merge(theirs) => self.merge(&theirs),
             Action::Sync(number) => self.host.sync(self.to, number),
-            _ if !self.host.is_whole() => {}
-            Action::Deletes(theirs) => {
-                let peer = self.link().name.clone();
-                review::note_horizon(self.host, &peer, theirs)?;
-            }
-            Action::Members(entries) => self.host.tombstones.add_members(entries),
-            Action::Noted(times) => HostContext::tombstones(self.host, |known| known.adopt(times)),
+            Action::Learn(News::Horizon(_) | News::Members(_) | News::Note(_)) if !self.host.is_whole() => {}
+            Action::Learn(news) => run(learn(self.host, &self.to, &news))?,
         }
         Ok(())
-    }
-
-    fn merge(&mut self, theirs: &Report) {
-        let may_write = !self.host.settings.readers.contains(&self.to);
-        if may_write {
-            let name = theirs.name.clone().or_else(|| self.name_of(&theirs.key));
-            let purged_ms = self.host.tombstones.purged_ms();
-            self.host
-                .edit_tombstone(theirs.key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms));
-        }
-        deletion::received(self, theirs, may_write);
     }
 
     /// Runs the timers of the link.
@@ -266,11 +249,7 @@ impl<T: Wire> LinkPort<'_, T> {
 
     /// Ends the substream of a document, as after a frame that the engine refuses.
     pub(super) fn refuse(&mut self, name: &str) -> bool {
-        self.release(name, CloseReason::Fault("a simulated fault"))
-    }
-
-    /// Ends the substream of a document, and ignores further data in it. Returns whether it had an engine.
-    pub(super) fn release(&mut self, name: &str, reason: CloseReason<'_>) -> bool {
+        let reason = CloseReason::Fault("a simulated fault");
         self.link().mux.release(name, reason).map(|peer| self.host.disconnect(peer)).is_some()
     }
 }

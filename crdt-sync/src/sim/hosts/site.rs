@@ -8,6 +8,7 @@ use super::disk::{CLUSTER, FAULTLESS};
 use super::host::{Host, name_of_host};
 use crate::proto::keepers::completeness::{Completeness, HISTORY, Start};
 use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
+use crate::proto::moves::MoveTask;
 use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::proto::{Key, Machine, Now, PeerId, key_of};
 
@@ -19,7 +20,7 @@ impl<T: Wire> Host<T> {
     pub(super) fn recover(&mut self) {
         let mut rows = self.disk.rows();
         let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);
-        self.duties.history = history.unwrap_or_default();
+        let history = history.unwrap_or_default();
         self.tombstones = Tombstones::recover(rows, self.settings.keep_tombstones).expect(FAULTLESS);
         let is_confirmed = self.disk.is_confirmed && !self.keys.is_empty();
         if is_confirmed {
@@ -30,12 +31,13 @@ impl<T: Wire> Host<T> {
             keeps_all: self.settings.keeps_all,
             must_join: self.settings.is_replaced,
             placement: self.settings.placement.clone(),
-            history: Some(&self.duties.history),
+            history: Some(&history),
             is_empty: self.keys.is_empty(),
             is_confirmed,
             was_sure: self.tombstones.was_sure(),
             ..Start::default()
         });
+        self.moves = Some(MoveTask::new(history));
         self.root.set_sure(is_confirmed);
         self.duties.review.is_confirmed = is_confirmed;
     }
@@ -106,6 +108,10 @@ impl<T: Wire> HostContext for Host<T> {
 
     fn name_of(&self, key: &Key) -> Option<String> {
         self.keys.get(key).cloned()
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.loaded.contains_key(name) || self.evicted.contains_key(name)
     }
 
     fn state_of(&self, name: &str) -> Option<u64> {

@@ -1,0 +1,145 @@
+//! Changes tombstones, drops the copies that they bury, and tells the store and the peers.
+//!
+//! Each change has the [lock](HostEffects::lock). So no document of the name is loaded or created meanwhile, and no question
+//! of a peer passes the stamp of a new deletion.
+
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::effects::{HostEffects, Outcome};
+use crate::proto::digest::Key;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::deletion;
+use crate::proto::multidoc::mux::Report;
+use crate::proto::multidoc::policy::LinkContext;
+use crate::proto::tombstones::tombstone::Tombstone;
+use crate::proto::tombstones::{HEAD, Purge};
+
+/// Deletes a document if the host has it and the verdict [buries](HostEffects::bury) it. Returns whether it was deleted. The
+/// caller has the lock.
+pub(crate) async fn delete<H: HostEffects>(
+    host: &mut H,
+    name: &str,
+    verdict: impl FnOnce(&H, &H::Document) -> bool,
+) -> Result<bool, H::Error> {
+    if !host.has(name) {
+        return Ok(false);
+    }
+    let document = host.load_locked(name).await?;
+    if !verdict(host, &document) {
+        return Ok(false);
+    }
+    let (key, copy, now) = (host.key_of(name), host.read(&document, Machine::lineage), host.now());
+    let stamp = host.tombstones(|known| known.stamp(now));
+    host.tombstones(|known| known.update(key, |record| record.delete(&copy, stamp)));
+    settle(host, key, name, |_| true).await;
+    Ok(true)
+}
+
+/// Deletes a document if its deadline has passed at this time. Call it only after its keepers have answered.
+pub(super) async fn delete_if_due<H: HostEffects>(
+    host: &mut H,
+    name: &str,
+    time_ms: u64,
+) -> Result<(), H::Error> {
+    let (key, _lock) = (host.key_of(name), host.lock().await);
+    if host.is_stopping() || !host.tombstones(|known| known.is_due(&key, time_ms)) {
+        return Ok(());
+    }
+    let had_document = delete(host, name, |host, document| host.bury(document, |_, _| true)).await?;
+    if !had_document {
+        // The document has not arrived here. Its deadline must not end the next one.
+        let now = host.now();
+        let stamp = host.tombstones(|known| known.stamp(now));
+        apply(host, key, Some(name), |record| record.delete_unseen(stamp)).await;
+    }
+    host.report(Outcome::Expired((name, had_document)));
+    Ok(())
+}
+
+/// Sets the deadline of a document. Returns whether the host has one whose deadline can still change.
+pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Option<Duration>) -> bool {
+    let _lock = host.lock().await;
+    let (key, now) = (host.key_of(name), host.now());
+    let is_set = host.has(name) && host.tombstones(|known| known.expire(key, after, now)).is_some();
+    if is_set {
+        publish(host, key, Some(name), false, false);
+    }
+    is_set
+}
+
+/// Merges the tombstone of a peer.
+pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: &Report) {
+    let (key, lock) = (theirs.key, host.lock().await);
+    let name = theirs.name.clone().or_else(|| host.port(link).name_of(&key));
+    let is_allowed = key != HEAD && host.may_delete(host.peer(link), name.as_deref());
+    if is_allowed {
+        let purged_ms = host.tombstones(|known| known.purged_ms());
+        apply(host, key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms)).await;
+    }
+    drop(lock);
+    deletion::received(&mut host.port(link), theirs, is_allowed);
+}
+
+/// Removes one batch of old tombstones without a document. Returns the position of the next one.
+pub(super) async fn purge(host: &mut impl HostEffects, from: Bound<Key>, right: Purge) -> Option<Bound<Key>> {
+    let _lock = host.lock().await;
+    // A name without a tombstone has no deleted document in the store.
+    if host.tombstones(|known| known.len()) == 0 || !host.commit_tombstones().await {
+        return None;
+    }
+    let (old, next) = host.tombstones(|known| known.old(from, right));
+    for key in old {
+        if host.name_of(&key).is_none() && host.tombstones(|known| known.purge(key, right)) {
+            host.save_tombstone(key, None, false);
+            host.report(Outcome::Purged);
+        }
+    }
+    next
+}
+
+/// Edits a tombstone. A copy that cannot be loaded counts as buried, because it could otherwise return after the deletion.
+async fn apply<H: HostEffects>(host: &mut H, key: Key, name: Option<&str>, edit: impl Fn(&mut Tombstone)) {
+    let mut document = None;
+    if let Some(name) = name.filter(|name| host.find(name).is_some() || host.has(name)) {
+        let mut record = host.tombstones(|known| known.record(&key));
+        let before = record.deletions_hash();
+        edit(&mut record);
+        // The copy is loaded before the edit. So a cancelled call leaves no deletion half done.
+        if record.deletions_hash() != before {
+            document = host.load_locked(name).await.ok().inspect(|document| host.suspend(document));
+        }
+    }
+    let Some(change) = host.tombstones(|known| known.update(key, edit)) else { return };
+    match name {
+        Some(name) if change.has_deletion => {
+            let buries = |engine: &Machine, is_open| change.buries(&engine.lineage_with_peers(), is_open);
+            settle(host, key, name, |host| document.as_ref().is_none_or(|it| host.bury(it, buries))).await;
+        }
+        _ => publish(host, key, name, change.has_deletion, false),
+    }
+}
+
+/// Ends the substreams of a name with a new deletion, and then drops its copy if that is buried.
+async fn settle<H: HostEffects>(host: &mut H, key: Key, name: &str, is_buried: impl FnOnce(&H) -> bool) {
+    host.links().iter().for_each(|link| deletion::interrupt(&mut host.port(link), name));
+    let (is_dropped, now) = (is_buried(host) && host.remove(name), host.now().mono);
+    if is_dropped {
+        host.each_absent(|_, _, backlog| backlog.forget(&key, now));
+    }
+    publish(host, key, Some(name), true, is_dropped);
+    if is_dropped {
+        host.forget_volatile(name).await;
+    }
+}
+
+fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, has_deletion: bool, is_dropped: bool) {
+    host.save_tombstone(key, name, is_dropped);
+    let (placement, now) = (host.certainty(|ours| ours.placement().clone()), host.now().mono);
+    for link in host.links() {
+        // A former holder can still have a copy. It gets the tombstone without the name.
+        let name = name.filter(|name| placement.holds(host.peer(&link), name));
+        deletion::spread(&mut host.port(&link), key, name, has_deletion);
+    }
+    host.each_absent(|_, _, backlog| backlog.tombstone_changed(key, None, now));
+}

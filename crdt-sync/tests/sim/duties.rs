@@ -1,0 +1,27 @@
+//! Simulated hosts run the duties of real ones.
+
+use std::time::Duration;
+
+use crdt_core::OrSet;
+use crdt_sync::sim::{HostEvent, Hosts, HostsConfig};
+
+#[test]
+fn a_stop_counts_the_copy_of_an_absent_member_but_not_that_of_a_retired_one() {
+    for (is_retired, expected) in [(false, 0), (true, 1)] {
+        let mut hosts = Hosts::<OrSet<u8>>::cluster(&HostsConfig::new(2), 7).unwrap();
+        hosts.link(0, 1);
+        hosts.write(0, "cart", |cart| cart.insert(1)).unwrap();
+        hosts.close(0, "cart");
+        hosts.run_for(Duration::from_secs(20));
+        hosts.cut(0, 1);
+        if is_retired {
+            hosts.retire(1);
+        }
+        hosts.stop(0);
+        let event = hosts.next_event(Duration::from_secs(30));
+        assert!(
+            matches!(event, Some(HostEvent::Stopped { only_here, .. }) if only_here == expected),
+            "{event:?}"
+        );
+    }
+}
