@@ -162,6 +162,11 @@ impl Documents {
         &self.host
     }
 
+    /// Returns whether this host has a document, or may take it for missing.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        self.host.is_listed(name) || self.host.may_report_missing()
+    }
+
     /// Returns the maximum number of documents that requests can create.
     pub(crate) fn limit(&self) -> usize {
         self.most

@@ -45,6 +45,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
     let strangers = members.iter().filter(|row| row[0] == "-" && row[5] != "-");
     problems
         .extend(strangers.map(|row| format!("warning: the peer at {} is not linked: {}", row[2], row[5])));
+    problems.extend(list(&status["blocking_members"]).iter().map(blocking_member));
     if problems.is_empty() {
         problems.push("no problems".to_owned());
     }
@@ -65,6 +66,12 @@ fn progress(status: &Value) -> String {
 fn reason(reason: &Value) -> String {
     let kind = if reason["blocks"] == true { "error" } else { "warning" };
     format!("{kind} {}: {}", cell(&reason["name"]), cell(&reason["text"]))
+}
+
+fn blocking_member(member: &Value) -> String {
+    let blocked: Vec<String> = list(&member["blocks"]).iter().map(cell).collect();
+    let [name, state, help] = ["name", "state", "help"].map(|field| cell(&member[field]));
+    format!("warning: {name} {state}, and blocks {}; {help}", blocked.join(", "))
 }
 
 /// Returns the head of the table, a row for each member, and one for each configured peer that is no member.

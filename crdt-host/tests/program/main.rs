@@ -3,6 +3,7 @@
 
 mod access;
 mod answers;
+mod away;
 mod backups;
 mod batches;
 mod changes;

@@ -52,12 +52,17 @@ impl Conditions {
         Ok(Self {
             if_match: tags(headers, &header::IF_MATCH)?,
             if_none_match: tags(headers, &header::IF_NONE_MATCH)?,
-            is_minimal: prefers_minimal(headers),
+            is_minimal: preference(headers, "return") == Some("minimal"),
         })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.if_match.is_none() && self.if_none_match.is_none()
+    }
+
+    /// Returns whether the request has `If-None-Match: *`.
+    pub(crate) fn only_creates(&self) -> bool {
+        self.if_none_match.iter().flatten().any(|tag| tag == "*")
     }
 
     /// Returns whether the answer to a change has the `ETag` of the new value.
@@ -99,12 +104,13 @@ impl Conditions {
     }
 }
 
-fn prefers_minimal(headers: &HeaderMap) -> bool {
+/// Returns the value of a preference in the header `Prefer`.
+pub(crate) fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     let lines = headers.get_all(PREFER).iter().filter_map(|line| line.to_str().ok());
     let mut preferences =
         lines.flat_map(|line| line.split(',')).filter_map(|item| item.split(';').next()?.split_once('='));
-    let wanted = preferences.find(|(name, _)| name.trim().eq_ignore_ascii_case("return"));
-    wanted.is_some_and(|(_, value)| value.trim().trim_matches('"') == "minimal")
+    let (_, value) = preferences.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
+    Some(value.trim().trim_matches('"'))
 }
 
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {

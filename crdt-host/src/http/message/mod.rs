@@ -2,6 +2,7 @@
 
 // The layers. Each one uses only those above it.
 // - `problem`: refusals, and the status of each error
+// - `failure`: the answer to a refusal, with the reason of a 503
 // - `media`: media types and encodings of a body
 // - `numbers`: numbers that a document cannot hold
 // - `body`: reads a body within its limits
@@ -14,6 +15,7 @@ pub(super) mod body;
 pub(super) mod compression;
 pub(super) mod conditions;
 pub(super) mod download;
+pub(super) mod failure;
 pub(super) mod media;
 pub(super) mod numbers;
 pub(super) mod packed_files;

@@ -1,11 +1,10 @@
 //! Refusals.
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::codec::InitialError;
 use crdt_core::json;
 use crdt_sync::{DeleteError, NodeError, OpenError, TryError};
-use serde_json::json;
 
 use crate::documents::Refused;
 use crate::http::limits::memory::NoRoom;
@@ -28,17 +27,6 @@ impl Problem {
 
     pub(crate) fn absent() -> Self {
         Self::new(StatusCode::NOT_FOUND, "there is no such document or value, or you may not see it")
-    }
-}
-
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let mut response = json_response(self.status, &json!({ "error": self.text }));
-        let headers = response.headers_mut();
-        if self.status == StatusCode::UNAUTHORIZED {
-            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
-        response
     }
 }
 

@@ -5,17 +5,23 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use crdt_core::Json;
 use crdt_core::json::pointer_steps;
+use crdt_sync::proto::Need;
+use crdt_sync::{OpenError, Silent};
 use serde::Deserialize;
 
-use super::placement::Detour;
-use super::session::After;
+use super::placement::{Detour, joining};
+use super::session::{After, LIMIT, REPEAT};
+use super::wait::{Deadline, for_arrival, unless_away};
 use crate::access::Right;
+use crate::documents::Refused;
 use crate::http::accounting::Hold;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::options::Commit;
 
@@ -28,6 +34,10 @@ pub(crate) struct Call {
     pub(crate) parameters: Parameters,
     /// The states that the host must have before it answers.
     pub(crate) after: Vec<After>,
+    /// The end of its waits.
+    pub(crate) until: Deadline,
+    /// Whether it is a `PUT` whose answer does not depend on the present document.
+    is_blind: bool,
     /// Keeps a change in the usage of its user until the answer.
     pub(crate) hold: Option<Hold>,
 }
@@ -138,8 +148,25 @@ impl Call {
         (method, headers): (&Method, &HeaderMap),
     ) -> Result<Self, Problem> {
         parameters.check(method).map_err(|text| Problem::new(StatusCode::BAD_REQUEST, text))?;
-        let after = After::from_headers(headers, &name)?;
-        Ok(Self { app: app.clone(), caller, name, parameters, after, hold: None })
+        let mut after = After::from_headers(headers, &name)?;
+        if let Some(first) = After::of_repeat(headers, &name)? {
+            if method.is_safe() {
+                return Err(Problem::new(
+                    StatusCode::BAD_REQUEST,
+                    format!("only a change can have the header {REPEAT}"),
+                ));
+            }
+            if app.documents.host().all_keep_promises() {
+                after.retain(|state| !matches!(state, After::All));
+                after.push(first);
+            }
+        }
+        let has_condition = parameters.initial
+            || parameters.unique
+            || [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name));
+        let is_blind = method == Method::PUT && parameters.at.is_empty() && !has_condition;
+        let until = Deadline::from_headers(headers)?;
+        Ok(Self { app: app.clone(), caller, name, parameters, after, until, is_blind, hold: None })
     }
 
     /// Returns why this host does not serve the document. A user without a right gets the same refusal from each host.
@@ -147,18 +174,49 @@ impl Call {
         if self.caller.0.right(&self.name) < Right::Read {
             return Ok(None);
         }
-        match self.app.route(&self.name).await {
+        match self.app.route(&self.name, self.until).await {
             Ok(()) => self.app.check_copies(&self.name, self.parameters.copies).map(|()| None),
             Err(detour) => Ok(Some(detour)),
         }
     }
 
-    /// Waits until this host has the states that the request names.
-    pub(crate) async fn wait_for_session(&self) -> Result<(), Problem> {
+    /// Waits until this host has the states that the request names, and knows whether the document exists.
+    pub(crate) async fn wait_for_session(&self) -> Result<(), Failure> {
+        self.wait_for_tokens().await?;
+        let is_known = || self.is_blind || self.app.documents.knows(&self.name);
+        let known =
+            for_arrival(self.app.documents.host(), &self.name, self.until.limit(LIMIT), is_known).await;
+        known.map_err(|unmet| unmet.refusal(|_| joining()))
+    }
+
+    pub(crate) async fn wait_for_tokens(&self) -> Result<(), Failure> {
+        let until = self.until.within(LIMIT);
         for state in &self.after {
-            state.wait(&self.app, &self.name).await?;
+            state.wait(&self.app, &self.name, until).await?;
         }
         Ok(())
+    }
+
+    /// If the document has expired, waits until its keepers have freed the name or brought a later deadline.
+    pub(crate) async fn wait_for_name(&self) -> Result<(), Failure> {
+        let (host, name) = (self.app.documents.host(), self.name.as_str());
+        if host.expires_at(name).is_none() || host.contains(name) {
+            return Ok(());
+        }
+        let wait = |limit| async move {
+            match tokio::time::timeout(limit, host.open_draft::<Json>(name)).await {
+                Err(_) => Err(Silent::default()),
+                Ok(Err(OpenError::Expired { silent, .. })) => Err(silent),
+                // The caller opens the name again, and gets any other error.
+                Ok(_) => Ok(()),
+            }
+        };
+        // The opening has a limit of its own, after which it names the silent members.
+        let freed =
+            Box::pin(unless_away(host, (name, Need::ExpiredName), self.until.limit(Duration::MAX), wait))
+                .await;
+        let problem = |silent| Refused::Host(OpenError::Expired { name: name.to_owned(), silent }).into();
+        freed.map_err(|unmet| unmet.refusal(problem))
     }
 
     /// Returns the deadline of the document in Unix seconds, if it has one.

@@ -1,6 +1,7 @@
 //! A request about one document, be it a read or a change.
 
 // The layers. Each one uses only those above it.
+// - `wait`: the deadline of a request, and waits that end if members are away
 // - `session`: session tokens, with which a client reads its own writes
 // - `overview`: the session of a request about many documents
 // - `seen`: the header `crdt-seen`
@@ -16,3 +17,4 @@ pub(super) mod read;
 pub(super) mod reply;
 pub(super) mod seen;
 pub(super) mod session;
+pub(super) mod wait;

@@ -8,45 +8,50 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use crdt_web::server::Refusal;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
 
+use super::wait::{Deadline, for_arrival};
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
+use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::{Problem, json_response};
 
 /// The time that a request waits for a document from its former holders.
 const ARRIVAL: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(10);
 
 /// The reason why this host does not serve a name.
 pub(crate) enum Detour {
-    /// The public URL of a holder.
-    To(String),
-    Later(&'static str),
+    /// The public URL of a holder, and the names of all holders if they are away.
+    To(String, Option<Vec<String>>),
+    Later(&'static str, Reason),
 }
 
 impl App {
     /// Checks that this host serves a name. Call it only for a user who may read the document.
-    pub(crate) async fn route(&self, name: &str) -> Result<(), Detour> {
+    pub(crate) async fn route(&self, name: &str, deadline: Deadline) -> Result<(), Detour> {
         let host = self.documents.host();
-        let arrived = async {
-            while host.is_arriving(name) {
-                sleep(POLL).await;
-            }
-        };
         let late =
             "this host is new or has gained the name, and waits for the former holders of the document";
-        timeout(ARRIVAL, arrived).await.map_err(|_| Detour::Later(late))?;
+        let arrived = for_arrival(host, name, deadline.limit(ARRIVAL), || !host.is_arriving(name)).await;
+        arrived.map_err(|unmet| Detour::Later(late, unmet.reason))?;
         self.detour(name).map_or(Ok(()), Err)
     }
 
     /// Checks, as for one name, that this host serves a prefix whose names all have the same holders.
-    pub(crate) async fn route_list(&self, prefix: &str, caller: &Caller) -> Option<Detour> {
+    pub(crate) async fn route_list(
+        &self,
+        prefix: &str,
+        caller: &Caller,
+        deadline: Deadline,
+    ) -> Option<Detour> {
         let is_split = {
             let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
             file.placement.rules().any(|(rule, _)| rule != prefix && rule.starts_with(prefix))
         };
-        if is_split || !caller.0.reads_below(prefix) { None } else { self.route(prefix).await.err() }
+        if is_split || !caller.0.reads_below(prefix) {
+            None
+        } else {
+            self.route(prefix, deadline).await.err()
+        }
     }
 
     /// Refuses a wait for more copies than the other holders can have.
@@ -67,16 +72,20 @@ impl App {
             return None;
         }
         let url = host.other_holders(name).iter().find_map(|holder| file.urls.get(holder).cloned());
-        Some(url.map_or(Detour::Later("the hosts have different placements for this name"), Detour::To))
+        Some(match url {
+            // The client may reach a holder that this host does not.
+            Some(url) => Detour::To(url, host.check_copies(name, 1).err().map(|(_, away)| away.names)),
+            None => Detour::Later("the hosts have different placements for this name", Reason::Busy),
+        })
     }
 }
 
 impl Detour {
     /// Returns the answer to a request.
     pub(crate) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
-        let url = match self {
-            Self::To(url) => url,
-            Self::Later(reason) => return later(reason).into_response(),
+        let (url, away) = match self {
+            Self::To(url, away) => (url, away),
+            Self::Later(cause, reason) => return Failure::new(later(cause), reason).into_response(),
         };
         let location = format!("{url}{}", uri.path_and_query().map_or("/", |target| target.as_str()));
         let text = "another host holds this name; send the request to `location`, with the same headers";
@@ -85,12 +94,21 @@ impl Detour {
         } else {
             StatusCode::MISDIRECTED_REQUEST
         };
-        let mut response = json_response(status, &json!({ "error": text, "location": location }));
+        let mut body = json!({ "error": text, "location": location });
+        if let Some(members) = away {
+            (body["reason"], body["members"]) = ("away".into(), members.into());
+        }
+        let mut response = json_response(status, &body);
         let headers = response.headers_mut();
         headers.extend(HeaderValue::try_from(location).ok().map(|location| (header::LOCATION, location)));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
+}
+
+/// Returns the refusal of a host that is not ready.
+pub(crate) fn joining() -> Problem {
+    later("this host still gets the documents of its peers")
 }
 
 pub(crate) fn later(reason: &str) -> Problem {
@@ -100,8 +118,8 @@ pub(crate) fn later(reason: &str) -> Problem {
 impl From<Detour> for Refusal {
     fn from(detour: Detour) -> Self {
         match detour {
-            Detour::To(url) => Self::moved(&url),
-            Detour::Later(reason) => Self::new(close_code::AGAIN, reason),
+            Detour::To(url, _) => Self::moved(&url),
+            Detour::Later(cause, _) => Self::new(close_code::AGAIN, cause),
         }
     }
 }

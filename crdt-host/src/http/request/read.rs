@@ -11,6 +11,7 @@ use super::session::After;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{self, Conditions, Digest};
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 
 /// The result of one look at a document.
@@ -24,7 +25,7 @@ struct Found {
 
 /// Returns a document or a part of it, or the conflicts in it. The user must have the right to read it. `share` grows by
 /// the size of the value.
-pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) -> Result<Reply, Problem> {
+pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) -> Result<Reply, Failure> {
     let Call { app, name, parameters, .. } = call;
     pointer_steps(&parameters.at)?;
     call.wait_for_session().await?;

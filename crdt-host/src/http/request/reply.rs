@@ -7,7 +7,8 @@ use serde::Serialize;
 use super::seen::SEEN;
 use super::session;
 use crate::http::message::conditions::json_of;
-use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::message::failure::Failure;
+use crate::http::message::problem::json_bytes;
 
 /// The header with the deadline of a document.
 pub(crate) const EXPIRES: &str = "crdt-expires";
@@ -33,9 +34,10 @@ impl Reply {
     }
 }
 
-impl From<Problem> for Reply {
-    fn from(problem: Problem) -> Self {
-        Self::new(problem.status, &serde_json::json!({ "error": problem.text }))
+impl<T: Into<Failure>> From<T> for Reply {
+    fn from(error: T) -> Self {
+        let failure: Failure = error.into();
+        Self::new(failure.problem.status, &failure.body())
     }
 }
 

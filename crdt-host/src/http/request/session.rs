@@ -12,17 +12,22 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Json, ReplicaId};
-use crdt_sync::{DeletionMark, Node, NodeError, Token, WaitError};
+use crdt_sync::proto::Need;
+use crdt_sync::{DeletionMark, Node, NodeError, Silent, Token, WaitError};
 use tokio::time::{Instant, sleep};
 
+use super::wait::{Deadline, unless_away};
 use crate::http::app::App;
 use crate::http::message::conditions::digest;
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 
 /// The header of an answer.
 pub(crate) const SESSION: &str = "crdt-session";
 /// The header of a request. The name of the answer's header works too, so that a client can send it back unchanged.
 pub(crate) const AFTER: &str = "crdt-after";
+/// The header of a repeated change. Its token, or `none`, replaces `all` if a second run counts once.
+pub(crate) const REPEAT: &str = "crdt-repeat";
 /// The token that stands for the updates of all members.
 pub(super) const ALL: &str = "all";
 
@@ -47,6 +52,9 @@ pub(crate) enum After {
 }
 
 impl After {
+    /// The state that each host has.
+    pub(crate) const NOTHING: Self = Self::State { deletions: None, writers: Vec::new() };
+
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
         if headers.is_empty() {
             return Ok(Vec::new());
@@ -60,6 +68,18 @@ impl After {
             ));
         }
         Ok(states)
+    }
+
+    /// Returns the state in the header of a repeat, if the request has one.
+    pub(crate) fn of_repeat(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
+        let parse = |token: &HeaderValue| match token.as_bytes() {
+            b"" | b"none" => Ok(Self::NOTHING),
+            token => Self::parse(token, name).map_err(|_| {
+                let text = format!("{REPEAT} must be `none`, or the session token of the first attempt");
+                Problem::new(StatusCode::BAD_REQUEST, text)
+            }),
+        };
+        headers.get(REPEAT).map(parse).transpose()
     }
 
     /// Reads a token: four bytes for the name, the mark of deletions with its length, and the writers.
@@ -116,32 +136,56 @@ impl After {
     }
 
     /// Waits until this host has the state.
-    pub(crate) async fn wait(&self, app: &App, name: &str) -> Result<(), Problem> {
-        app.documents.host().expedited(name, Box::pin(self.arrival(app, name))).await
+    pub(crate) async fn wait(&self, app: &App, name: &str, deadline: Deadline) -> Result<(), Failure> {
+        app.documents.host().expedited(name, Box::pin(self.arrival(app, name, deadline.limit(LIMIT)))).await
     }
 
-    async fn arrival(&self, app: &App, name: &str) -> Result<(), Problem> {
-        let (host, end) = (app.documents.host(), Instant::now() + LIMIT);
+    async fn arrival(&self, app: &App, name: &str, limit: Duration) -> Result<(), Failure> {
+        let host = app.documents.host();
         let Self::State { deletions, writers } = self else {
-            return host.try_catch_up(name, LIMIT).await.map_err(|silent| late(&silent.to_string()));
+            let heard =
+                unless_away(host, (name, Need::All), limit, |limit| host.try_catch_up(name, limit)).await;
+            return heard.map_err(|unmet| unmet.refusal(|silent| late(&silent.to_string())));
         };
-        while Instant::now() < end {
-            let is_deleted = match deletions {
-                Some(mark) => match host.wait_for_deletions(name, *mark, end - Instant::now()).await {
-                    order if order.is_lt() => break,
-                    order => order.is_gt(),
-                },
-                None => host.deletion_mark(name).has_deletion(),
-            };
-            if is_deleted || writers.is_empty() {
-                return Ok(());
+        let wait = |limit| async move {
+            match has_state(app, name, (*deletions, writers), Instant::now() + limit).await {
+                Ok(false) => Err(Silent::default()),
+                result => Ok(result),
             }
-            match app.documents.find(name).await? {
-                Some(node) if wait_with_floor(&node, writers.clone(), end).await.is_ok() => return Ok(()),
-                _ => sleep(POLL).await,
-            }
+        };
+        unless_away(host, (name, Need::Session), limit, wait).await.map_err(|unmet| {
+            let mut failure = unmet.refusal(|_| late("this host lacks changes that your session has seen"));
+            failure.advice.session = true;
+            failure
+        })??;
+        Ok(())
+    }
+}
+
+/// Returns whether this host gets the state of a token before `end`. It looks at least once.
+async fn has_state(
+    app: &App,
+    name: &str,
+    (deletions, writers): (Option<DeletionMark>, &[(ReplicaId, u64)]),
+    end: Instant,
+) -> Result<bool, Problem> {
+    let host = app.documents.host();
+    loop {
+        let is_deleted = match deletions {
+            Some(mark) => match host.wait_for_deletions(name, mark, end - Instant::now()).await {
+                order if order.is_lt() => return Ok(false),
+                order => order.is_gt(),
+            },
+            None => host.deletion_mark(name).has_deletion(),
+        };
+        if is_deleted || writers.is_empty() {
+            return Ok(true);
         }
-        Err(late("this host lacks changes that your session has seen"))
+        match app.documents.find(name).await? {
+            Some(node) if wait_with_floor(&node, writers.to_vec(), end).await.is_ok() => return Ok(true),
+            _ if Instant::now() >= end => return Ok(false),
+            _ => sleep(POLL).await,
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Query, State};
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use crdt_sync::Host;
 use crdt_sync::store::{Backup, StoreFault};
@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::Problem;
+use crate::http::request::wait::Deadline;
 
 /// The parts of a backup that wait for the client.
 const PARTS: usize = 4;
@@ -53,7 +54,12 @@ impl Write for Parts {
 }
 
 /// Streams the live data of the store. After a failure, the body is shorter than its announced length.
-pub(crate) async fn send(State(app): State<Arc<App>>, caller: Caller, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn send(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
     caller.check_operator()?;
     if !caller.0.reads_all() {
         let text = "a backup has all documents, so it needs a token with the right `*=read`";
@@ -62,7 +68,7 @@ pub(crate) async fn send(State(app): State<Arc<App>>, caller: Caller, uri: Uri) 
     let Query(Parameters { force, .. }) = Query::try_from_uri(&uri)
         .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let host = app.documents.host();
-    let silent = host.hear_all(ANSWERS).await.err();
+    let silent = host.hear_all(Deadline::from_headers(&headers)?.limit(ANSWERS)).await.err();
     let busy = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later");
     let permit = timeout(HANDOVER, app.backups.permit.clone().acquire_owned()).await;
     let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;

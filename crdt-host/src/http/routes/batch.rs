@@ -12,7 +12,7 @@ use axum::response::Response;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::access::Right;
 use crate::http::app::App;
@@ -20,6 +20,7 @@ use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{Conditions, PREFER};
+use crate::http::message::failure::Failure;
 use crate::http::message::media::invalid;
 use crate::http::message::problem::{Problem, json_response, retry_after};
 use crate::http::message::{body, download};
@@ -27,11 +28,12 @@ use crate::http::options::Commit;
 use crate::http::request::call::{Call, Expires, Parameters};
 use crate::http::request::placement::{Detour, later};
 use crate::http::request::reply::Reply;
-use crate::http::request::session::{AFTER, SESSION};
+use crate::http::request::session::{AFTER, REPEAT, SESSION};
+use crate::http::request::wait::Deadline;
 use crate::http::request::{read, seen};
 use crate::http::write::acknowledgement::Pending;
 use crate::http::write::change::{self, Head, KINDS};
-use crate::http::write::idempotency::{KEY, Key};
+use crate::http::write::idempotency::{KEY, Key, LIFETIME};
 
 const MAX_CHANGES: usize = 1_000;
 /// The share of a request that each change after the first counts for the rate of the user.
@@ -41,11 +43,22 @@ const PARSING: usize = 100;
 const ENTRY_BYTES: usize = 2 << 10;
 /// When the values in an answer reach this size, the batch refuses further items that return one.
 const MAX_VALUE_BYTES: usize = 16 << 20;
-/// The longest wait for other hosts before the changes, and the time after which no further change begins.
+/// The time after which no further change begins.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
-const HEADERS: [&str; 9] =
-    [AFTER, SESSION, KEY, KINDS, seen::SEEN, PREFER, "if-match", "if-none-match", "if-unmodified-since"];
+const HEADERS: [&str; 11] = [
+    AFTER,
+    SESSION,
+    REPEAT,
+    KEY,
+    LIFETIME,
+    KINDS,
+    seen::SEEN,
+    PREFER,
+    "if-match",
+    "if-none-match",
+    "if-unmodified-since",
+];
 
 /// The parameters of a batch. They apply to all its changes.
 #[derive(Default, Deserialize)]
@@ -125,6 +138,7 @@ struct Batch {
     /// Those of [`HEADERS`], except the key.
     headers: HeaderMap,
     key: Option<Key>,
+    until: Deadline,
 }
 
 /// An item with a valid form, and what it gets from its batch.
@@ -160,12 +174,13 @@ pub(crate) async fn perform(
     change::check_headers(&headers)?;
     let key = Key::from_headers(&headers)?;
     headers.remove(KEY);
+    let until = Deadline::from_headers(&headers)?;
     let share = app.memory.share(&caller.0.name);
     let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
     share.resize(bytes.len().saturating_mul(PARSING)).await?;
     let is_large = bytes.len() > 4 * heavy::BYTES;
     let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
-    let batch = Batch { app, caller, shared, headers, key };
+    let batch = Batch { app, caller, shared, headers, key, until };
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
     share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
     let further = changes.len().saturating_sub(1) as f64;
@@ -227,7 +242,8 @@ impl Batch {
         if !headers.is_empty() {
             headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
         }
-        let call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
+        let mut call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
+        call.until = call.until.min(self.until);
         Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false })
     }
 }
@@ -242,7 +258,7 @@ impl Entry<'_> {
     }
 
     /// Reads the value, or makes the change in memory. Also returns the size of the value that it has read.
-    async fn begin(self, share: &Share) -> Result<(Begun, usize), Problem> {
+    async fn begin(self, share: &Share) -> Result<(Begun, usize), Failure> {
         if self.is_read() {
             self.call.caller.check(&self.call.name, Right::Read)?;
             let reserved = share.bytes();
@@ -328,7 +344,10 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
 async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
-    if changes.iter().all(|Entry { call, .. }| call.after.is_empty() && call.app.placement.is_none()) {
+    let is_ready = changes.first().is_none_or(|first| first.call.app.documents.host().may_report_missing());
+    if is_ready
+        && changes.iter().all(|Entry { call, .. }| call.after.is_empty() && call.app.placement.is_none())
+    {
         return changes.iter().map(|_| Ok(())).collect();
     }
     join_all(changes.iter_mut().map(prepare)).await
@@ -342,8 +361,7 @@ async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
         return Err(redirect(detour));
     }
     call.caller.check(&call.name, right)?;
-    let waited = timeout(LIMIT, call.wait_for_session()).await;
-    waited.map_err(|_| late("this host lacks changes that your session has seen"))??;
+    call.wait_for_session().await?;
     call.after.clear();
     Ok(())
 }
@@ -351,8 +369,8 @@ async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
 /// Returns the answer to a change that this host does not serve. Its `location` is the route for batches of a holder.
 fn redirect(detour: Detour) -> Reply {
     let url = match detour {
-        Detour::To(url) => url,
-        Detour::Later(reason) => return later(reason).into(),
+        Detour::To(url, _) => url,
+        Detour::Later(cause, reason) => return Failure::new(later(cause), reason).into(),
     };
     let text = "nothing was written: another host holds this name; send the change to `location`";
     let body = serde_json::json!({ "error": text, "location": format!("{url}/batch") });

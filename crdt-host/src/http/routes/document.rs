@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::access::Right;
 use crate::http::message::conditions::Conditions;
-use crate::http::message::problem::Problem;
+use crate::http::message::failure::Failure;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
 use crate::http::request::overview::hear_links;
@@ -16,7 +16,7 @@ use crate::http::request::read;
 use crate::http::write::change::Head;
 
 /// Returns a document or a part of it, or the conflicts in it.
-pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
+pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
     call.caller.check(&call.name, Right::Read)?;
     let share = call.app.memory.share(&call.caller.0.name);
     let reply = read::read(&call, &Conditions::from_headers(&headers)?, &share).await?;
@@ -25,14 +25,14 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Pro
 }
 
 /// Changes a document, and answers when the change is as safe as the client wants.
-pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Failure> {
     let most = call.app.limits.request_bytes;
     let share = call.app.memory.share(&call.caller.0.name);
     let Call { app, caller, name, parameters, .. } = &call;
     let is_deletion = request.method() == Method::DELETE && parameters.at.is_empty();
     if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().is_listed(name) {
         // A deletion removes only what this host has. The document can be on its way here.
-        hear_links(app, name).await?;
+        hear_links(app, name, call.until).await?;
     }
     let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
     let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };

@@ -20,9 +20,11 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::event_source::{Cursor, News};
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::session::After;
+use crate::http::request::wait::{Deadline, poll};
 
 /// The shortest time between two events. Changes in between become one event.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -32,16 +34,23 @@ const SHARE: u32 = 10;
 const BYTE: Duration = Duration::from_micros(1);
 /// The interval of comments that keep a quiet connection open.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+/// The pause after a wait for a state has failed.
+const RETRY: Duration = Duration::from_secs(1);
 /// Separates the id of an event from the session token at its end.
 const TOKEN: &str = ".~";
 
 /// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
 /// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has,
 /// and begins only when this host has the state of that event.
-pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Problem> {
+pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
     call.caller.check(&call.name, Right::Read)?;
     check_name(&call.name)?;
-    call.wait_for_session().await?;
+    if call.until.is_set() {
+        call.wait_for_session().await?;
+    } else {
+        call.wait_for_tokens().await?;
+    }
+    let is_known = call.app.documents.knows(&call.name);
     let Call { app, caller, name, parameters, .. } = call;
     pointer_steps(&parameters.at)?;
     let most = app.quotas.sockets(&caller.0, app.limits.followers);
@@ -57,7 +66,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, P
     let follower = Follower {
         document,
         // Like an unknown id, a token of another document starts the stream anew.
-        awaited: After::parse(token.as_bytes(), &name).ok(),
+        awaited: After::parse(token.as_bytes(), &name).ok().or((!is_known).then_some(After::NOTHING)),
         has_waited: false,
         name: name.clone(),
         cursor: app.feeds.follow(&name, parameters.at, parameters.changes, last_id),
@@ -142,9 +151,10 @@ impl Follower {
     async fn catch_up(&mut self) -> Option<()> {
         let (app, name) = (&self.app, &self.name);
         let reach = async |state: &After| {
-            while state.wait(app, name).await.is_err() {
-                sleep(PAUSE).await;
+            while state.wait(app, name, Deadline::default()).await.is_err() {
+                sleep(RETRY).await;
             }
+            poll(|| app.documents.knows(name).then_some(())).await;
         };
         tokio::select! {
             biased;

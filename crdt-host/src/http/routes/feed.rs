@@ -24,10 +24,12 @@ use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::limits::heavy;
 use crate::http::limits::memory::{NoRoom, Share};
 use crate::http::message::conditions::{digest, json_at, json_of};
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, media};
 use crate::http::request::overview::wait_below;
 use crate::http::request::session::LIMIT;
+use crate::http::request::wait::Deadline;
 
 /// The largest number of names in a page or a question.
 const MAX_NAMES: usize = 1000;
@@ -63,12 +65,13 @@ pub(crate) async fn list(
     caller: Caller,
     uri: Uri,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, Failure> {
     let Query::<Parameters>(asked) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
     if asked.wait > MAX_WAIT {
-        return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")));
+        return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")).into());
     }
-    if let Some(detour) = app.route_list(&asked.prefix, &caller).await {
+    let until = Deadline::from_headers(&headers)?;
+    if let Some(detour) = app.route_list(&asked.prefix, &caller, until).await {
         return Ok(detour.answer(&uri, &headers));
     }
     let hash = digest(&json_of(&(&asked.prefix, caller.0.reading())));
@@ -76,12 +79,14 @@ pub(crate) async fn list(
     let after =
         asked.after.as_deref().filter(|text| *text != NOW).map(|text| decode(text, scope)).transpose()?;
     let host = app.documents.host();
-    if wait_below(&app, &asked.prefix, &headers).await? {
-        host.durable_below(&asked.prefix, LIMIT).await.map_err(|error| unavailable(&error.to_string()))?;
+    if wait_below(&app, &asked.prefix, &headers, until).await? {
+        host.durable_below(&asked.prefix, until.limit(LIMIT))
+            .await
+            .map_err(|error| unavailable(&error.to_string()))?;
     }
     let is_behind = |reason: &Reason| matches!(reason, Reason::Joining | Reason::Behind { .. });
     if after.is_none() && host.readiness().reasons.iter().any(is_behind) {
-        return Err(unavailable("this host still gets the documents of its peers; try again"));
+        return Err(unavailable("this host still gets the documents of its peers; try again").into());
     }
     let after = match asked.after.as_deref() {
         Some(NOW) => {
@@ -93,7 +98,7 @@ pub(crate) async fn list(
     let is_readable = |name: &str| caller.0.right(name) >= Right::Read;
     let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
     let feed = host.feed(&asked.prefix).filter(&is_readable).after(after).limit(limit);
-    let feed = feed.wait(Duration::from_secs(asked.wait));
+    let feed = feed.wait(until.limit(Duration::from_secs(asked.wait)));
     let (share, mut room) = (app.memory.share(&caller.0.name), Ok(()));
     let page = async {
         if asked.values {
@@ -106,9 +111,9 @@ pub(crate) async fn list(
     };
     let page = tokio::select! {
         biased;
-        () = app.reading_ends(&caller.0) => return Err(unavailable("your token or your rights have changed; try again")),
+        () = app.reading_ends(&caller.0) => return Err(unavailable("your token or your rights have changed; try again").into()),
         page = page => page,
-        () = app.stopped() => return Err(unavailable("this host stops; try again")),
+        () = app.stopped() => return Err(unavailable("this host stops; try again").into()),
     };
     let page = page.map_err(|error| match error {
         FeedError::Restart => Problem::new(StatusCode::GONE, error.to_string()),
@@ -125,15 +130,16 @@ pub(crate) async fn absent(
     State(app): State<Arc<App>>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, Failure> {
     let (share, headers) = (app.memory.share(&caller.0.name), request.headers().clone());
     let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
     let names: Vec<String> =
         serde_json::from_slice(&bytes).map_err(|error| media::invalid(error.to_string()))?;
     if names.len() > MAX_NAMES {
-        return Err(invalid(format!("ask for at most {MAX_NAMES} names")));
+        return Err(invalid(format!("ask for at most {MAX_NAMES} names")).into());
     }
-    wait_below(&app, "", &headers).await?;
+    let until = Deadline::from_headers(&headers)?;
+    wait_below(&app, "", &headers, until).await?;
     let host = app.documents.host();
     let is_complete = is_complete(host);
     let (mut deleted, mut unknown) = (Vec::new(), Vec::new());
@@ -146,9 +152,9 @@ pub(crate) async fn absent(
         }
     }
     // A crash must not take a reported deletion back.
-    match host.deletions_durable(Duration::from_secs(10)).await {
+    match host.deletions_durable(until.limit(LIMIT)).await {
         Ok(()) | Err(WaitError::Volatile) => {}
-        Err(error) => return Err(unavailable(&error.to_string())),
+        Err(error) => return Err(unavailable(&error.to_string()).into()),
     }
     Ok(json_response(
         StatusCode::OK,

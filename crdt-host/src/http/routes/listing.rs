@@ -15,8 +15,10 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::message::download;
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_response};
 use crate::http::request::overview::wait_below;
+use crate::http::request::wait::Deadline;
 
 /// The number of names that one look at the documents copies. Other requests wait meanwhile.
 const CHUNK: usize = 256;
@@ -39,13 +41,14 @@ pub(crate) async fn list(
     caller: Caller,
     uri: Uri,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, Failure> {
     let page = Query::<Page>::try_from_uri(&uri);
     let Query(page) = page.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
-    if let Some(detour) = app.route_list(&page.prefix, &caller).await {
+    let until = Deadline::from_headers(&headers)?;
+    if let Some(detour) = app.route_list(&page.prefix, &caller, until).await {
         return Ok(detour.answer(&uri, &headers));
     }
-    wait_below(&app, &page.prefix, &headers).await?;
+    wait_below(&app, &page.prefix, &headers, until).await?;
     let host = app.documents.host();
     let answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
     let share = app.memory.share(&caller.0.name);

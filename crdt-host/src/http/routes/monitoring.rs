@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError};
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use crdt_sync::proto::Obstacle;
 use metrics::{gauge, with_local_recorder};
 use serde_json::{Value, json};
 
@@ -53,6 +54,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
             keys_warning(&app).map(|text| json!({ "name": KEYS_FAILED, "blocks": false, "text": text })),
         );
     }
+    status["blocking_members"] = host.obstacles().into_iter().map(blocking_member).collect();
     status["version"] = env!("CARGO_PKG_VERSION").into();
     status["store_file_bytes"] = store_file_bytes(&app).await.into();
     status["pages"] = app.followers.count(Kind::Page).into();
@@ -62,6 +64,36 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     status["documents_expected"] = report.documents.expected.into();
     status["documents_resting"] = host.resting().into();
     Ok(json_response(StatusCode::OK, &status))
+}
+
+/// Describes what a member blocks, and what helps.
+fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
+    const ANSWERS: [&str; 4] =
+        ["`crdt-after: all`", "writes to expired names", "complete backups", "the purge of tombstones"];
+    let retire = format!("`crdt-host retire --gone-for-good {name}`");
+    let (state, blocks, help) = match obstacle {
+        Obstacle::Unlinked => (
+            "has no link",
+            [&["the sale of its share of stock"], &ANSWERS[..]].concat(),
+            format!("start it, or run {retire} if it never returns"),
+        ),
+        Obstacle::Unknown => (
+            "has no link and an unknown version",
+            [&["expiry", "new stock", "the erasure of deleted documents"], &ANSWERS[..]].concat(),
+            format!("start it, or run {retire} if it is gone or an earlier name of a host"),
+        ),
+        Obstacle::Outdated => (
+            "runs an older version",
+            vec!["the newer rules for repeated requests and stock"],
+            "upgrade its program, and restart it".to_owned(),
+        ),
+        Obstacle::Unreached => (
+            "is a configured peer that has never answered",
+            ANSWERS.to_vec(),
+            format!("start it, or run `crdt-host remove-peer {name}` and remove it from --peer"),
+        ),
+    };
+    json!({ "name": name, "state": state, "blocks": blocks, "help": help })
 }
 
 fn keys_warning(app: &App) -> Option<String> {

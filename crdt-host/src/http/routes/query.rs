@@ -25,11 +25,13 @@ use crate::http::event_source::without_line_breaks;
 use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{Digest, digest};
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes};
 use crate::http::message::{body, download, numbers};
 use crate::http::request::overview::wait_below;
-use crate::http::request::placement::{Detour, later};
+use crate::http::request::placement::{Detour, joining, later};
 use crate::http::request::session::{AFTER, After, SESSION, tokens};
+use crate::http::request::wait::{Deadline, for_arrival, until_sure};
 use crate::query::{Answer, Asker, Change, Queries, Query, QueryError};
 
 /// The time that a query waits for other hosts, and for the store.
@@ -119,7 +121,7 @@ struct Asked {
 
 /// The reason why this host gives no answer.
 enum Refusal {
-    Problem(Problem),
+    Failure(Failure),
     Detour(Detour),
 }
 
@@ -166,20 +168,22 @@ impl Asked {
         }
         let queries = self.queries()?;
         let placement = app.placements.load(Ordering::SeqCst);
-        let parts = self.held_parts().await?;
+        let until = Deadline::from_headers(headers)?;
+        let parts = self.held_parts(until).await?;
         let host = app.documents.host();
-        let has_waited = wait_below(app, &query.prefix, headers).await?;
+        let has_waited = wait_below(app, &query.prefix, headers, until).await?;
         // The feed has only stored changes. Documents from former holders can still be in memory only.
         let has_arrivals = app.stored_placement.load(Ordering::SeqCst) != placement;
         if has_waited || has_arrivals {
             let has_all = has_arrivals && host.is_complete();
-            let stored = host.durable_below(if has_all { "" } else { &query.prefix }, WAIT).await;
+            let stored =
+                host.durable_below(if has_all { "" } else { &query.prefix }, until.limit(WAIT)).await;
             stored.map_err(|error| later(&error.to_string()))?;
             if has_all {
                 app.stored_placement.store(placement, Ordering::SeqCst);
             }
         }
-        try_join_all(states.iter().map(|(name, state)| wait_for_store(app, name, state))).await?;
+        try_join_all(states.iter().map(|(name, state)| wait_for_store(app, name, state, until))).await?;
         let answer = queries.ask(query, asker).await.map_err(problem)?;
         if !parts.iter().all(|part| host.holds(part)) {
             return Err(later("the placement has changed").into());
@@ -207,7 +211,7 @@ impl Asked {
     }
 
     /// Returns the prefix, and the lines of the placement below it. Checks that this host has all their documents.
-    async fn held_parts(&self) -> Result<Vec<String>, Refusal> {
+    async fn held_parts(&self, until: Deadline) -> Result<Vec<String>, Refusal> {
         let Self { app, asker, query } = self;
         let mut parts = BTreeSet::from([query.prefix.clone()]);
         if let Some(file) = &app.placement {
@@ -227,9 +231,11 @@ impl Asked {
         }
         let parts = if held.is_empty() { others } else { held };
         for part in &parts {
-            app.route(part).await.map_err(Refusal::Detour)?;
+            app.route(part, until).await.map_err(Refusal::Detour)?;
             let lack = |silent| later(&format!("this host may lack documents, and {silent}"));
-            host.wait_until_sure(part, ARRIVAL).await.map_err(lack)?;
+            until_sure(host, part, until.limit(ARRIVAL)).await.map_err(|unmet| unmet.refusal(lack))?;
+            let ready = for_arrival(host, part, until.limit(ARRIVAL), || host.may_report_missing()).await;
+            ready.map_err(|unmet| unmet.refusal(|_| joining()))?;
         }
         Ok(parts)
     }
@@ -238,15 +244,15 @@ impl Asked {
 impl Refusal {
     fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
         match self {
-            Self::Problem(problem) => problem.into_response(),
+            Self::Failure(failure) => failure.into_response(),
             Self::Detour(detour) => detour.answer(uri, headers),
         }
     }
 }
 
-impl From<Problem> for Refusal {
-    fn from(problem: Problem) -> Self {
-        Self::Problem(problem)
+impl<T: Into<Failure>> From<T> for Refusal {
+    fn from(error: T) -> Self {
+        Self::Failure(error.into())
     }
 }
 
@@ -279,7 +285,11 @@ impl Follower {
                     Some(event) => return Ok(event),
                     None => is_due = false,
                 },
-                Ok(_) | Err(Refusal::Problem(Problem { status: StatusCode::TOO_MANY_REQUESTS, .. })) => {
+                Ok(_)
+                | Err(Refusal::Failure(Failure {
+                    problem: Problem { status: StatusCode::TOO_MANY_REQUESTS, .. },
+                    ..
+                })) => {
                     (is_due, self.pause) = (true, RETRY);
                 }
                 Err(refusal) => return Err(refusal),
@@ -332,19 +342,19 @@ fn check_tokens(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Waits until the store has a state of a document, and starts a commit for that.
-async fn wait_for_store(app: &App, name: &str, state: &After) -> Result<(), Problem> {
-    state.wait(app, name).await?;
+async fn wait_for_store(app: &App, name: &str, state: &After, until: Deadline) -> Result<(), Failure> {
+    state.wait(app, name, until).await?;
     let stored = |result| match result {
         Ok(()) | Err(WaitError::Volatile) => Ok(()),
         Err(error) => Err(later(&error.to_string())),
     };
     if let Some(node) = app.documents.find(name).await? {
-        let result = node.durable(&node.token()?, WAIT).await;
+        let result = node.durable(&node.token()?, until.limit(WAIT)).await;
         if !node.is_deleted() {
             stored(result)?;
         }
     }
-    stored(app.documents.host().deletions_durable(WAIT).await)
+    Ok(stored(app.documents.host().deletions_durable(until.limit(WAIT)).await)?)
 }
 
 fn problem(error: QueryError) -> Problem {

@@ -22,6 +22,7 @@ use crate::http::limits::connection::Allowance;
 use crate::http::limits::followers::{NoPlace, Permit, SocketPlaces};
 use crate::http::message::problem::Problem;
 use crate::http::request::session::After;
+use crate::http::request::wait::Deadline;
 use crate::http::users::Users;
 use crate::jwt::Rejection;
 
@@ -110,7 +111,7 @@ async fn admit(
         let after = After::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
         after
-            .wait(&app, &name)
+            .wait(&app, &name, Deadline::default())
             .await
             .map_err(|_| Refusal::new(close_code::AGAIN, "this host lacks changes of the session"))?;
     }
@@ -160,7 +161,7 @@ pub(crate) async fn take_place(
         ));
     }
     if user.right(name) >= Right::Read {
-        app.route(name).await?;
+        app.route(name, Deadline::default()).await?;
     }
     let most = app.quotas.sockets(&user, app.limits.followers);
     let permit = places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {

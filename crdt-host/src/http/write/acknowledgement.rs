@@ -4,26 +4,31 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
-use crdt_sync::{Health, Host, Node, NodeError, Token, WaitError};
+use crdt_core::view::Crdt;
+use crdt_sync::{Health, Host, Node, NodeError, Silent, Token, WaitError};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::http::message::conditions::{self, Digest};
-use crate::http::message::problem::Problem;
+use crate::http::message::failure::{Advice, Failure, Reason};
 use crate::http::options::Commit;
 use crate::http::request::call::Call;
 use crate::http::request::reply::Reply;
 use crate::http::request::session::After;
+use crate::http::request::wait::poll;
 
 /// The time to wait for the store and for other hosts.
 const LIMIT: Duration = Duration::from_secs(10);
+/// The time that the store gets even after the deadline of the request.
+const COMMIT: Duration = Duration::from_millis(200);
 
 /// A request that has reached its document, and waits for its answer.
 pub(crate) struct Pending {
     pub(crate) call: Call,
+    pub(crate) has_key: bool,
     /// `None` if the document is absent and stays so.
-    pub(crate) applied: Result<Option<Applied>, Problem>,
+    pub(crate) applied: Result<Option<Applied>, Failure>,
 }
 
 /// A change in memory.
@@ -56,6 +61,8 @@ struct Receipt<'a> {
     value: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<String>,
+    #[serde(flatten)]
+    advice: Option<Advice>,
 }
 
 impl Pending {
@@ -69,9 +76,9 @@ impl Pending {
 
     /// Waits for the store and for other hosts. The time for that counts from `begun`.
     pub(crate) async fn reply(self, begun: Instant) -> Reply {
-        let Self { call, applied } = self;
+        let Self { call, has_key, applied } = self;
         let (reply, update) = match applied {
-            Ok(Some(applied)) => (acknowledge(&call, &applied, begun).await, applied.update),
+            Ok(Some(applied)) => (acknowledge(&call, &applied, has_key, begun).await, applied.update),
             Ok(None) => (Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }), None),
             Err(problem) => (problem.into(), None),
         };
@@ -89,18 +96,38 @@ impl Applied {
         Ok(())
     }
 
-    async fn replicated(&self, host: &Host, copies: usize) -> Result<(), WaitError> {
-        let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, LIMIT).await };
+    async fn replicated(&self, host: &Host, copies: usize, limit: Duration) -> Result<(), WaitError> {
+        let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, limit).await };
         // The update and the deadline share one round trip.
         let deadline = async {
-            if self.has_tombstone { host.deletions_replicated(copies, LIMIT).await } else { Ok(()) }
+            if self.has_tombstone { host.deletions_replicated(copies, limit).await } else { Ok(()) }
         };
-        let (update, deadline) = tokio::join!(node.replicated(token, copies, LIMIT), deadline);
+        let (update, deadline) = tokio::join!(node.replicated(token, copies, limit), deadline);
         if needs_tombstone(update, false)? {
-            host.deletions_replicated(copies, LIMIT).await
+            host.deletions_replicated(copies, limit).await
         } else {
             deadline
         }
+    }
+
+    /// Waits for the copies that are possible. Returns their number, and the members whose absence has lowered it.
+    async fn copies(&self, call: &Call) -> Result<(usize, Option<Silent>), WaitError> {
+        let (host, end) = (call.app.documents.host(), call.until.within(LIMIT));
+        let (mut count, mut away) = (call.parameters.copies, None);
+        while count > 0 {
+            tokio::select! {
+                biased;
+                copied = self.replicated(host, count, end.limit(LIMIT)) => return copied.map(|()| (count, away)),
+                (fewer, absent) = poll(|| host.check_copies(&call.name, count).err()) => (count, away) = (fewer, Some(absent)),
+            }
+        }
+        Ok((0, away))
+    }
+
+    /// Returns whether a second run with the same key counts once, also on a host that lacks this one.
+    fn counts_once(&self, host: &Host) -> bool {
+        let Some((node, _)) = &self.update else { return false };
+        host.all_keep_promises() || node.read(|doc| !doc.has_rights()) == Ok(true)
     }
 }
 
@@ -114,7 +141,7 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
 
 /// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
 /// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
-async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
+async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instant) -> Reply {
     let (host, copies) = (call.app.documents.host(), call.parameters.copies);
     let mut receipt = Receipt {
         copies,
@@ -124,8 +151,9 @@ async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
         ..Receipt::default()
     };
     let usual = if call.parameters.unique { Commit::Now } else { call.app.options.commit };
+    let limit = LIMIT.saturating_sub(begun.elapsed()).min(call.until.limit(LIMIT).max(COMMIT));
     match call.parameters.commit.unwrap_or(usual) {
-        Commit::Now => match change.durable(host, LIMIT.saturating_sub(begun.elapsed())).await {
+        Commit::Now => match change.durable(host, limit).await {
             Ok(()) => receipt.stored = true,
             Err(WaitError::Volatile) => {}
             // A crash would free the name, so the client must not take it for its own.
@@ -133,7 +161,7 @@ async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
                 let text = format!(
                     "the name is written but not stored: {error}; repeat the request with its Idempotency-Key"
                 );
-                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).into();
+                return Failure::written(text, has_key).into();
             }
             Err(error) => receipt.waiting = Some(error.to_string()),
         },
@@ -143,11 +171,26 @@ async fn acknowledge(call: &Call, change: &Applied, begun: Instant) -> Reply {
             receipt.waiting = (health != Health::Healthy).then(|| health.to_string());
         }
     }
-    if copies > 0
-        && let Err(error) = change.replicated(host, copies).await
-    {
-        receipt.copies = if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
-        receipt.waiting.get_or_insert(error.to_string());
+    let mut advice = Advice::default();
+    match change.copies(call).await {
+        Ok((_, None)) => {}
+        Ok((count, Some(away))) => {
+            receipt.copies = count;
+            receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {away}"));
+            advice.reason = Reason::Away { members: away.names };
+            // This host can be the one that is cut off.
+            advice.retry = count == 0 && change.counts_once(host);
+        }
+        Err(error) => {
+            receipt.copies =
+                if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
+            receipt.waiting.get_or_insert(error.to_string());
+        }
+    }
+    if receipt.waiting.is_some() {
+        let is_cut_short =
+            matches!(advice.reason, Reason::Busy) && call.until.has_passed() && change.update.is_some();
+        receipt.advice = Some(Advice { retry: has_key && (advice.retry || is_cut_short), ..advice });
     }
     let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
     let expires = change.update.as_ref().and_then(|_| call.deadline());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use crdt_core::json::{Kind, Request};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
-use crdt_sync::proto::{Engine, Now, TryUpdateError};
+use crdt_sync::proto::{AbsenceCheck, Engine, Need, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, TryError, Written};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
@@ -19,9 +19,11 @@ use super::pointer::Resolved;
 use super::{deletion, expiry, pointer, unique};
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
+use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::{self, Seen};
+use crate::http::request::wait::until_sure;
 use crate::rules::misfit;
 
 /// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
@@ -54,14 +56,14 @@ struct Outcome {
 
 impl Change<'_> {
     /// Makes the change in memory. [`Pending::reply`] then waits until it is as safe as the client wants.
-    pub(crate) async fn begin(self) -> Result<Pending, Problem> {
+    pub(crate) async fn begin(self) -> Result<Pending, Failure> {
         let applied = match &self.action {
             Action::Replace(value) if self.call.parameters.initial => Ok(Some(self.initialize(value).await?)),
             Action::Remove => {
                 self.wait().await?;
                 match deletion::delete(&self).await {
                     Ok(None) => self.apply().await,
-                    deleted => deleted,
+                    deleted => deleted.map_err(Failure::from),
                 }
             }
             _ => {
@@ -69,14 +71,14 @@ impl Change<'_> {
                 self.apply().await
             }
         };
-        Ok(Pending { call: self.call, applied })
+        Ok(Pending { call: self.call, has_key: self.once.is_some(), applied })
     }
 
     /// Waits until the host has the state that the client knows. Refuses features that a member lacks.
-    async fn wait(&self) -> Result<(), Problem> {
+    async fn wait(&self) -> Result<(), Failure> {
         let host = self.call.app.documents.host();
         let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
-        let end = Instant::now() + ANNOUNCEMENT;
+        let end = Instant::now() + self.call.until.limit(ANNOUNCEMENT);
         while (has_new_kinds || self.call.parameters.expires.is_some())
             && !host.all_members_have_0_1_2()
             && Instant::now() < end
@@ -86,20 +88,22 @@ impl Change<'_> {
         expiry::check_expiry(&self.call)?;
         if has_new_kinds && !host.all_members_have_0_1_2() {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
-            return Err(Problem::new(StatusCode::CONFLICT, text));
+            return Err(Problem::new(StatusCode::CONFLICT, text).into());
         }
         if self.once.is_some() || self.call.parameters.expires.is_some() {
             // The host may lack the first run of this request, or a later deadline.
-            host.wait_until_sure(&self.call.name, CERTAINTY).await.map_err(|silent| {
+            let problem = |silent| {
                 let text = format!(
                     "nothing was written: this host may lack earlier changes, and {silent}; use another host"
                 );
                 Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-            })?;
+            };
+            let sure = until_sure(host, &self.call.name, self.call.until.limit(CERTAINTY)).await;
+            sure.map_err(|unmet| unmet.refusal(problem))?;
         }
         self.call.wait_for_session().await?;
         if let Some(Seen::Read(read)) = &self.seen {
-            read.session.wait(&self.call.app, &self.call.name).await?;
+            read.session.wait(&self.call.app, &self.call.name, self.call.until).await?;
         }
         if self.call.parameters.unique {
             unique::check_holder(&self.call, self.once.as_ref()).await?;
@@ -108,12 +112,12 @@ impl Change<'_> {
     }
 
     /// Writes a value if the document never had one.
-    async fn initialize(&self, value: &Replacement) -> Result<Applied, Problem> {
+    async fn initialize(&self, value: &Replacement) -> Result<Applied, Failure> {
         let Call { app, name, .. } = &self.call;
         if !self.conditions.is_empty() || self.seen.is_some() {
             let text =
                 "initial content has its own condition; leave out If-Match, If-None-Match and crdt-seen";
-            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text).into());
         }
         let write =
             |json: JsonEditor<'_>| Ok::<_, EditError>(json.with_kinds(&self.kinds).set(value.take())?);
@@ -121,6 +125,7 @@ impl Change<'_> {
         let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
         self.wait().await?;
         let (node, mut written) = loop {
+            self.call.wait_for_name().await?;
             let node = app.documents.open_draft(name).await?;
             let initialize =
                 || node.initialize_if(content.clone(), |change, doc| self.check_rules(change, doc));
@@ -157,36 +162,55 @@ impl Change<'_> {
     }
 
     /// Makes the change, when the host has the state that the client knows.
-    async fn apply(&self) -> Result<Option<Applied>, Problem> {
-        let (Call { app, name, .. }, end) = (&self.call, Instant::now() + RIGHTS.0);
+    async fn apply(&self) -> Result<Option<Applied>, Failure> {
+        let Call { app, name, until, .. } = &self.call;
+        let (host, end) = (app.documents.host(), until.within(RIGHTS.0));
+        let mut absence = None;
         // Without its key in the document, a repeat would run after the later changes of its batch.
         let needs_key = self.once.is_some() && self.is_followed;
         let (node, Written { value: outcome, token, .. }) = loop {
             let node = if let Some(node) = app.documents.open_listed(name).await? {
                 node
             } else if self.is_heavy {
+                self.call.wait_for_name().await?;
                 // A trial would take as long as the change.
                 app.documents.open_draft(name).await?
-            } else if app.documents.host().contains(name) || self.changes_empty_document()? || needs_key {
+            } else if host.contains(name) || self.changes_empty_document()? || needs_key {
+                self.call.wait_for_name().await?;
                 app.documents.open(name).await?
             } else if self.call.parameters.expires.is_some() {
-                return Err(Problem::absent());
+                return Err(Problem::absent().into());
             } else {
                 return Ok(None);
             };
             // A small request can remove or compare much.
             let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
+            if let Some(check) = &mut absence {
+                host.begin_attempt(check);
+            }
             match heavy::run(is_heavy, || self.update(&node)) {
                 // The change goes to the next document of the name.
                 Err(TryError::Node(NodeError::Deleted)) => {}
                 // The node asks its peers for rights.
-                Err(TryError::Closure(error))
-                    if error.cause == Cause::StockRights && Instant::now() < end =>
-                {
-                    let _ = timeout(RIGHTS.1, node.subscribe().changed()).await;
+                Err(TryError::Closure(error)) if error.cause == Cause::StockRights => {
+                    let Some(check) = &mut absence else {
+                        absence = Some(AbsenceCheck::new(name, Need::Rights));
+                        continue;
+                    };
+                    if let Err(away) = host.check_absence(check) {
+                        let text = format!("{}; {away}", error.problem.text);
+                        return Err(Failure::new(
+                            Problem { text, ..error.problem },
+                            Reason::Away { members: away.names },
+                        ));
+                    }
+                    if end.has_passed() {
+                        return Err(error.problem.into());
+                    }
+                    let _ = timeout(end.limit(RIGHTS.1), node.subscribe().changed()).await;
                 }
                 Err(TryError::Closure(error)) => {
-                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc)))?);
+                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc)))?.into());
                 }
                 written => break (node, written.map_err(refusal)?),
             }
@@ -240,6 +264,9 @@ impl Change<'_> {
             }
             Ok::<_, EditError>(())
         };
+        if self.conditions.only_creates() && json.before().and_then(Json::kind).is_none() {
+            json.begin_creation();
+        }
         let mut is_repeated = false;
         match self.request() {
             None => run()?,
@@ -251,6 +278,7 @@ impl Change<'_> {
                 tag = json.before().and_then(|doc| doc.answer(&request)).map(from_answer);
             }
         }
+        json.end_creation();
         let returned = self.call.parameters.returned.as_deref();
         let value = returned.and_then(|at| to_raw_value(&pointer::value_at(json, at)?).ok());
         self.reserve(value.as_deref())?;

@@ -7,7 +7,7 @@ use crdt_core::json::{Kinds, pointer_steps};
 use super::action::{Action, Form};
 use super::edit_error::EditError;
 use super::growth;
-use super::idempotency::{KEY, Key, Once};
+use super::idempotency::{KEY, Key, KeyOptions, Once};
 use super::pointer::Resolved;
 use super::room::Room;
 use crate::access::Right;
@@ -18,6 +18,7 @@ use crate::http::message::conditions::Conditions;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::{SEEN, Seen};
+use crate::http::request::session::REPEAT;
 
 pub(crate) const KINDS: &str = "crdt-kinds";
 /// A change that needs at most this memory does not ask the budget. A batch makes one change at a time.
@@ -38,6 +39,7 @@ struct Terms {
     seen: Option<Seen>,
     kinds: Kinds,
     key: Option<Key>,
+    key_options: KeyOptions,
 }
 
 /// A valid change that the user may make, and that counts for the user's quotas.
@@ -77,7 +79,7 @@ impl Change<'_> {
 
 /// Refuses a second value of a header that can have only one.
 pub(crate) fn check_headers(headers: &HeaderMap) -> Result<(), Problem> {
-    match [KINDS, KEY, SEEN].into_iter().find(|name| headers.get_all(*name).iter().count() > 1) {
+    match [KINDS, KEY, SEEN, REPEAT].into_iter().find(|name| headers.get_all(*name).iter().count() > 1) {
         Some(name) => Err(invalid(format!("a request can have the header {name} only once"))),
         None => Ok(()),
     }
@@ -120,12 +122,20 @@ impl Terms {
             form: Form::of(method, headers)?,
             kinds,
             key,
+            key_options: KeyOptions::from_headers(headers)?,
         })
     }
 
     fn plain(method: &Method) -> Self {
         let form = Form::of_plain_json(method);
-        Self { form, conditions: Conditions::default(), seen: None, kinds: Kinds::default(), key: None }
+        Self {
+            form,
+            conditions: Conditions::default(),
+            seen: None,
+            kinds: Kinds::default(),
+            key: None,
+            key_options: KeyOptions::default(),
+        }
     }
 }
 
@@ -165,8 +175,12 @@ impl Head {
 
     /// Parses the body, which is UTF-8, and counts it for the limits of the user. `share` grows by the memory for the change.
     pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Problem> {
-        let Self { mut call, method, terms: Terms { form, conditions, seen, kinds, key }, is_followed } =
-            self;
+        let Self {
+            mut call,
+            method,
+            terms: Terms { form, conditions, seen, kinds, key, key_options },
+            is_followed,
+        } = self;
         let (at, is_large) = (&call.parameters.at, body.len() > heavy::BYTES);
         let text = heavy::run(is_large, || Measured::new(body));
         let needed = memory::of_change(&text, at.len());
@@ -175,7 +189,7 @@ impl Head {
         }
         let action = heavy::run(is_large, || form.parse(&text, at, call.app.limits.request_bytes))?;
         check_yjs(&call, &action, seen.is_some())?;
-        let once = key.map(|key| heavy::run(is_large, || key.once(&call, &method, body)));
+        let once = heavy::run(is_large, || key_options.once(key, &call, &method, body))?;
         let admitted = growth::admit(&call, &action, body.len(), once.is_some(), seen.as_ref()).await;
         call.hold = match (admitted, &once) {
             // The first run may have used the room. A repeat writes nothing, and gets the first answer.

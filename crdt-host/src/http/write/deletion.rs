@@ -24,6 +24,12 @@ pub(crate) async fn delete(change: &Change<'_>) -> Result<Option<Applied>, Probl
     let host = call.app.documents.host();
     let deleted = if conditions.is_empty() && seen.is_none() {
         host.delete(&call.name).await
+    } else if seen.is_none() && !host.contains(&call.name) && conditions.check(None, "").is_ok() {
+        // An expired document reads as missing, and its deletion frees the name.
+        match host.delete_expired(&call.name).await {
+            Ok(false) => return Ok(None),
+            deleted => deleted,
+        }
     } else {
         let Some(node) = call.app.documents.find(&call.name).await? else { return Ok(None) };
         let is_read = |doc: &Json| {

@@ -1,9 +1,9 @@
 //! The parameter `expires`.
 
-use axum::http::StatusCode;
 use crdt_core::Json;
 use crdt_sync::Node;
 
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::{Call, Expires};
 
@@ -16,15 +16,18 @@ pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
 }
 
 /// Applies the parameter `expires` after a change. Returns whether the document got a deadline.
-pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>) -> Result<bool, Problem> {
+pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>) -> Result<bool, Failure> {
     let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
     let host = call.app.documents.host();
-    let text = match host.expire(&call.name, after).await {
+    match host.expire(&call.name, after).await {
         Ok(false) if node.is_deleted() || host.expires_at(&call.name).is_some() => {
-            "the document expired or was deleted during the request, and the change went with it".to_owned()
+            let text = "the document expired or was deleted during the request, and the change went with it";
+            Err(Failure::written(text, true))
         }
-        Ok(is_set) => return Ok(is_set),
-        Err(error) => format!("the change was written, but not its expiry: {error}"),
-    };
-    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        Ok(is_set) => Ok(is_set),
+        // A repeat sets no deadline.
+        Err(error) => {
+            Err(Failure::written(format!("the change was written, but not its expiry: {error}"), false))
+        }
+    }
 }

@@ -9,8 +9,11 @@ use crdt_sync::Host;
 use crate::http::message::conditions::{Digest, digest, etag, json_of};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
+use crate::http::request::session::REPEAT;
 
 pub(crate) const KEY: &str = "idempotency-key";
+/// With the value `lasting`, the document keeps the key for days.
+pub(crate) const LIFETIME: &str = "crdt-key";
 const MAX_KEY_BYTES: usize = 255;
 /// About the bytes that a document stores for a key.
 pub(crate) const KEY_BYTES: usize = 64;
@@ -43,6 +46,40 @@ impl Once {
         let Ok(Some(node)) = call.app.documents.find(&call.name).await else { return false };
         let request = self.request(call.app.documents.host());
         node.read(|doc| doc.has_run(&request).unwrap_or(false)).unwrap_or(false)
+    }
+}
+
+/// The headers that describe the key of a change. In a batch, the key itself can come from elsewhere.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct KeyOptions {
+    is_lasting: bool,
+    is_repeat: bool,
+}
+
+impl KeyOptions {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
+        if headers.get_all(LIFETIME).iter().any(|value| value != "lasting") {
+            return Err(Problem::new(
+                StatusCode::BAD_REQUEST,
+                format!("the header {LIFETIME} can only be `lasting`"),
+            ));
+        }
+        Ok(Self { is_lasting: headers.contains_key(LIFETIME), is_repeat: headers.contains_key(REPEAT) })
+    }
+
+    /// Identifies a change, if it has a key.
+    pub(crate) fn once(
+        self,
+        key: Option<Key>,
+        call: &Call,
+        method: &Method,
+        body: &[u8],
+    ) -> Result<Option<Once>, Problem> {
+        if key.is_none() && (self.is_lasting || self.is_repeat) {
+            let text = format!("a change with the header {LIFETIME} or {REPEAT} needs an Idempotency-Key");
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+        }
+        Ok(key.map(|key| key.once(call, method, body, self.is_lasting)))
     }
 }
 
@@ -83,7 +120,7 @@ impl Key {
     }
 
     /// Identifies a change with this key.
-    pub(crate) fn once(&self, call: &Call, method: &Method, body: &[u8]) -> Once {
+    fn once(&self, call: &Call, method: &Method, body: &[u8], is_lasting: bool) -> Once {
         let (mut bytes, at) = (Vec::new(), call.parameters.at.as_str());
         let mut content = vec![Value::from(method.as_str()), at.into()];
         if method != Method::DELETE {
@@ -100,6 +137,7 @@ impl Key {
             }
         }
         let key = [call.caller.0.name.as_bytes(), b"\n", &self.text].concat();
-        Once { parsed: Request::new(&key, &Value::List(content)), bytes }
+        let request = Request::new(&key, &Value::List(content));
+        Once { parsed: if is_lasting { request.lasting() } else { request }, bytes }
     }
 }

@@ -5,32 +5,37 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
+use crdt_sync::proto::Need;
 
 use super::idempotency::Once;
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
+use crate::http::request::wait::unless_away;
 
 /// The time that a request waits for the members to confirm the placement.
 const CONFIRMATION: Duration = Duration::from_secs(5);
 
 /// Checks that no other host can give this name, and that this host has its document if there is one.
-pub(crate) async fn check_holder(call: &Call, once: Option<&Once>) -> Result<(), Problem> {
+pub(crate) async fn check_holder(call: &Call, once: Option<&Once>) -> Result<(), Failure> {
     // A repeat writes nothing, and gets the first answer.
     if let Some(once) = once
         && once.has_run(call).await
     {
         return Ok(());
     }
-    match call.app.documents.host().is_sole_holder(&call.name, CONFIRMATION).await {
+    let host = call.app.documents.host();
+    let wait = |limit| host.is_sole_holder(&call.name, limit);
+    match unless_away(host, (&call.name, Need::SoleHolder), call.until.limit(CONFIRMATION), wait).await {
         Ok(true) => Ok(()),
-        Ok(false) => Err(shared(call)),
-        Err(silent) => {
+        Ok(false) => Err(shared(call).into()),
+        Err(unmet) => Err(unmet.refusal(|silent| {
             let text = format!(
                 "nothing was written: another host may have this name, because {silent} with the same placement; \
                  try again"
             );
-            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
-        }
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+})),
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use crdt_core::Json;
-use crdt_sync::Reason;
 use crdt_web::server::Refusal;
 use tokio::time::{sleep, timeout};
 
@@ -17,9 +16,11 @@ use crate::documents::check_name;
 use crate::http::accounting::Hold;
 use crate::http::app::App;
 use crate::http::limits::followers::{Permit, SocketPlaces};
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::overview::hear_links;
-use crate::http::request::placement::later;
+use crate::http::request::placement::joining;
+use crate::http::request::wait::{Deadline, for_arrival, until_sure};
 use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
 
 /// The time that a client waits for the host to learn from its cluster whether a document exists.
@@ -51,7 +52,9 @@ impl Admission {
             return Err(refusal(Problem::absent()));
         }
         check_name(name).map_err(|error| refusal(error.into()))?;
-        wait_for_document(app, name).await.map_err(refusal)?;
+        wait_for_document(app, name, Deadline::default())
+            .await
+            .map_err(|failure| refusal(failure.problem))?;
         wait_for_expiry(app, name).await.map_err(refusal)?;
         if is_closed(app, name) {
             return Err(refusal(deleted()));
@@ -82,15 +85,13 @@ pub(super) fn may_write(app: &App, user: &User, name: &str) -> bool {
 }
 
 /// Waits for a document that may be on its way. An editor would put its default content into an empty one.
-pub(super) async fn wait_for_document(app: &App, name: &str) -> Result<(), Problem> {
+pub(super) async fn wait_for_document(app: &App, name: &str, until: Deadline) -> Result<(), Failure> {
     let host = app.documents.host();
-    let joining = || later("this host still gets the documents of its peers");
-    host.wait_until_sure(name, CERTAINTY).await.map_err(|_| joining())?;
+    until_sure(host, name, until.limit(CERTAINTY)).await.map_err(|unmet| unmet.refusal(|_| joining()))?;
     if !host.is_listed(name) {
-        hear_links(app, name).await.map_err(|_| joining())?;
-        if host.readiness().reasons.iter().any(|reason| matches!(reason, Reason::Joining)) {
-            return Err(joining());
-        }
+        hear_links(app, name, until).await.map_err(|_| joining())?;
+        let known = for_arrival(host, name, until.limit(CERTAINTY), || app.documents.knows(name)).await;
+        known.map_err(|unmet| unmet.refusal(|_| joining()))?;
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::token_of;
 use crate::http::limits::heavy;
+use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
@@ -30,7 +31,7 @@ use crate::http::request::session::{After, with_token};
 use crate::http::write::acknowledgement::{Applied, Pending};
 use crate::http::write::change::KINDS;
 use crate::http::write::expiry;
-use crate::http::write::idempotency::Key;
+use crate::http::write::idempotency::{Key, KeyOptions};
 
 pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     if app.options.yjs.names.is_empty() {
@@ -73,16 +74,16 @@ fn target(name: Option<String>, parts: &Parts) -> Target {
 }
 
 /// Returns the document as one update.
-async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Response, Problem> {
+async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Response, Failure> {
     let Call { app, name, caller, .. } = call;
     check(call, Right::Read, headers)?;
-    call.wait_for_session().await?;
+    call.wait_for_tokens().await?;
     if !app.documents.host().is_listed(name) {
         // A back end creates default content after a 404.
-        wait_for_document(app, name).await?;
+        wait_for_document(app, name, call.until).await?;
     }
     if !app.documents.host().is_listed(name) {
-        return Err(Problem::absent());
+        return Err(Problem::absent().into());
     }
     let (room, share) = (rooms.open(name).await?, app.memory.share(&caller.0.name));
     let found = room.difference(&Vector::new(), &share).await;
@@ -99,25 +100,27 @@ async fn write(
     Extension(rooms): Extension<Arc<Rooms>>,
     call: Call,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, Failure> {
     let Call { app, name, caller, .. } = &call;
     check(&call, Right::Write, request.headers())?;
     if app.rules.check_deletion(name, &caller.0).is_err() {
         let text = r#"nothing was written: the rules must give the writer of a Yjs document the path """#;
-        return Err(Problem::new(StatusCode::FORBIDDEN, text));
+        return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     }
     let (most, share) = (app.options.max_yjs_bytes(), app.memory.share(&caller.0.name));
     let key = Key::from_headers(request.headers())?;
+    let key_options = KeyOptions::from_headers(request.headers())?;
     let bytes = body::unpacked(request, most, &share, |_| too_large(most)).await?;
     let mut update = Update::read(&bytes, &share).await?;
-    let once = key.map(|key| heavy::run(update.is_large, || key.once(&call, &Method::POST, &bytes)));
+    let once = heavy::run(update.is_large, || key_options.once(key, &call, &Method::POST, &bytes))?;
     update.request = once.map(|once| once.request(app.documents.host()));
     if update.request.is_some() || call.parameters.expires.is_some() {
-        wait_for_document(app, name).await?;
+        wait_for_document(app, name, call.until).await?;
     }
     expiry::check_expiry(&call)?;
-    call.wait_for_session().await?;
+    call.wait_for_tokens().await?;
     let (node, is_repeated) = loop {
+        call.wait_for_name().await?;
         let room = rooms.open(name).await?;
         match room.write(&caller.0, &update, None).await {
             // The update goes to the next document of the name.
@@ -125,11 +128,12 @@ async fn write(
             written => break (room.node.clone(), !written?),
         }
     };
+    let has_key = update.request.is_some();
     drop((bytes, update, share));
     // A repeat must not move a deadline that a later request has set.
     let (token, has_tombstone) = (node.token()?, !is_repeated && expiry::set_expiry(&call, &node).await?);
     let applied = Applied { update: Some((node, token)), has_tombstone, is_repeated, ..Applied::default() };
-    Ok(Pending { call, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
+    Ok(Pending { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }
 
 /// Checks the right, and refuses the parameters and headers that only JSON can have.

@@ -55,6 +55,14 @@ impl Host {
         deletions::delete(self.hub(), name, Box::new(deletions::always)).await
     }
 
+    /// Deletes a document like [`delete`](Host::delete), if its deadline has passed.
+    #[doc(hidden)]
+    pub async fn delete_expired(&self, name: &str) -> Result<bool, DeleteError> {
+        let hub = self.hub();
+        let verdict = |document: &Loaded| hub.is_expired(&hub.key_of(name)) && deletions::always(document);
+        deletions::delete(hub, name, Box::new(verdict)).await
+    }
+
     /// Lets a document expire after this time, or never. Returns whether this host has the document.
     ///
     /// The call replaces the deadlines that this host knows. Of concurrent deadlines, the latest one counts. Hosts compare it

@@ -7,6 +7,7 @@ use crate::net::env::Boxed;
 use crate::net::hub::Hub;
 use crate::net::tasks::keepers::until;
 use crate::proto::Silent;
+use crate::proto::keepers::absence::are_away;
 use crate::proto::keepers::barrier::SyncBarrier;
 
 impl Host {
@@ -59,6 +60,7 @@ impl Host {
     }
 
     /// Waits until each member that keeps all documents has answered, and this host has compared its documents with it.
+    /// Fails early if only members that are away have not.
     #[doc(hidden)]
     pub async fn hear_all(&self, limit: Duration) -> Result<(), Silent> {
         hear_all(self.hub(), limit).await
@@ -111,5 +113,9 @@ fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a,
 #[inline(never)]
 fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
     let mut question = SyncBarrier::about_all();
-    hub.boxed(until(hub, limit, move |site| question.poll(site).check_hosts()))
+    let heard = until(hub, limit, move |site| match question.poll(site).check_hosts() {
+        Err(silent) if !are_away(site, &silent) => Err(silent),
+        result => Ok(result),
+    });
+    hub.boxed(async { heard.await? })
 }

@@ -157,18 +157,31 @@ impl AbsenceCheck {
 }
 
 /// Returns the members and the configured peers that are away.
-pub(crate) fn away(site: &mut impl HostContext, view: &ClusterView) -> BTreeSet<String> {
+fn away(site: &mut impl HostContext, view: &ClusterView) -> BTreeSet<String> {
     let (now, mut away) = (site.now().mono, BTreeSet::new());
-    let unlinked = view.members.iter().filter(|(_, member)| !member.is_reached()).map(|(name, _)| name);
+    let unlinked = view
+        .members
+        .iter()
+        .filter(|(_, member)| member.link.is_none() && !member.is_relayed)
+        .map(|(name, _)| name);
     for name in unlinked.chain(&view.dialling.unreached) {
         let Some(contact) = site.certainty(|ours| ours.contacts.get(name).copied()) else { continue };
         // A link outlasts the last packet of a crashed peer.
-        let silence = if contact.was_relayed { None } else { site.silence(name) };
-        if silence.unwrap_or(now.saturating_sub(contact.at)) >= AWAY_AFTER {
+        if site.silence(name).unwrap_or(now.saturating_sub(contact)) >= AWAY_AFTER {
             away.insert(name.clone());
+        } else if view.is_sparse && view.links().next().is_none() {
+            // This member may return, and relay the others.
+            return BTreeSet::new();
         }
     }
     away
+}
+
+/// Returns whether all these members are away.
+pub(crate) fn are_away(site: &mut impl HostContext, silent: &Silent) -> bool {
+    let view = ClusterView::of(site);
+    let away = away(site, &view);
+    silent.names.iter().all(|name| away.contains(name))
 }
 
 /// Checks that this many other members can store a change of a name.

@@ -60,15 +60,8 @@ pub(crate) struct Completeness {
     pub(super) differing: BTreeSet<String>,
     pub(super) is_refused: bool,
     pub(super) join: Join,
-    /// For each member and each unreached peer.
-    pub(super) contacts: BTreeMap<String, Contact>,
-}
-
-/// The last review at which a member was linked or relayed, or else the first one that knew it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Contact {
-    pub(super) at: Duration,
-    pub(super) was_relayed: bool,
+    /// For each member and each unreached peer, the last review at which it had a link, or else the first one that knew it.
+    pub(super) contacts: BTreeMap<String, Duration>,
 }
 
 impl Completeness {

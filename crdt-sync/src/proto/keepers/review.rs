@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::completeness::{Completeness, Contact};
+use super::completeness::Completeness;
 use super::context::HostContext;
 use super::join::{LinkSummary, NotReady};
 use super::view::{ClusterView, Linked, Member, Silent};
@@ -119,9 +119,8 @@ fn note_contacts(ours: &mut Completeness, survey: &ClusterView, at: Duration) {
     ours.contacts.retain(|name, _| survey.members.contains_key(name) || unreached.contains(name));
     for name in survey.members.keys().chain(unreached) {
         let member = survey.members.get(name);
-        if member.is_some_and(Member::is_reached) || !ours.contacts.contains_key(name) {
-            let was_relayed = member.is_some_and(|member| member.is_relayed);
-            ours.contacts.insert(name.clone(), Contact { at, was_relayed });
+        if member.is_some_and(|member| member.link.is_some()) || !ours.contacts.contains_key(name) {
+            ours.contacts.insert(name.clone(), at);
         }
     }
 }

@@ -271,10 +271,6 @@ impl ClusterView {
 }
 
 impl Member {
-    pub(super) fn is_reached(&self) -> bool {
-        self.link.is_some() || self.is_relayed
-    }
-
     pub(crate) fn is_device(&self) -> bool {
         match &self.link {
             Some(link) if !link.may_be_host => true,

@@ -1,0 +1,85 @@
+//! The reason of a 503 or a 202, from which a client chooses its next step.
+
+use std::ops::Not;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+
+use super::problem::{Problem, json_response};
+
+/// A refusal of a request that can wait for other hosts.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) problem: Problem,
+    /// Only a 503 shows it.
+    pub(crate) advice: Advice,
+}
+
+/// The fields of an answer beside its text.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Advice {
+    #[serde(flatten)]
+    pub(crate) reason: Reason,
+    /// Whether the host lacks the state of a session token.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) session: bool,
+    /// Whether a repeat of a written change, with its key, can still succeed.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) retry: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(tag = "reason", rename_all = "lowercase")]
+pub(crate) enum Reason {
+    /// A later attempt can succeed.
+    #[default]
+    Busy,
+    /// This host cannot serve the request without these members.
+    Away { members: Vec<String> },
+    /// The change is applied, but a later step has failed.
+    Written,
+}
+
+#[derive(Serialize)]
+struct Body<'a> {
+    error: &'a str,
+    #[serde(flatten)]
+    advice: Option<&'a Advice>,
+}
+
+impl Failure {
+    pub(crate) fn new(problem: Problem, reason: Reason) -> Self {
+        Self { problem, advice: Advice { reason, ..Advice::default() } }
+    }
+
+    pub(crate) fn written(text: impl Into<String>, retry: bool) -> Self {
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
+        Self { problem, advice: Advice { reason: Reason::Written, session: false, retry } }
+    }
+
+    pub(crate) fn body(&self) -> impl Serialize {
+        let is_unavailable = self.problem.status == StatusCode::SERVICE_UNAVAILABLE;
+        Body { error: &self.problem.text, advice: is_unavailable.then_some(&self.advice) }
+    }
+}
+
+impl<T: Into<Problem>> From<T> for Failure {
+    fn from(error: T) -> Self {
+        Self::new(error.into(), Reason::Busy)
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let status = self.problem.status;
+        let challenge = (status == StatusCode::UNAUTHORIZED).then_some([("www-authenticate", "Bearer")]);
+        (challenge, json_response(status, &self.body())).into_response()
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        Failure::from(self).into_response()
+    }
+}

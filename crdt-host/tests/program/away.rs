@@ -1,0 +1,152 @@
+//! Requests while a member is away, and on a host that is not ready.
+
+use serde_json::{Value, json};
+
+use crate::regions::cluster;
+use crate::{Dir, Host, expect, until};
+
+const ALL: &str = "crdt-after: all\r\n";
+const NO_WAIT: &str = "Prefer: wait=0\r\n";
+const SESSION: (&str, &str) = ("crdt-session", "crdt-after");
+const STOCK: &str = "crdt-kinds: {\"/n\": \"stock\"}\r\n";
+
+fn add(amount: i64) -> String {
+    json!([{ "op": "add", "at": "/n", "amount": amount }]).to_string()
+}
+
+/// Returns the status, the reason and the members of an answer.
+fn advice((status, body): (u16, Value)) -> Value {
+    json!([status, body["reason"], body["members"]])
+}
+
+#[test]
+fn a_request_that_needs_an_absent_member_names_it() {
+    let dir = Dir::new();
+    let [oslo, lima, tokyo] = cluster(&dir);
+    lima.change("POST /admin/cut", "");
+    let lost = lima.header("PUT /documents/lost", "", "1", SESSION);
+    let early = tokyo.ask_with("GET /documents/lost", &format!("{lost}{NO_WAIT}"), "");
+    assert_eq!((early.1["session"].clone(), advice(early)), (json!(true), json!([503, "busy", null])));
+    tokyo.change("PUT /documents/cart?expires=1&copies=1", "1");
+    let away = json!([503, "away", ["lima"]]);
+    until("lima is away", || advice(tokyo.ask_with("GET /documents/lost", ALL, "")) == away);
+
+    let query = r#"{"prefix": "", "selector": {}}"#;
+    for (line, headers, body) in [
+        ("GET /documents/lost", &*lost, ""),
+        ("GET /events/lost", &lost, ""),
+        ("PUT /documents/refused", ALL, "1"),
+        ("PUT /documents/cart", "", "2"),
+        ("PUT /documents/cart?initial=true", "", "2"),
+        ("GET /documents", ALL, ""),
+        ("GET /changes", ALL, ""),
+        ("POST /query", ALL, query),
+    ] {
+        assert_eq!(advice(tokyo.ask_with(line, headers, body)), away, "{line}");
+    }
+    let batch = json!(["cart", "other"].map(|name| json!({ "method": "PUT", "name": name, "body": 3 })));
+    let results = &tokyo.ask("POST /batch?copies=2", &batch.to_string()).1["results"];
+    let result = |at: usize| {
+        json!([results[at]["status"], results[at]["body"]["members"], results[at]["body"]["copies"]])
+    };
+    assert_eq!([result(0), result(1)], [json!([503, ["lima"], null]), json!([202, ["lima"], 1])]);
+
+    let repeat = format!("{ALL}crdt-repeat: none\r\nIdempotency-Key: k\r\n");
+    assert_eq!(tokyo.ask_with("POST /documents/repeated", &repeat, &add(-1)).0, 200);
+    let fresh = oslo.header("PUT /documents/fresh?commit=gathered", "", "4", SESSION);
+    assert_eq!(tokyo.ask_with("GET /documents/fresh", &fresh, ""), (200, json!(4)));
+    assert_eq!(tokyo.ask_with("DELETE /documents/cart", "If-None-Match: *\r\n", "").0, 200);
+    tokyo.change("PUT /documents/cart", "5");
+    expect(&["status", "--url", &tokyo.url()], 0, "`crdt-host retire --gone-for-good lima`");
+
+    lima.change("POST /admin/heal", "");
+    until("lima is back", || tokyo.ask_with("GET /documents/refused", ALL, "").0 == 404);
+    lima.wait_for("/documents/cart", &json!(5));
+}
+
+#[test]
+fn a_sale_gets_all_units_of_the_linked_hosts() {
+    let dir = Dir::new();
+    let [oslo, lima, tokyo] = cluster(&dir);
+    drop(lima);
+    for host in [&tokyo, &oslo] {
+        until("lima is away", || host.ask_with("GET /documents/d", ALL, "").1["reason"] == "away");
+    }
+    let created = format!("{STOCK}Idempotency-Key: k\r\nIf-None-Match: *\r\n");
+    assert_eq!(tokyo.ask_with("PUT /documents/d", &created, r#"{"n": 30}"#).0, 200);
+    tokyo.change("POST /documents/d", &add(-19));
+    assert_eq!(advice(tokyo.ask("POST /documents/d", &add(-2))), json!([503, "away", ["lima"]]));
+    oslo.wait_for("/documents/d", &json!({ "n": 11 }));
+    oslo.change("POST /documents/d", &add(-1));
+}
+
+#[test]
+fn a_host_that_is_not_ready_reports_no_document_as_missing() {
+    let dir = Dir::new();
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let (certs, peer) = (dir.join("certs"), silent.local_addr().unwrap().to_string());
+    expect(&["certs", "--dir", &certs, "tokyo"], 0, "");
+    let host = Host::start(&dir.0, &["--certs", &certs, "--name", "tokyo", "--must-join", "--peer", &peer]);
+    for (line, condition, body) in [
+        ("GET /documents/d", "", ""),
+        ("GET /events/d", "", ""),
+        ("PUT /documents/d", "If-None-Match: *\r\n", "1"),
+        ("POST /documents/d", "If-Match: *\r\n", "[]"),
+    ] {
+        assert_eq!(host.ask_with(line, &format!("{NO_WAIT}{condition}"), body).0, 503, "{line}");
+    }
+    let (_, batch) = host.ask_with("POST /batch", NO_WAIT, r#"[{"method": "GET", "name": "d"}]"#);
+    assert_eq!(batch["results"][0]["status"], 503);
+    expect(&["status", "--url", &host.url()], 1, &format!("`crdt-host remove-peer {peer}`"));
+}
+
+#[test]
+fn a_late_creation_keeps_the_edits_of_the_first_one() {
+    let dir = Dir::new();
+    let [_oslo, lima, tokyo] = cluster(&dir);
+    let headers = "If-None-Match: *\r\ncrdt-kinds: {\"/note\": \"text\"}\r\n";
+    let create =
+        |host: &Host| host.ask_with("PUT /documents/d", headers, r#"{"plan": "free", "note": "hi"}"#).0;
+    lima.change("POST /admin/cut", "");
+    assert_eq!(create(&tokyo), 200);
+    tokyo.change("PATCH /documents/d", r#"{"plan": "pro"}"#);
+    assert_eq!(create(&lima), 200);
+    lima.change("POST /admin/heal", "");
+    lima.wait_for("/documents/d", &json!({ "plan": "pro", "note": "hi" }));
+}
+
+#[test]
+fn a_single_host_grows_under_a_new_name_with_its_stock() {
+    let dir = Dir::new();
+    let single = Host::start(&dir.0.join("tokyo"), &[]);
+    assert_eq!(single.ask_with("PUT /documents/old", STOCK, r#"{"n": 30}"#).0, 200);
+    assert!(single.stop());
+    let [oslo, _lima, tokyo] = cluster(&dir);
+    oslo.change("PUT /documents/login?expires=60", "1");
+    assert_eq!(
+        oslo.ask_with("POST /documents/old", &format!("{ALL}Idempotency-Key: k\r\n"), &add(10)).0,
+        200
+    );
+    until("the sale of all units", || oslo.ask("POST /documents/old", &add(-40)).0 == 200);
+    assert_eq!(tokyo.get("/status")["blocking_members"], json!([]));
+}
+
+#[test]
+fn mistakes_in_the_headers_of_waits_and_keys_are_refused() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    for (headers, status) in [
+        ("Prefer: wait=soon", 400),
+        ("Prefer: wait=-1", 400),
+        ("crdt-key: lasting", 400),
+        ("crdt-repeat: none", 400),
+        ("Idempotency-Key: k\r\ncrdt-key: forever", 400),
+        ("Idempotency-Key: k\r\ncrdt-repeat: x", 400),
+        ("Idempotency-Key: k\r\ncrdt-key: lasting\r\nPrefer: return=minimal, wait=60.5", 200),
+    ] {
+        let headers = format!("{headers}\r\n");
+        assert_eq!(host.ask_with("PUT /documents/d", &headers, "1").0, status, "{headers}");
+        let batch = host.ask_with("POST /batch", &headers, r#"[{"method": "PUT", "name": "e", "body": 1}]"#);
+        assert_eq!(batch.0 == 200, status == 200, "{headers}");
+    }
+}
