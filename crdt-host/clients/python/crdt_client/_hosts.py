@@ -11,12 +11,14 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, HTTPSConnection, IncompleteRead
-from typing import Any
+from typing import Any, Literal
 from urllib.parse import SplitResult, unquote, urlsplit
 
 CONNECT_SECONDS = 2
 ATTEMPT_SECONDS = 12  # a host waits up to ten seconds for other hosts
 BYTE_SECONDS = 0.001  # a transfer below 1 kB/s counts as dead
+ANSWER_SECONDS = 1  # a host ends its waits this long before the client does
+BALANCED_ATTEMPTS = 8  # behind a load balancer, to get past a host that is cut off
 FAILED_SECONDS = 5
 IDLE_SECONDS = 30
 IDLE_CONNECTIONS = 32
@@ -53,8 +55,12 @@ class Request:
     end: float | None = None  # of `time.monotonic`
     writes: bool = False
     needs_all: bool = False  # whether a repeat must wait for the changes of all hosts
+    is_sale: bool = False  # the same, unless the host knows that a second run counts once
     streams: bool = False
     unsure: bool = False  # whether an attempt may have written the change
+    written: "Answer | None" = None  # the last answer that has reported the change as written, but not confirmed
+    is_given_up: bool = False  # whether the time is over, or no host can serve it
+    keeps_session: bool = False  # whether a host has refused it for another reason than a session token
 
     def unavailable(self, cause: str) -> Unavailable:
         result = "the change may have been written" if self.unsure else "nothing was written"
@@ -74,8 +80,27 @@ class Answer:
         return self.body.get(name) if isinstance(self.body, dict) else None
 
     @property
+    def is_unconfirmed(self) -> bool:
+        return self.status == 202 or (self.status == 503 and self.field("reason") == "written")
+
+    @property
     def cause(self) -> str:
         return f"status {self.status}: {self.field('error') or 'the answer is not from a host; check the URL'}"
+
+
+@dataclass
+class Miss:
+    """An attempt without a final answer."""
+
+    reason: Literal["busy", "away", "silent"]
+    cause: str
+    absent: int = 0  # the number of members that are away
+
+
+@dataclass
+class Failure:
+    probe_at: float
+    is_silent: bool
 
 
 class Hosts:
@@ -89,53 +114,80 @@ class Hosts:
             raise ValueError("the timeout must be a positive number of seconds")
         self.headers = {"content-type": "application/json", **({"authorization": f"Bearer {token}"} if token else {})}
         self.timeout = timeout
+        self.margin = min(ANSWER_SECONDS, 0.1 * timeout)
         self.tls = tls
-        self.failed: dict[str, float] = {}  # the time of the next probe
+        self.failed: dict[str, Failure] = {}
         self.idle: dict[tuple[int, str, str], list[tuple[HTTPConnection, float]]] = {}
 
     def order(self) -> list[str]:
-        """Returns the failed hosts last. A probe brings one back, so that no visitor waits for a frozen host."""
-        for url, due in self.failed.copy().items():
-            if due < time.monotonic():
-                self.failed[url] = time.monotonic() + FAILED_SECONDS
+        """Returns busy hosts late, and silent ones last. A probe brings one back, so that no visitor waits for it."""
+        for url, failure in self.failed.copy().items():
+            if failure.probe_at < time.monotonic():
+                failure.probe_at = time.monotonic() + FAILED_SECONDS
                 threading.Thread(target=self.probe, args=[url], daemon=True).start()
-        return sorted(self.urls, key=self.failed.__contains__)
+        return sorted(self.urls, key=lambda url: (self.is_silent(url), url in self.failed))
+
+    def is_silent(self, url: str) -> bool:
+        failure = self.failed.get(url)
+        return failure is not None and failure.is_silent
 
     def probe(self, url: str) -> None:
         with contextlib.suppress(OSError, HTTPException):
             if self.exchange(url + "/ready", Request("GET", ""), time.monotonic() + CONNECT_SECONDS).status < 500:
-                self.failed.pop(url, None)
+                self.note(url, None)
+
+    def note(self, url: str, reason: str | None) -> None:
+        """A host that lacks a member keeps its place, because it refuses at once."""
+        if reason in ("busy", "silent"):
+            self.failed[url] = Failure(time.monotonic() + FAILED_SECONDS, reason == "silent")
+        else:
+            self.failed.pop(url, None)
 
     def send(self, request: Request) -> Answer:
         """Repeats a request with the same bytes and key, until a host gives a final answer."""
-        end = request.end = request.end or time.monotonic() + self.timeout
-        pause, cause = 0.05, "the time is over"
-        while True:
-            wait = pause * random.uniform(1, 2)
-            for base in self.order():
-                if time.monotonic() >= end:
-                    raise request.unavailable(cause)
-                result = self.attempt(base, request, end)
-                if isinstance(result, str):
-                    cause = result
-                    if request.unsure and request.method == "DELETE":
-                        raise request.unavailable(cause)  # a repeat could delete the next document of the name
-                elif result.status == 429:
-                    cause, seconds = result.cause, result.headers.get("retry-after", "")
-                    wait += int(seconds) if seconds.isdecimal() else 1
-                    break
-                else:
-                    return result
-            time.sleep(max(0, min(wait, end - time.monotonic())))
-            pause = min(2 * pause, 1)
+        try:
+            answer = self.repeat(request)
+        except (Refused, Unavailable):
+            if request.written:
+                return request.written
+            raise
+        return answer if answer.status in (200, 202, 412) else request.written or answer
 
-    def attempt(self, base: str, request: Request, end: float) -> Answer | str:
-        """Returns an answer, or the reason for another attempt."""
+    def repeat(self, request: Request) -> Answer:
+        end = last_start = request.end = request.end or time.monotonic() + self.timeout
+        pause, miss, refusals = 0.05, Miss("busy", "the time is over"), 0
+        while time.monotonic() < last_start:
+            wait, away, is_busy = pause * random.uniform(1, 2), None, False
+            for base in self.order():
+                if time.monotonic() >= last_start or (away and self.is_silent(base)):
+                    continue
+                result, last_start = self.attempt(base, request, end), end - self.margin
+                if isinstance(result, Answer):
+                    if result.status != 429:
+                        return result
+                    seconds = result.headers.get("retry-after", "")
+                    wait += int(seconds) if seconds.isdecimal() else 1
+                    miss, is_busy = Miss("busy", result.cause), True
+                    break
+                if request.unsure and request.method == "DELETE":
+                    raise request.unavailable(result.cause)  # a repeat could delete the next document of the name
+                miss, away = result, result if result.reason == "away" else away
+                is_busy |= result.reason == "busy"
+            if away and not is_busy:
+                miss, refusals = away, refusals + 1
+                # A single URL can be a load balancer, and a host that lacks several members can be cut off.
+                if len(self.urls) > 1 or away.absent < 2 or refusals == BALANCED_ATTEMPTS:
+                    break
+            else:
+                time.sleep(max(0, min(wait, last_start - time.monotonic())))
+                pause = min(2 * pause, 1)
+        request.is_given_up = True
+        raise request.unavailable(miss.cause)
+
+    def attempt(self, base: str, request: Request, end: float) -> Answer | Miss:
         has_all = request.unsure and request.needs_all
-        if has_all:
-            request.headers["crdt-after"] = "all"
         end = min(end, time.monotonic() + self.patience(len(request.body or b"")))
-        url = base + request.path
+        url, is_holder_away = base + request.path, False
         try:
             for _ in range(4):
                 answer = self.exchange(url, request, end)
@@ -144,32 +196,44 @@ class Hosts:
                 target = str(answer.field("location") or answer.headers.get("location"))
                 if not target.startswith(("https://", urlsplit(url).scheme + "://")):
                     raise Refused(f"{base} redirects to {target}, which is not safe for the token", answer.status)
-                url = target
+                url, is_holder_away = target, answer.field("reason") == "away"
             else:
-                return f"{base}: too many redirects"
-            if answer.status not in (502, 503, 504):
-                self.failed.pop(base, None)
+                return Miss("busy", f"{base}: too many redirects")
+            miss = miss_of(request, answer)
+            if not miss:
+                self.note(base, None)
                 return self.judge(request, answer, has_all)
-            # Only the 503 of a host says that nothing was written.
-            request.unsure |= request.writes and not (answer.status == 503 and answer.field("error") is not None)
-            cause = answer.cause
         except (OSError, HTTPException) as error:
-            cause = repr(error)
+            miss = Miss("silent", repr(error))
         if url == base + request.path:
-            self.failed[base] = time.monotonic() + FAILED_SECONDS
-        return f"{urlsplit(url).netloc}: {cause}"
+            self.note(base, miss.reason)
+        elif miss.reason == "silent":
+            miss.reason = "away" if is_holder_away else "busy"
+            request.keeps_session |= is_holder_away
+        miss.cause = f"{urlsplit(url).netloc}: {miss.cause}"
+        return miss
+
+    def headers_of(self, request: Request, end: float) -> dict[str, str]:
+        headers = {**self.headers, **request.headers}
+        wait = f"wait={round(max(0, end - time.monotonic() - self.margin), 2):g}"
+        headers["prefer"] = f"{headers['prefer']}, {wait}" if "prefer" in headers else wait
+        if request.unsure and (request.needs_all or request.is_sale):
+            if not request.needs_all:
+                headers["crdt-repeat"] = headers.get("crdt-after") or "none"
+            headers["crdt-after"] = "all"
+        return headers
 
     def patience(self, sent_bytes: int = 0) -> float:
         """Returns the longest silence. Buffers hide an upload, and a frozen host must leave time for the others."""
         return min(ATTEMPT_SECONDS + sent_bytes * BYTE_SECONDS, 0.4 * self.timeout)
 
     @staticmethod
-    def judge(request: Request, answer: Answer, has_all: bool) -> Answer | str:
+    def judge(request: Request, answer: Answer, has_all: bool) -> Answer | Miss:
         """A refusal of a repeat does not prove that the first attempt has failed."""
         request.unsure |= request.writes and answer.status >= 500 and answer.field("error") is None
         if request.unsure and answer.status in (404, 409, 412, 422) and not has_all:
             request.needs_all = True
-            return answer.cause
+            return Miss("busy", answer.cause)
         if request.unsure and (answer.status in (401, 403) or answer.status >= 500):
             raise request.unavailable(answer.cause)
         return answer
@@ -183,7 +247,7 @@ class Hosts:
         try:
             socket.settimeout(remaining(end))
             target = parts.path + (f"?{parts.query}" if parts.query else "")
-            link.request(request.method, target, request.body, {**self.headers, **request.headers})
+            link.request(request.method, target, request.body, self.headers_of(request, end))
             socket.settimeout(remaining(end))
             response = link.getresponse()
             answer, kind = Answer(response.status, response.headers), response.headers.get_content_type()
@@ -228,6 +292,25 @@ class Hosts:
         for idle in self.idle.copy().values():
             while link := take_open(idle):
                 link.close()
+
+
+def miss_of(request: Request, answer: Answer) -> Miss | None:
+    """Returns the reason for another attempt, if the answer has one."""
+    reason, cause = answer.field("reason"), answer.cause
+    if answer.is_unconfirmed:
+        request.written, request.unsure = answer, True
+        if not answer.field("retry"):
+            return None
+    elif answer.status not in (502, 503, 504):
+        return None
+    elif answer.status != 503 or answer.field("error") is None:
+        # Only a 503 with JSON says that nothing was written.
+        request.unsure |= request.writes
+        return Miss("silent", cause)
+    if reason == "unreachable":
+        return Miss("silent", cause)
+    request.keeps_session |= reason is not None and not answer.field("session")
+    return Miss("away", cause, len(answer.field("members") or ())) if reason == "away" else Miss("busy", cause)
 
 
 def is_plain(url: SplitResult) -> bool:

@@ -128,13 +128,14 @@ class Session:
     def change(self, name: str, *operations: Operation, upsert: bool = False, **options: "Unpack[Options]") -> bool:
         """Performs all operations or none. Returns `False` if the document is missing, unless `upsert` creates it."""
         request = write("POST", name, operations, {} if upsert else {"if-match": "*"}, options)
-        request.needs_all = any(op.get("op") == "text" or op.get("amount", 0) < 0 for op in operations)
+        request.needs_all = any(op.get("op") == "text" for op in operations)
+        request.is_sale = any(op.get("amount", 0) < 0 for op in operations)
         return self._send(request, name, [412]).status != 412
 
     def increment(self, name: str, path: Path, amount: int = 1, **options: "Unpack[Options]") -> int:
         """Adds to a counter, and returns its value on this host. Creates a missing document."""
         request = write("POST", name, [add(path, amount)], {}, options, **{"return": pointer(path)})
-        request.needs_all = amount < 0
+        request.is_sale = amount < 0
         # A repeat can find the counter removed.
         return int(self._send(request, name).field("value") or 0)
 
@@ -271,8 +272,9 @@ class Session:
         answer = self._with_tokens({name: token} if token else {}, build)
         if request.writes:
             self._remember(name, answer.headers.get("crdt-session", ""))
-        if answer.status == 202:
-            text = f"the change of {name} is written, but not confirmed: {answer.field('waiting')}"
+        if answer.is_unconfirmed:
+            cause = answer.field("waiting") or answer.field("error")
+            text = f"the change of {name} is written, but not confirmed: {cause}"
             raise Unconfirmed(text, True, request.unavailable("").key)
         return checked(answer, allow)
 
@@ -282,7 +284,7 @@ class Session:
             answer = self._hosts.send(request)
         except Unavailable:
             # The only host with a write may be lost, and the visitor must not wait for it again.
-            if tokens and time.monotonic() >= (request.end or 0):
+            if tokens and request.is_given_up and not request.keeps_session:
                 self._tokens = {}
             raise
         if answer.status == 400 and tokens:
@@ -322,6 +324,8 @@ def write(method: str, name: str, body: Any, headers: dict[str, str], options: O
         raise TypeError(f"a write has no option {min(unknown)!r}")
     key, kinds = options.get("key"), options.get("kinds")
     headers["idempotency-key"] = uuid.uuid4().hex if key is None else quote(key, safe="!'()*")
+    if key is not None:
+        headers["crdt-key"] = "lasting"
     headers["prefer"] = "return=minimal"  # the host then need not hash the document
     if kinds:
         headers["crdt-kinds"] = json.dumps(dict(kinds))

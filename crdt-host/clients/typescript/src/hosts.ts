@@ -5,6 +5,8 @@ import { type Json, decode, isObject } from "./values.js";
 const PROBE_MS = 2_000;
 const ATTEMPT_MS = 12_000; // a host waits up to ten seconds for other hosts
 const BYTE_MS = 1; // a transfer below 1 kB/s counts as dead
+const ANSWER_MS = 1_000; // a host ends its waits this long before the client does
+const BALANCED_ATTEMPTS = 8; // behind a load balancer, to get past a host that is cut off
 const FAILED_MS = 5_000;
 const SILENCE_MS = 35_000; // a quiet event stream has a comment every 15 seconds
 /** The errors of Node.js, Deno and Bun for a request that was never sent. A browser does not tell. */
@@ -49,10 +51,26 @@ export interface Request {
   writes?: boolean;
   /** Whether a repeat must wait for the changes of all hosts. */
   needsAll?: boolean;
+  /** The same, unless the host knows that a second run counts once. */
+  isSale?: boolean;
   /** Makes it a request for an event stream, which ends with this signal. */
   stream?: AbortSignal;
   /** Whether an attempt may have written the change. */
   unsure?: boolean;
+  /** The last answer that has reported the change as written, but not confirmed. */
+  written?: Answer;
+  /** Whether the time is over, or no host can serve it. */
+  isGivenUp?: boolean;
+  /** Whether a host has refused it for another reason than a session token. */
+  keepsSession?: boolean;
+}
+
+/** An attempt without a final answer. */
+interface Miss {
+  reason: "busy" | "away" | "silent";
+  cause: string;
+  /** The number of members that are away. */
+  absent?: number;
 }
 
 export interface Answer {
@@ -66,6 +84,8 @@ export interface Answer {
 export const field = ({ body }: Answer, name: string): Json | undefined => (isObject(body) ? body[name] : undefined);
 export const causeOf = (answer: Answer): string =>
   `status ${answer.status}: ${field(answer, "error") ?? "the answer is not from a host; check the URL"}`;
+export const isUnconfirmed = (answer: Answer): boolean =>
+  answer.status === 202 || (answer.status === 503 && field(answer, "reason") === "written");
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
 
 function unavailable({ method, path, unsure = false, key }: Request, cause: string): Unavailable {
@@ -81,8 +101,8 @@ function describe(error: unknown): string {
 export class Hosts {
   readonly #urls: string[];
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
-  /** The time of the next probe. */
-  readonly #failed = new Map<string, number>();
+  readonly #failed = new Map<string, { probeAt: number; isSilent: boolean }>();
+  readonly #marginMs: number;
 
   constructor(
     urls: readonly string[],
@@ -96,68 +116,93 @@ export class Hosts {
       throw new TypeError("the access token has a line break or another invalid character");
     if (!(timeoutMs > 0)) throw new TypeError("the timeout must be a positive number of milliseconds");
     this.#urls = urls.map((url) => url.replace(/\/+$/, ""));
+    this.#marginMs = Math.min(ANSWER_MS, 0.1 * timeoutMs);
     if (token) this.#headers.authorization = `Bearer ${token}`;
   }
 
   /** Repeats a request with the same bytes and key, until a host gives a final answer. */
   async send(request: Request): Promise<Answer> {
-    const end = (request.end ??= performance.now() + this.timeoutMs);
-    let cause = "the time is over";
-    for (let pause = 50; ; pause = Math.min(2 * pause, 1000)) {
-      let wait = pause * (1 + Math.random());
-      for (const base of this.#order()) {
-        request.stream?.throwIfAborted();
-        if (performance.now() >= end) throw unavailable(request, cause);
-        const result = await this.#attempt(base, request, end);
-        if (typeof result === "string") {
-          cause = result;
-          // A repeat could delete the next document of the name.
-          if (request.unsure && request.method === "DELETE") throw unavailable(request, cause);
-        } else if (result.status === 429) {
-          cause = causeOf(result);
-          wait += 1000 * (Number(result.headers.get("retry-after") ?? 1) || 0);
-          break;
-        } else {
-          return result;
-        }
-      }
-      const left = end - performance.now();
-      await sleep(Math.min(wait, left + 1));
-      // A timer can fire early. A further attempt would ignore `Retry-After`, and have no time for its answer.
-      request.stream?.throwIfAborted();
-      if (wait >= left) throw unavailable(request, cause);
-    }
+    const answer = await this.#repeat(request).catch((error) => request.written ?? Promise.reject(error));
+    return [200, 202, 412].includes(answer.status) ? answer : (request.written ?? answer);
   }
 
-  /** Returns the failed hosts last. A probe brings one back, so that no visitor waits for a frozen host. */
+  async #repeat(request: Request): Promise<Answer> {
+    const end = (request.end ??= performance.now() + this.timeoutMs);
+    let [lastStart, cause, pause, refusals] = [end, "the time is over", 50, 0];
+    while (performance.now() < lastStart) {
+      let [wait, isBusy] = [pause * (1 + Math.random()), false];
+      let away: Miss | undefined;
+      for (const base of this.#order()) {
+        request.stream?.throwIfAborted();
+        if (performance.now() >= lastStart || (away && this.#failed.get(base)?.isSilent)) continue;
+        const result = await this.#attempt(base, request, end);
+        lastStart = end - this.#marginMs;
+        if ("status" in result) {
+          if (result.status !== 429) return result;
+          wait += 1000 * (Number(result.headers.get("retry-after") ?? 1) || 0);
+          [cause, isBusy] = [causeOf(result), true];
+          break;
+        }
+        cause = result.cause;
+        // A repeat could delete the next document of the name.
+        if (request.unsure && request.method === "DELETE") throw unavailable(request, cause);
+        if (result.reason === "away") away = result;
+        isBusy ||= result.reason === "busy";
+      }
+      if (away && !isBusy) {
+        cause = away.cause;
+        // A single URL can be a load balancer, and a host that lacks several members can be cut off.
+        if (this.#urls.length > 1 || (away.absent ?? 0) < 2 || ++refusals === BALANCED_ATTEMPTS) break;
+        continue;
+      }
+      const left = lastStart - performance.now();
+      await sleep(Math.min(wait, left));
+      // A timer can fire early. A further attempt would ignore `Retry-After`.
+      request.stream?.throwIfAborted();
+      if (wait >= left) break;
+      pause = Math.min(2 * pause, 1000);
+    }
+    request.isGivenUp = true;
+    throw unavailable(request, cause);
+  }
+
+  /** Returns busy hosts late, and silent ones last. A probe brings one back, so that no visitor waits for it. */
   #order(): string[] {
-    for (const [url, due] of this.#failed) {
-      if (due > performance.now()) continue;
-      this.#failed.set(url, performance.now() + FAILED_MS);
+    for (const [url, failure] of this.#failed) {
+      if (failure.probeAt > performance.now()) continue;
+      failure.probeAt = performance.now() + FAILED_MS;
       this.#exchange(`${url}/ready`, { method: "GET", path: "" }, performance.now() + PROBE_MS)
         .then(({ status }) => status < 500 && this.#failed.delete(url))
         .catch(() => false);
     }
-    return [...this.#urls].sort((a, b) => Number(this.#failed.has(a)) - Number(this.#failed.has(b)));
+    const rank = (url: string) => (this.#failed.get(url)?.isSilent ? 2 : Number(this.#failed.has(url)));
+    return [...this.#urls].sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Returns an answer, or the reason for another attempt. */
-  async #attempt(base: string, request: Request, callEnd: number): Promise<Answer | string> {
+  async #attempt(base: string, request: Request, callEnd: number): Promise<Answer | Miss> {
     const hasAll = Boolean(request.unsure && request.needsAll);
-    if (hasAll) request.headers = { ...request.headers, "crdt-after": "all" };
     const end = Math.min(callEnd, performance.now() + this.#patience(request.body?.length));
-    let url = base + request.path;
+    let [url, isHolderAway] = [base + request.path, false];
+    const missed = (miss: Miss): Miss => {
+      request.stream?.throwIfAborted();
+      if (url === base + request.path) {
+        // A host that lacks a member keeps its place, because it refuses at once.
+        if (miss.reason === "away") this.#failed.delete(base);
+        else this.#failed.set(base, { probeAt: performance.now() + FAILED_MS, isSilent: miss.reason === "silent" });
+      } else if (miss.reason === "silent") {
+        miss.reason = isHolderAway ? "away" : "busy";
+        request.keepsSession ||= isHolderAway;
+      }
+      return { ...miss, cause: `${new URL(url).host}: ${miss.cause}` };
+    };
     for (let hop = 0; hop < 4; hop++) {
       const answer = await this.#exchange(url, request, end).catch(describe);
-      if (typeof answer === "string" || [502, 503, 504].includes(answer.status)) {
-        request.stream?.throwIfAborted();
-        // Only the 503 of a host says that nothing was written.
-        const isSure =
-          typeof answer === "string" ? UNSENT.test(answer) : answer.status === 503 && field(answer, "error");
-        request.unsure ||= request.writes && !isSure;
-        if (hop === 0) this.#failed.set(base, performance.now() + FAILED_MS);
-        return `${new URL(url).host}: ${typeof answer === "string" ? answer : causeOf(answer)}`;
+      if (typeof answer === "string") {
+        request.unsure ||= request.writes && !UNSENT.test(answer);
+        return missed({ reason: "silent", cause: answer });
       }
+      const miss = missOf(request, answer);
+      if (miss) return missed(miss);
       if (answer.status !== 307 && answer.status !== 421) {
         this.#failed.delete(base);
         return judge(request, answer, hasAll);
@@ -166,9 +211,20 @@ export class Hosts {
       if (!target.startsWith("https://") && !target.startsWith(`${new URL(url).protocol}//`)) {
         throw new Refused(`${base} redirects to ${target}, which is not safe for the token`, answer.status);
       }
-      url = target;
+      [url, isHolderAway] = [target, field(answer, "reason") === "away"];
     }
-    return `${base}: too many redirects`;
+    return { reason: "busy", cause: `${base}: too many redirects` };
+  }
+
+  #headersOf(request: Request, end: number): Record<string, string> {
+    const headers = { ...this.#headers, ...request.headers };
+    const wait = `wait=${Math.round(Math.max(0, end - performance.now() - this.#marginMs) / 10) / 100}`;
+    headers.prefer = headers.prefer ? `${headers.prefer}, ${wait}` : wait;
+    if (request.unsure && (request.needsAll || request.isSale)) {
+      if (!request.needsAll) headers["crdt-repeat"] = headers["crdt-after"] || "none";
+      headers["crdt-after"] = "all";
+    }
+    return headers;
   }
 
   /** Returns the longest silence. Buffers hide an upload, and a frozen host must leave time for the others. */
@@ -177,13 +233,13 @@ export class Hosts {
   }
 
   async #exchange(url: string, request: Request, end: number): Promise<Answer> {
-    const { method, body, headers: own, stream } = request;
+    const { method, body, stream } = request;
     const abort = new AbortController();
     const stop = () => abort.abort(new Error("timed out"));
     let timer = setTimeout(stop, end - performance.now());
     stream?.addEventListener("abort", stop, { signal: abort.signal });
     try {
-      const init = { method, body, headers: { ...this.#headers, ...own }, signal: abort.signal };
+      const init = { method, body, headers: this.#headersOf(request, end), signal: abort.signal };
       let response = await fetch(url, { ...init, redirect: "manual" });
       // A browser hides the target. A host sends it such a redirect only if the request has no token.
       if (response.type === "opaqueredirect") response = await fetch(url, init);
@@ -220,12 +276,30 @@ async function readText(response: Response, onPart: (bytes: number) => void): Pr
   return text + decoder.decode();
 }
 
+/** Returns the reason for another attempt, if the answer has one. */
+function missOf(request: Request, answer: Answer): Miss | undefined {
+  const [reason, members, cause] = [field(answer, "reason"), field(answer, "members"), causeOf(answer)];
+  if (isUnconfirmed(answer)) {
+    [request.written, request.unsure] = [answer, true];
+    if (!field(answer, "retry")) return undefined;
+  } else if (![502, 503, 504].includes(answer.status)) {
+    return undefined;
+  } else if (answer.status !== 503 || !field(answer, "error")) {
+    // Only a 503 with JSON says that nothing was written.
+    request.unsure ||= request.writes;
+    return { reason: "silent", cause };
+  }
+  if (reason === "unreachable") return { reason: "silent", cause };
+  request.keepsSession ||= reason !== undefined && !field(answer, "session");
+  return { reason: reason === "away" ? "away" : "busy", cause, absent: Array.isArray(members) ? members.length : 0 };
+}
+
 /** A refusal of a repeat does not prove that the first attempt has failed. */
-function judge(request: Request, answer: Answer, hasAll: boolean): Answer | string {
+function judge(request: Request, answer: Answer, hasAll: boolean): Answer | Miss {
   request.unsure ||= request.writes && answer.status >= 500 && !field(answer, "error");
   if (request.unsure && [404, 409, 412, 422].includes(answer.status) && !hasAll) {
     request.needsAll = true;
-    return causeOf(answer);
+    return { reason: "busy", cause: causeOf(answer) };
   }
   if (request.unsure && ([401, 403].includes(answer.status) || answer.status >= 500)) {
     throw unavailable(request, causeOf(answer));

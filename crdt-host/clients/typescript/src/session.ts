@@ -1,6 +1,7 @@
 // The calls of an application, and the session that lets a visitor read its own writes.
 
-import { type Answer, Hosts, Refused, type Request, Unavailable, Unconfirmed, causeOf, field, sleep } from "./hosts.js";
+import { Hosts, Refused, Unavailable, Unconfirmed, causeOf, field, isUnconfirmed, sleep } from "./hosts.js";
+import type { Answer, Request } from "./hosts.js";
 import { add, decode, difference, encode, isObject, only, pointer, random, same, selector } from "./values.js";
 import type { Json, Operation, Path, Where } from "./values.js";
 
@@ -139,7 +140,8 @@ export class Session {
   ): Promise<boolean> {
     const [list, { upsert, ...rest }] = [[operations].flat(), options];
     const request = write("POST", name, list, upsert ? {} : { "if-match": "*" }, rest);
-    request.needsAll = list.some(({ op, amount = 0 }) => op === "text" || amount < 0);
+    request.needsAll = list.some(({ op }) => op === "text");
+    request.isSale = list.some(({ amount = 0 }) => amount < 0);
     return (await this.#send(request, name, [412])).status !== 412;
   }
 
@@ -152,7 +154,7 @@ export class Session {
   ): Promise<number | bigint> {
     const request = write("POST", name, [add(path, amount)], {}, options, { return: pointer(path) });
     // A repeat can find the counter removed.
-    return (field(await this.#send({ ...request, needsAll: amount < 0 }, name), "value") ?? 0) as number | bigint;
+    return (field(await this.#send({ ...request, isSale: amount < 0 }, name), "value") ?? 0) as number | bigint;
   }
 
   /**
@@ -290,9 +292,9 @@ export class Session {
       Object.assign(request, { headers: { ...request.headers, "crdt-after": after[0]?.[1] ?? "" } });
     const answer = await this.#withTokens(token ? [[name, token]] : [], build);
     if (request.writes) this.#remember(name, answer.headers.get("crdt-session") ?? "");
-    if (answer.status === 202) {
+    if (isUnconfirmed(answer)) {
       throw new Unconfirmed(
-        `the change of ${name} is written, but not confirmed: ${field(answer, "waiting")}`,
+        `the change of ${name} is written, but not confirmed: ${field(answer, "waiting") ?? field(answer, "error")}`,
         true,
         request.key,
       );
@@ -304,7 +306,7 @@ export class Session {
     const request = build(tokens);
     let answer = await this.#hosts.send(request).catch((error) => {
       // The only host with a write may be lost, and the visitor must not wait for it again.
-      if (tokens.length > 0 && performance.now() >= (request.end ?? 0)) this.#tokens = [];
+      if (tokens.length > 0 && request.isGivenUp && !request.keepsSession) this.#tokens = [];
       throw error;
     });
     if (answer.status === 400 && tokens.length > 0) {
@@ -351,6 +353,7 @@ function write(
   const { key: given, kinds, ...parameters } = only(options, "expires", "kinds", "copies", "commit", "key");
   const key = given ?? random();
   const headers: Record<string, string> = { ...own, "idempotency-key": encodeURIComponent(key) };
+  if (key === given) headers["crdt-key"] = "lasting";
   headers["prefer"] = "return=minimal"; // the host then need not hash the document
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
   if (kinds) headers["crdt-kinds"] = encode(kinds, true).replace(/[^ -~]/g, escape);

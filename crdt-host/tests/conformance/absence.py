@@ -1,0 +1,127 @@
+"""The rules for refusals with a reason, and for a host that is away."""
+
+import re
+
+from cases import ALONE, case, equal, failure, op
+from rig import Proxy, lose_answer, lose_request, status, until
+
+BUSY = status(503, {"error": "later", "reason": "busy"})
+UNREACHABLE = status(503, {"error": "the host does not run", "reason": "unreachable"})
+
+
+def away(*members, **more):
+    return status(503, {"error": f"no answer from {members}", "reason": "away", "members": members, **more})
+
+
+def attempts(*proxies):
+    return [sum(request.path != "/ready" for request in proxy.seen) for proxy in proxies]
+
+
+@case()
+def after_away_each_other_host_is_asked_once(rig):
+    proxies = [Proxy(rig.tokyo, PUT=[fault]) for fault in (away("lima"), away("lima"), UNREACHABLE)]
+    error = failure(rig.visitor(*proxies, rig.closed_url()).put, "away/once", 1)
+    equal([error.error, error.unsure, "lima" in error.text, attempts(*proxies)], ["Unavailable", False, True, [1] * 3])
+    assert rig.visitor(Proxy(rig.lima, PUT=[away("oslo", "tokyo")] * 9), rig.tokyo).create("away/once", 1)
+
+
+@case()
+def a_busy_host_gets_another_round_but_not_a_silent_one(rig):
+    for busy in (BUSY, status(503, {"error": "from version 0.1.3"})):
+        faults = [[status(502)] * 9, [busy, away("lima")], [away("lima")] * 2]
+        proxies = [Proxy(rig.tokyo, GET=own) for own in faults]
+        failure(rig.visitor(*proxies).get, "away/round")
+        equal(attempts(*proxies), [1, 2, 2])
+
+
+@case()
+def a_silent_host_stays_behind_a_busy_one(rig):
+    proxies = [Proxy(rig.tokyo, PUT=[fault], GET=[status(503)] * 9) for fault in (lose_request, BUSY)]
+    rig.visitor(*proxies).put("away/order", 1)
+    equal(attempts(*proxies), [1, 2])
+
+
+@case()
+def a_load_balancer_gets_more_attempts_if_its_host_is_cut_off(rig):
+    assert rig.visitor(Proxy(rig.tokyo, PUT=[away("oslo", "tokyo")] * 7)).create("away/balanced", 1)
+    for faults in ([away("oslo", "tokyo")] * 8, [away("lima")]):
+        equal(failure(rig.visitor(Proxy(rig.tokyo, PUT=faults)).put, "away/balanced", 1).unsure, False)
+
+
+@case()
+def a_redirect_to_an_absent_holder_is_followed_once(rig):
+    target = rig.closed_url()
+    proxy = Proxy(rig.tokyo, PUT=[status(307, {"location": target, "reason": "away"}, location=target)])
+    equal(failure(rig.visitor(proxy).put, "away/holder", 1).unsure, False)
+
+
+@case()
+def a_written_change_is_unconfirmed_unless_its_repeat_succeeds(rig):
+    written = status(503, {"error": "no expiry", "reason": "written"})
+    equal(failure(rig.visitor(Proxy(rig.tokyo, PUT=[written])).put, "away/written", 1).error, "Unconfirmed")
+    alone = status(202, {"waiting": "no copy", "reason": "away", "members": ["oslo"], "retry": True})
+    assert rig.visitor(Proxy(rig.lima, PUT=[alone]), rig.tokyo).create("away/written", 1, copies=1)
+    for fault in (away("lima"), status(413, {"error": "too large"})):
+        db = rig.visitor(Proxy(rig.lima, PUT=[alone]), Proxy(rig.tokyo, PUT=[fault]))
+        equal(failure(db.put, "away/written", 2).error, "Unconfirmed")
+
+
+@case()
+def a_request_has_a_deadline_and_marks_a_given_key(rig):
+    proxy = Proxy(rig.tokyo)
+    db = rig.visitor(proxy, timeout=20)
+    db.put("away/headers", 1)
+    db.put("away/headers", 2, key="order-2")
+    equal([request.headers["crdt-key"] for request in proxy.seen], [None, "lasting"])
+    db.get("away/headers")
+    assert all(0 < float(re.search(r"wait=([\d.]+)", request.headers["prefer"])[1]) <= 7 for request in proxy.seen)
+
+
+@case()
+def a_repeated_sale_needs_all_hosts_only_after_a_refusal(rig):
+    proxy = Proxy(rig.tokyo, POST=[lose_answer(), status(409, {"error": "sold out"})])
+    db = rig.visitor(proxy)
+    db.put("away/sale", {"n": 1})
+    token = db.cookie.partition(".")[2]
+    assert db.change("away/sale", [op("add", "n", -1)])
+    sent = [[request.headers["crdt-after"], request.headers["crdt-repeat"]] for request in proxy.seen[1:]]
+    equal([sent, rig.oslo.get("away/sale")], [[[token, None], ["all", token], ["all", None]], {"n": 0}])
+
+
+@case()
+def a_token_goes_only_if_all_hosts_lack_its_data(rig):
+    lost = away("lima", session=True)
+    db = rig.visitor(Proxy(rig.tokyo, GET=[lost, lost]), Proxy(rig.oslo, GET=[away("lima"), lost]))
+    db.put("away/token", 1)
+    for cookie in (db.cookie, ""):
+        equal([failure(db.get, "away/token").error, db.cookie], ["Unavailable", cookie])
+
+
+def a_long_cut_ends_impossible_calls_and_no_others(rig):
+    first, cut = Proxy(rig.tokyo), Proxy(rig.lima)
+    rig.lima.ask("POST", "/admin/cut")
+    writer, db = rig.visitor(cut), rig.visitor(first, rig.oslo)
+    writer.put("long/lost", 1)
+    # This call lasts until both hosts count lima as away.
+    reader = db.other(writer.cookie)
+    equal([failure(reader.get, "long/lost").error, reader.cookie], ["Unavailable", ""])
+
+    db.put("long/cart", 1, expires=2, copies=1)
+    until(lambda: rig.tokyo.get("long/cart", "") is None and rig.oslo.get("long/cart", "") is None)
+    first.seen.clear()
+    error = failure(db.put, "long/cart", 2)
+    equal([error.unsure, "lima" in error.text, attempts(first)], [False, True, [1]])
+    db.delete("long/cart")
+    assert db.create("long/cart", 3)
+    equal(failure(db.put, "long/copies", 1, copies=2).error, "Unconfirmed")
+
+    near = rig.visitor(cut, rig.tokyo, cookie=db.cookie)
+    equal(near.get("long/cart"), 3)
+    assert near.change("long/paid", [op("add", "n", 5)], upsert=True, copies=1)
+    rig.lima.ask("POST", "/admin/heal")
+    rig.wait_for_links()
+    equal([rig.lima.get("long/cart"), rig.oslo.get("long/paid")], [3, {"n": 5}])
+
+
+# The last case kills a host.
+ALONE.insert(-1, case([])(a_long_cut_ends_impossible_calls_and_no_others))
