@@ -58,8 +58,10 @@ def cart(regions: Regions) -> None:
     check("cart after a removal", ann.cart(), {"cup/blue": 2})
     ann.delete_cart()
     check("cart after its deletion", ann.cart(), {})
+    old_name = ann.cart_name
     ann.add_to_cart("pot", 1)
-    check_everywhere("new cart", regions, "carts/ann", {"items": {"pot": 1}})
+    check("a new cart has a new name", ann.cart_name != old_name, True)
+    check_everywhere("new cart", regions, ann.cart_name, {"items": {"pot": 1}})
 
 
 def views(regions: Regions) -> None:

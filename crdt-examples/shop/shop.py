@@ -1,28 +1,37 @@
 """A shop on crdt-host. Any request can reach any region. docs/http/shop.md explains each method."""
 
+import uuid
 from typing import Any
 
 from crdt_client import Refused, Session, add, append, assign
 
 
 class Shop:
-    """The shop as one visitor sees it. A web application keeps `db.token` in the visitor's cookie."""
+    """The shop as one visitor sees it. A web application keeps `db.token` and `cart_id` in the visitor's cookie."""
 
-    def __init__(self, db: Session, visitor: str) -> None:
+    def __init__(self, db: Session, visitor: str, cart_id: str = "") -> None:
         self.db = db
         self.visitor = visitor
+        self.cart_id = cart_id
+
+    @property
+    def cart_name(self) -> str:
+        return f"carts/{self.visitor}/{self.cart_id}"
 
     def add_to_cart(self, sku: str, count: int) -> None:
-        self.db.change(f"carts/{self.visitor}", add(["items", sku], count), upsert=True, expires=604800)
+        addition = add(["items", sku], count)
+        if not (self.cart_id and self.db.change(self.cart_name, addition, expires=604800)):
+            self.cart_id = uuid.uuid4().hex
+            self.db.change(self.cart_name, addition, upsert=True, expires=604800)
 
     def remove_from_cart(self, sku: str) -> None:
-        self.db.update(f"carts/{self.visitor}", lambda cart: cart["items"].pop(sku, None))
+        self.db.update(self.cart_name, lambda cart: cart["items"].pop(sku, None))
 
     def cart(self) -> Any:
-        return (self.db.get(f"carts/{self.visitor}") or {}).get("items", {})
+        return (self.db.get(self.cart_name) or {}).get("items", {})
 
     def delete_cart(self) -> None:
-        self.db.delete(f"carts/{self.visitor}")
+        self.db.delete(self.cart_name)
 
     def change_profile(self, changes: dict[str, Any]) -> None:
         fields = [assign(field, value) for field, value in changes.items()]

@@ -19,6 +19,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PAGES = ["cluster", "monitoring", "backups", "members"]
@@ -199,6 +200,24 @@ def blocks(title, language):
 blocks.used = set()
 
 
+def run_single_host(cluster):
+    """Leaves the data of a host with the default name, with ten seats."""
+    listen = f"{address('tokyo')}:{cluster.http}"
+    host = cluster.spawn(cluster.program, "--http", listen, cwd=cluster.root / "tokyo", stdout=subprocess.PIPE)
+    host.stdout.readline()
+    headers = {"Content-Type": "application/json", "crdt-kinds": '{"/seats": "stock"}'}
+    urlopen(Request(f"http://{listen}/documents/event", b'{"seats": 10}', headers, method="PUT")).close()
+    host.terminate()
+    assert host.wait() == 0
+
+
+def check_growth(cluster):
+    until(lambda: all(cluster.status(name)["blocking_members"] == [] for name in HOSTS))
+    sale = '[{"op": "add", "at": "/seats", "amount": -10}]'
+    statuses = [cluster.ask("lima", "/documents/event?expires=3600", "app", "POST", sale).status for _ in range(2)]
+    assert statuses == [200, 409], statuses
+
+
 def check_proxy(cluster):
     assert cluster.has_garden()
     statuses = {path: cluster.ask("oslo", path).status for path in ["/ready", "/live", "/backup", "/documents"]}
@@ -246,22 +265,27 @@ def check_files(cluster):
 
 def check(cluster):
     cluster.follow("Prepare")
+    run_single_host(cluster)
+    cluster.follow("From one host to three")
     cluster.follow("Start", together=True)
     cluster.start_nginx()
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
     cluster.follow("nginx")
+    check_growth(cluster)
     check_proxy(cluster)
     check_files(cluster)
     cluster.follow("Back up")
     assert cluster.ask("tokyo", "/documents/after-the-backup", "app", "PUT", "1").status == 200
     cluster.follow("Restore")
     assert cluster.has_garden()
-    assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "later"]
+    assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "event", "later"]
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
 
     cluster.follow("Your own authority")
     cluster.follow("Retire a member")
     cluster.running.remove("lima")
+    refusal = cluster.ask("lima", "/documents/later", "app", "PUT", "8")
+    assert (refusal.status, json.load(refusal)["reason"]) == (503, "unreachable")
     until(lambda: [member["name"] for member in cluster.status("oslo")["members"]] == ["tokyo"])
     ends = cluster.status("oslo")["certificate_ends"]
     cluster.follow("Renew certificates")
