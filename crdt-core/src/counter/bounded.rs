@@ -1,6 +1,8 @@
 //! The counter that never goes below zero.
 
 mod corrections;
+#[cfg(feature = "derive")]
+mod pool;
 mod takeover;
 
 use alloc::boxed::Box;
@@ -9,8 +11,8 @@ use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::fmt;
 
-pub(crate) use self::corrections::Correction;
 use self::corrections::NOBODY;
+pub(crate) use self::corrections::{Correction, POOL};
 use super::undo::take_back_rights;
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
@@ -489,7 +491,7 @@ pub struct BoundedCounterEditor<'a> {
 impl Rights for BoundedCounterEditor<'_> {
     fn holders(&self) -> Vec<(ReplicaId, u128)> {
         let mut holders = self.balanced().holders();
-        holders.retain(|(id, _)| *id != NOBODY);
+        holders.retain(|(id, _)| ![NOBODY, POOL].contains(id));
         holders
     }
 
@@ -578,17 +580,21 @@ impl BoundedCounterEditor<'_> {
 
     /// Replaces the totals of one line of this replica by larger ones.
     fn grow(&self, to: Option<ReplicaId>, by: (u128, u128)) {
-        if by == (0, 0) {
-            return;
+        if by != (0, 0) {
+            self.rewrite(to, |before| (before.0.saturating_add(by.0), before.1.saturating_add(by.1)));
         }
+    }
+
+    fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce((u128, u128)) -> (u128, u128)) {
         let (seen, line) = (self.seen(), Line { of: self.tx.replica(), to });
-        let before = seen.totals(line);
+        let totals = change(seen.totals(line));
         for record in seen.records.iter().filter(|record| record.line == line) {
             self.tx.supersede_total(record.dot);
             self.scratch.records.borrow_mut().remove(record.dot);
         }
-        let totals = (before.0.saturating_add(by.0), before.1.saturating_add(by.1));
-        self.scratch.records.borrow_mut().add(Record { line, totals, dot: self.tx.mint() });
+        if totals != (0, 0) {
+            self.scratch.records.borrow_mut().add(Record { line, totals, dot: self.tx.mint() });
+        }
     }
 
     /// Returns the base without superseded entries, and the entries of the edit.

@@ -10,9 +10,9 @@ mod vet;
 
 use core::fmt;
 
-#[cfg(feature = "derive")]
-pub(crate) use bounded::Correction;
 pub use bounded::{BoundedCounter, BoundedCounterEditor, InsufficientRights, RightsEntry, RightsScratch};
+#[cfg(feature = "derive")]
+pub(crate) use bounded::{Correction, POOL};
 pub use grow::{GCounter, GCounterEditor};
 pub use pn::{PnCounter, PnCounterEditor};
 pub use runs::{CounterScratch, RunEntry, Tally};

@@ -16,6 +16,7 @@ mod kinds;
 mod node;
 mod offers;
 mod path;
+mod shares;
 mod stock;
 mod tree;
 mod value;
@@ -43,6 +44,8 @@ pub use offers::size::{Growth, Length, SizeMeter};
 pub use offers::writes::{Content, Path, Step, Write};
 #[doc(hidden)]
 pub use path::{escape_key, index as step_index, steps as pointer_steps, unescape_step};
+#[doc(hidden)]
+pub use shares::Taker;
 pub use tree::{TreeError, TreeId};
 pub use value::de::to_serde;
 pub use value::{Number, Value};

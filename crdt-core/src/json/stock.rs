@@ -4,20 +4,35 @@
 //! which reads *correct* the counters:
 //!
 //! - A later run of the request is void. Its delivery gives no units, and the units of its sale return to its writer.
-//! - The units of a delivery are *held*: they show, but their writer can neither sell them nor give them away. The hold goes
-//!   after an agreement (I35), when all runs are known. That is only a removal, so any number of members may do it.
+//! - On hosts, the units of a delivery go into a pool, from which the keepers take their [shares](super::shares).
+//! - Elsewhere, and beside version 0.1.3, they are *held*: they show, but their writer can neither sell them nor give them
+//!   away. The hold goes after an agreement (I35), when all runs are known. Any number of members may make that removal.
 
 use alloc::vec::Vec;
 
-use super::node::notes::{self, ACCEPTED, HOLD, RECEIPT, START, UNITS};
+use super::node::notes::{self, ACCEPTED, BID, HOLD, OPEN, RECEIPT, SHARE, START, UNITS};
 use super::node::register::Atom;
 use super::{Error, Json, JsonEditor, JsonEntry, Kind};
-use crate::clock::CausalContext;
-use crate::counter::{BoundedCounterEditor, Correction, PnCounter};
+use crate::clock::{CausalContext, Stamp};
+use crate::counter::{BoundedCounterEditor, Correction, POOL, PnCounter};
 use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
 use crate::register::Stamped;
 use crate::view::{Crdt, LocalDot, Place};
+
+/// The stamp of the notes of a delivery into the pool. The order of its runs does not matter.
+const POOLED: Stamp = Stamp::from_bits(0);
+/// The step of each stock in the creation of a document. So equal creations are one delivery.
+const CREATED: u64 = 0;
+
+/// The delivery of the present request into the pool of one stock.
+#[derive(Clone, Copy)]
+pub(super) struct Pooled {
+    request: u64,
+    step: u64,
+    counter: u64,
+    units: u64,
+}
 
 /// Returns the ids of the stocks among these values, each once. Stocks that were created at the same time add up.
 fn ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
@@ -28,9 +43,12 @@ fn ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
     ids
 }
 
-/// Returns the sum of the counters, less the sales that have passed them by.
-fn total(units: impl Iterator<Item = u128>, unchecked: i128) -> i128 {
-    let sum = i128::try_from(units.fold(0, u128::saturating_add)).unwrap_or(i128::MAX);
+/// Returns the sum of the counters, less the sales that have passed them by. One counter is negative if it has sold a share of
+/// a delivery that counts in another one.
+fn total(totals: impl Iterator<Item = (u128, u128)>, unchecked: i128) -> i128 {
+    let (made, used) =
+        totals.fold((0u128, 0u128), |sum, it| (sum.0.saturating_add(it.0), sum.1.saturating_add(it.1)));
+    let sum = i128::try_from(made.saturating_sub(used)).unwrap_or(i128::MAX);
     sum.saturating_add(unchecked.min(0)).max(0)
 }
 
@@ -39,8 +57,8 @@ impl Json {
     pub(super) fn units(&self) -> i128 {
         let stocks = self.parts().and_then(|parts| parts.stocks.get());
         let ids = ids(self.held().inner.iter().map(|written| &written.value));
-        let value = |id: &u64| Some(stocks?.get(id)?.corrected_value(&self.corrections(*id)));
-        total(ids.iter().filter_map(value), self.unchecked().unwrap_or(0))
+        let totals = |id: &u64| Some(stocks?.get(id)?.corrected_totals(&self.corrections(*id)));
+        total(ids.iter().filter_map(totals), self.unchecked().unwrap_or(0))
     }
 
     /// Returns the void runs and the holds of the counter with this id.
@@ -51,7 +69,7 @@ impl Json {
             let later = runs.dots().zip(runs.iter()).take(runs.len() - 1);
             corrections.extend(later.filter(|(_, run)| run.value.1 == stock).map(|(dot, run)| {
                 let void = if run.value.0 { Correction::VoidSale } else { Correction::VoidDelivery };
-                void(index.writer(dot), units)
+                void(if run.stamp == POOLED { POOL } else { index.writer(dot) }, units)
             }));
         }
         for ((_, step, units), holds) in self.indexed_notes(HOLD) {
@@ -165,7 +183,7 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns the number of a stock.
     pub(super) fn units(&self) -> i128 {
-        total(self.stocks().iter().map(|stock| stock.edit().value()), self.unchecked().unwrap_or(0))
+        total(self.stocks().iter().map(|stock| stock.edit().totals()), self.unchecked().unwrap_or(0))
     }
 
     /// Replaces the value here by a new stock, and returns its id. This replica has all its rights.
@@ -181,6 +199,11 @@ impl<'a> JsonEditor<'a> {
 
     /// Creates a stock for `set`.
     pub(super) fn assign_stock(&self, units: i128) -> Result<(), Error> {
+        if let Some(request) = self.pooling() {
+            let units = u64::try_from(units).map_err(|_| Error::Declared { kind: Kind::Stock })?;
+            self.pool(self.create_pooled(request, !request), units);
+            return Ok(());
+        }
         let id = self.create_stock(units)?;
         match self.tx.run.get().filter(|run| run.holds_units) {
             // Another run may find the stock and write nothing, so this takes none of the numbered steps.
@@ -206,6 +229,59 @@ impl<'a> JsonEditor<'a> {
     }
 
     pub(super) fn add_to_stock(&self, amount: i64) -> Result<(), Error> {
+        let Some(request) = self.pooling() else { return self.change_units(amount) };
+        let (own, asked) =
+            (self.place.pooled.get().filter(|own| own.request == request), amount.unsigned_abs());
+        if amount >= 0 {
+            let step = self.next_step().filter(|_| request != CREATED).unwrap_or(!CREATED);
+            let first = || Some(Pooled { request, step, counter: self.stocks().first()?.id, units: 0 });
+            let own = own.or_else(first).unwrap_or_else(|| self.create_pooled(request, step));
+            self.pool(own, own.units.checked_add(asked).ok_or(Error::Declared { kind: Kind::Stock })?);
+            return Ok(());
+        }
+        // A request that sells units of its own delivery delivers fewer. Otherwise the keepers would take these too.
+        let Some(own) = own.filter(|_| self.units() >= asked.into()) else {
+            return self.change_units(amount);
+        };
+        if asked > own.units {
+            self.change_units(amount.saturating_add_unsigned(own.units))?;
+        }
+        self.pool(own, own.units.saturating_sub(asked));
+        Ok(())
+    }
+
+    /// Returns the name of the request, if its deliveries go into the pool.
+    fn pooling(&self) -> Option<u64> {
+        let keyed = self.tx.run.get().filter(|run| run.holds_units).map(|run| run.name);
+        self.tx.json.creation.get().map(|_| CREATED).or(keyed).filter(|_| self.tx.json.is_upgraded.get())
+    }
+
+    /// Replaces the value here by an empty stock, which is the same in each run.
+    fn create_pooled(&self, request: u64, step: u64) -> Pooled {
+        let counter = Atom::marked_id(notes::hash_of(&[step]));
+        self.remove_content_except(Kind::Value);
+        self.write(Atom::Stock(counter));
+        Pooled { request, step, counter, units: 0 }
+    }
+
+    /// Gives the delivery of this request another number of units.
+    fn pool(&self, own: Pooled, units: u64) {
+        if units == own.units {
+            return;
+        }
+        self.stocks.open().entry(&own.counter).pool(own.units, units);
+        let [old, new] = [own.units, units].map(|units| self.unused_topic((UNITS, own.step, units)).1);
+        for subject in [UNITS, OPEN] {
+            self.note((subject, old, own.units)).clear();
+            if units > 0 {
+                self.write_note((subject, new, units), POOLED, own.counter.into());
+            }
+        }
+        self.place.pooled.set(Some(Pooled { units, ..own }));
+    }
+
+    /// Sells units, or delivers them to this replica.
+    fn change_units(&self, amount: i64) -> Result<(), Error> {
         let (stocks, asked) = (self.stocks(), amount.unsigned_abs());
         let id = match stocks.first() {
             _ if amount < 0 => self.sell(&stocks, asked)?,
@@ -228,15 +304,13 @@ impl<'a> JsonEditor<'a> {
         let units = small(self.units().unsigned_abs());
         let first = stocks.first().filter(|_| units >= asked).ok_or(Error::SoldOut { asked, units })?;
         let held = stocks.iter().map(|stock| small(stock.edit().rights())).fold(0, u64::saturating_add);
-        let (mut rest, mut lacking) = (asked, asked.saturating_sub(held));
+        let (mut rest, lacking) = (asked, asked.saturating_sub(held));
         for stock in stocks.iter().map(Counter::edit) {
             let own = small(stock.rights()).min(rest);
-            let more = small(stock.value()).saturating_sub(own).min(lacking);
-            // A refused subtraction writes nothing, and makes a node ask its peers for rights.
-            if held >= asked || more > 0 {
-                _ = stock.sub(own + more);
-            }
-            (rest, lacking) = (rest - own, lacking - more);
+            // A refused subtraction writes nothing, and makes a node ask its peers for rights. Any counter can have the
+            // units that are within reach.
+            _ = stock.sub(own + lacking);
+            rest -= own;
         }
         if held >= asked { Ok(first.id) } else { Err(Error::Rights { asked, held }) }
     }
@@ -254,11 +328,12 @@ impl<'a> JsonEditor<'a> {
         }
     }
 
-    /// Removes the entries of all stocks here. Their ids are never used again.
+    /// Removes the entries of all stocks here. No other request uses their ids again.
     pub(super) fn remove_stocks(&self) {
+        self.place.pooled.set(None);
         if !self.stocks.is_untouched() {
             self.stocks.open().iter().for_each(|(_, stock)| stock.discard());
-            self.remove_notes(|topic| [UNITS, HOLD, ACCEPTED.0].contains(&topic.0));
+            self.remove_notes(|topic| [UNITS, HOLD, OPEN, SHARE, BID, ACCEPTED.0].contains(&topic.0));
         }
     }
 }

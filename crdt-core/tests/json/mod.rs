@@ -1,6 +1,7 @@
 //! JSON documents: the laws, whole values compared with `serde_json`, and concurrent edits of two replicas.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+mod apart;
 mod editing;
 mod forms;
 mod items;

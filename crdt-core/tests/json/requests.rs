@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{Person, meet};
 use crate::size::cases;
 
-type Changes<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
+pub(super) type Changes<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 
 /// A clock that stands at this time.
 struct At(u64);
@@ -25,13 +25,13 @@ impl Clock for At {
 
 impl Person {
     /// Goes on under a new id, with a clock at this time.
-    fn at(&mut self, millis: u64) -> &mut Self {
+    pub(super) fn at(&mut self, millis: u64) -> &mut Self {
         let id = ReplicaId::from_u128(self.me.id().as_u128() + 16);
         self.me = Replica::with_clock(id, At(millis));
         self
     }
 
-    fn try_edit<R>(
+    pub(super) fn try_edit<R>(
         &mut self,
         edit: impl FnOnce(JsonEditor<'_>) -> Result<R, Error>,
     ) -> Result<(R, Delta<Json>), Error> {
@@ -51,15 +51,15 @@ impl Person {
     }
 
     /// Sells single seats until one is refused, and returns their number.
-    fn sell_all(&mut self) -> i64 {
+    pub(super) fn sell_all(&mut self) -> i64 {
         (0..).find(|_| self.try_edit(|json| json.at("/seats")?.add(-1)).is_err()).unwrap()
     }
 
-    fn sellable(&self) -> i64 {
+    pub(super) fn sellable(&self) -> i64 {
         Person { doc: self.doc.clone(), me: Replica::new(self.me.id()) }.sell_all()
     }
 
-    fn repair(&mut self) -> Delta<Json> {
+    pub(super) fn repair(&mut self) -> Delta<Json> {
         let repair = self.doc.repair_repeats(&CausalContext::default(), usize::MAX);
         self.doc.merge(repair.clone());
         repair

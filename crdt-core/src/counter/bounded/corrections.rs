@@ -13,6 +13,8 @@ use crate::view::LocalDot;
 
 /// The replica of the corrections. Its rights are the held units.
 pub(super) const NOBODY: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"corrected rights"));
+/// The receiver of the units that belong to no replica yet. It never writes either.
+pub(crate) const POOL: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"undivided rights"));
 
 /// Each variant has a writer and its number of units.
 #[derive(Clone, Copy, Debug)]
@@ -54,8 +56,9 @@ impl Lines {
 
 #[cfg(feature = "derive")]
 impl BoundedCounter {
-    pub(crate) fn corrected_value(&self, corrections: &[Correction]) -> u128 {
-        self.records.read(|lines| lines.clone().corrected(corrections).value())
+    /// Returns the sums of the additions and of the subtractions.
+    pub(crate) fn corrected_totals(&self, corrections: &[Correction]) -> (u128, u128) {
+        self.records.read(|lines| lines.clone().corrected(corrections).accounts())
     }
 
     /// Works like [`Crdt::rights_of`](crate::view::Crdt::rights_of).
@@ -75,6 +78,12 @@ impl<'a> BoundedCounterEditor<'a> {
     #[cfg(feature = "derive")]
     pub(crate) fn corrected(self, corrections: &'a [Correction]) -> Self {
         Self { corrections, ..self }
+    }
+
+    /// Returns the sums of the additions and of the subtractions.
+    #[cfg(feature = "derive")]
+    pub(crate) fn totals(&self) -> (u128, u128) {
+        self.balanced().accounts()
     }
 
     /// Makes a node look at this counter after the edit, as it does after a subtraction.

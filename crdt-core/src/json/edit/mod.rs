@@ -20,6 +20,7 @@ use super::node::lazy::{Lazy, LazyEditor};
 use super::node::notes::Notes;
 use super::node::parts;
 use super::node::register::{Atom, Held, HeldEditor};
+use super::stock::Pooled;
 use super::{Error, Json, Kind, Kinds, MAX_DEPTH, MAX_KEY_BYTES, Number, Value};
 use crate::clock::Stamp;
 use crate::counter::{BoundedCounter, PnCounter};
@@ -65,6 +66,7 @@ pub(super) struct Context {
     /// Whether the node is a list item that exists only with content.
     pub(super) needs_content: Cell<bool>,
     pub(super) naming: Cell<Naming>,
+    pub(super) pooled: Cell<Option<Pooled>>,
     kinds: RefCell<Option<Box<Kinds>>>,
     selected: RefCell<Option<Box<pointer::Selected>>>,
 }

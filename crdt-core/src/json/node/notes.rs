@@ -46,11 +46,17 @@ pub(in crate::json) const HOLD: u8 = 9;
 pub(in crate::json) const ACCEPTED: Topic = (10, 0, 0);
 /// At the root: a copy of a [`CLAIM`] that stays for days.
 pub(in crate::json) const LASTING: u8 = 11;
+/// At a stock: a copy of the note [`UNITS`] of a delivery, while its units are being divided.
+pub(in crate::json) const OPEN: u8 = 12;
+/// At a stock: the units that a member has taken. The key is the delivery, and hashes of the member and of its list of keepers.
+pub(in crate::json) const SHARE: u8 = 13;
+/// At a stock: a member bids for the rest of a delivery. The key is the delivery, and a hash of the member.
+pub(in crate::json) const BID: u8 = 14;
 
 /// The few notes of a node that reads need. A node can have one other note for each request of the last minutes.
 #[derive(Clone, Default)]
 pub(in crate::json) struct Index {
-    /// Floors, holds, and the requests and steps that ran more than once.
+    /// Floors, holds, open deliveries, and the requests and steps that ran more than once.
     topics: BTreeSet<Topic>,
     /// The ids of the replicas that have written notes about units, by their numbers in the document.
     writers: BTreeMap<u32, ReplicaId>,
@@ -67,7 +73,7 @@ impl Index {
         added: Option<(&Ids, LocalDot)>,
     ) {
         let least = match topic.0 {
-            FLOOR | HOLD => 1,
+            FLOOR | HOLD | OPEN | SHARE | BID => 1,
             CLAIM | RECEIPT | UNITS => 2,
             _ => return,
         };
@@ -85,6 +91,11 @@ impl Index {
 
     fn topics(&self, subject: u8) -> impl Iterator<Item = Topic> + '_ {
         self.topics.range((subject, 0, 0)..=(subject, u64::MAX, u64::MAX)).copied()
+    }
+
+    /// Returns the topics of a subject with this first half of the key, sorted.
+    pub(in crate::json) fn topics_of(&self, subject: u8, key: u64) -> impl Iterator<Item = Topic> + '_ {
+        self.topics.range((subject, key, 0)..=(subject, key, u64::MAX)).copied()
     }
 
     /// Returns the writer of a note about units.
@@ -162,12 +173,14 @@ impl Json {
         self.note_place(if subject == UNITS { (RECEIPT, step, 0) } else { (UNITS, step, units) }).is_some()
     }
 
-    /// Calls `each` for the notes that are useless when all replicas have them: holds, and those of steps that ran once.
+    /// Calls `each` for the notes that are useless when all replicas have them: holds, those of steps that ran once, and
+    /// those that were written while their delivery was closed.
     pub(super) fn spare_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        let has_open = self.indexed_notes(OPEN).next().is_some();
         for (topic, place) in self.notes() {
             let ran_once =
                 [RECEIPT, UNITS].contains(&topic.0) && place.len() == 1 && !self.has_twin(*topic, place);
-            if ran_once || topic.0 == HOLD {
+            if ran_once || topic.0 == HOLD || [SHARE, BID].contains(&topic.0) && !has_open {
                 each(&place.dots().collect::<Vec<_>>());
             }
         }
@@ -214,7 +227,8 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns a topic for a step without notes. A request whose key is forgotten runs anew, and must not replace old ones.
     pub(in crate::json) fn unused_topic(&self, mut topic: Topic) -> Topic {
-        while self.base.is_some_and(|base| base.note_place(topic).is_some()) {
+        let is_used = |topic| self.base.is_some_and(|base| base.note_place(topic).is_some());
+        while is_used(topic) || topic.0 == UNITS && is_used((OPEN, topic.1, topic.2)) {
             topic.1 = hash_of(&[topic.1, 0]);
         }
         topic

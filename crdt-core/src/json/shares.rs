@@ -1,0 +1,225 @@
+//! The division of a delivery among the keepers of its document, without an agreement.
+//!
+//! All runs of a delivery have one name, so each keeper takes one share of it, wherever the request runs. A share is an
+//! ordinary transfer, and a sale reads none of these notes.
+//!
+//! - Of n units and k keepers, the one with the rank r takes (n − r) / k, rounded up. A longer list gives nobody more.
+//! - A keeper takes nothing if another one has used a different list. The host ensures that it has seen such a share.
+//! - If units are left after an agreement (I35), a member *bids* for them, which ends the taking of shares. After the next
+//!   agreement, it knows all shares and all earlier bids. The lowest bid gets the rest.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::convert::Infallible;
+use core::hash::Hasher;
+
+use super::node::notes::{self, BID, OPEN, SHARE, Topic, UNITS};
+use super::{Json, JsonEditor};
+use crate::clock::{CausalContext, Stamp};
+use crate::doc::{Delta, Doc};
+use crate::dot::ReplicaId;
+use crate::replica::Replica;
+use crate::view::Crdt;
+
+/// The list of a member that may take no share.
+const NO_LIST: u32 = 0;
+
+/// A member that takes units of deliveries.
+#[derive(Clone, Debug)]
+pub struct Taker {
+    id: ReplicaId,
+    name: u64,
+    members: Vec<u64>,
+}
+
+impl Taker {
+    /// Describes the member that writes under this id. `members` includes it, unless it may take nothing.
+    #[must_use]
+    pub fn new(id: ReplicaId, name: &str, members: &[String]) -> Self {
+        Self { id, name: hash(name), members: members.iter().map(|name| hash(name)).collect() }
+    }
+
+    fn list(&self) -> u32 {
+        let sum = self.members.iter().copied().fold(0, u64::wrapping_add);
+        if self.members.contains(&self.name) { sum as u32 | 1 } else { NO_LIST }
+    }
+
+    fn topic(&self, delivery: &Delivery<'_>) -> Topic {
+        (SHARE, delivery.id, self.name << 32 | u64::from(self.list()))
+    }
+
+    fn is_due(&self, delivery: &Delivery<'_>) -> bool {
+        delivery.node.note_place(self.topic(delivery)).is_none() && delivery.has_shares_left()
+    }
+
+    fn share(&self, delivery: &Delivery<'_>, document: u64) -> u64 {
+        if self.list() == NO_LIST
+            || delivery.shares().any(|(key, units)| units > 0 && key as u32 != self.list())
+        {
+            return 0;
+        }
+        // With a fixed order, one keeper would get each delivery of a single unit.
+        let order = |name: u64| notes::hash_of(&[document, delivery.id, name]);
+        let rank = self.members.iter().filter(|name| order(**name) < order(self.name)).count();
+        delivery.topic.2.saturating_sub(rank as u64).div_ceil(self.members.len() as u64).min(delivery.rest())
+    }
+}
+
+fn hash(name: &str) -> u64 {
+    notes::hash(|hasher| hasher.write(name.as_bytes()))
+}
+
+/// An open delivery.
+struct Delivery<'a> {
+    node: &'a Json,
+    /// The topic of its notes [`OPEN`].
+    topic: Topic,
+    id: u64,
+    counter: u64,
+}
+
+type Choice<'a> = &'a dyn Fn(&Delivery<'_>) -> bool;
+type Edit<'a> = &'a dyn Fn(&JsonEditor<'_>, &Delivery<'_>);
+
+impl Delivery<'_> {
+    fn topics(&self, subject: u8) -> impl Iterator<Item = Topic> {
+        self.node.note_index().into_iter().flat_map(move |index| index.topics_of(subject, self.id))
+    }
+
+    /// Returns the key and the units of each share.
+    fn shares(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.topics(SHARE)
+            .flat_map(|topic| self.node.notes_on(topic).map(move |note| (topic.2, note.value.1)))
+    }
+
+    fn rest(&self) -> u64 {
+        let (_, step, units) = self.topic;
+        // A backup can bring a further run of a closed delivery.
+        let was_closed =
+            self.node.notes_on((UNITS, step, units)).count() > self.node.notes_on(self.topic).count();
+        if was_closed { 0 } else { self.shares().fold(units, |rest, (_, taken)| rest.saturating_sub(taken)) }
+    }
+
+    fn has_shares_left(&self) -> bool {
+        self.rest() > 0 && self.topics(BID).next().is_none()
+    }
+}
+
+impl Json {
+    /// Returns whether a stock here or below has a delivery that waits for an agreement.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_open_deliveries(&self) -> bool {
+        self.has_delivery(&|_| true)
+    }
+
+    /// Returns whether a member has not answered a delivery yet, not even with an empty share.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_share_of(&self, member: &str) -> bool {
+        let name = hash(member) as u32;
+        self.has_delivery(&|it| {
+            it.topics(SHARE).all(|topic| (topic.2 >> 32) as u32 != name) && it.has_shares_left()
+        })
+    }
+
+    /// Returns whether [`Doc::take_shares`] would write something.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_share_for(&self, taker: &Taker) -> bool {
+        self.has_delivery(&|delivery| taker.is_due(delivery))
+    }
+
+    fn deliveries(&self) -> impl Iterator<Item = Delivery<'_>> {
+        self.indexed_notes(OPEN).filter_map(|(topic, runs)| {
+            let (id, counter) = (notes::hash_of(&[topic.1, topic.2]), runs.iter().next_back()?.value.1);
+            Some(Delivery { node: self, topic, id, counter })
+        })
+    }
+
+    fn has_delivery(&self, is_chosen: Choice<'_>) -> bool {
+        let Some(parts) = self.parts().filter(|_| self.has_rights()) else { return false };
+        let values = parts.map.get().into_iter().flat_map(|map| map.values());
+        self.deliveries().any(|delivery| is_chosen(&delivery))
+            || values
+                .chain(parts.list.get().into_iter().flatten())
+                .any(|child| child.json.has_delivery(is_chosen))
+    }
+}
+
+impl JsonEditor<'_> {
+    /// Edits the chosen deliveries here and below, and counts them down from `left`.
+    fn edit_deliveries(&self, is_chosen: Choice<'_>, edit: Edit<'_>, left: &mut usize) {
+        let Some((base, parts)) = self.base.and_then(|base| Some((base, base.parts()?))) else { return };
+        for delivery in base.deliveries().filter(is_chosen).take(*left) {
+            edit(self, &delivery);
+            *left -= 1;
+        }
+        let fields = parts.map.get().into_iter().flat_map(|map| map.iter());
+        // The dots must not depend on the order of a hash map.
+        for key in
+            crate::sort::map_of(fields.filter(|(_, child)| child.json.has_delivery(is_chosen))).into_keys()
+        {
+            if *left > 0 {
+                self.key(key).edit_deliveries(is_chosen, edit, left);
+            }
+        }
+        for (index, child) in parts.list.get().into_iter().flatten().enumerate() {
+            if *left > 0 && child.json.has_delivery(is_chosen) {
+                self.list.open().entry(index).edit_deliveries(is_chosen, edit, left);
+            }
+        }
+    }
+}
+
+/// Each of these deltas covers at most `most` deliveries. Merge it before the next call, and store it before it is sent.
+impl Doc<Json> {
+    /// Returns a delta with the shares of a member, whose list has the keepers of the document with this name.
+    #[doc(hidden)]
+    pub fn take_shares(&self, taker: &Taker, name: &str, most: usize) -> Delta<Json> {
+        self.stage_deliveries(taker, most, &|delivery| taker.is_due(delivery), &|json, delivery| {
+            let units = taker.share(delivery, hash(name));
+            json.write_note(taker.topic(delivery), Stamp::default(), units.into());
+            json.stocks.open().entry(&delivery.counter).draw(taker.id, units);
+        })
+    }
+
+    /// Returns a delta that closes deliveries, or bids for their rest. The members on the taker's list have agreed on `stable`.
+    #[doc(hidden)]
+    pub fn close_deliveries(&self, taker: &Taker, stable: &CausalContext, most: usize) -> Delta<Json> {
+        let is_stable = |delivery: &Delivery<'_>, topic| {
+            let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
+            dots.all(|dot| stable.contains(self.ids().dot(dot)))
+        };
+        let lowest =
+            |delivery: &Delivery<'_>| delivery.topics(BID).find(|bid| taker.members.contains(&bid.2));
+        let is_due = |it: &Delivery<'_>| {
+            let has_won = |bid: Topic| bid.2 == taker.name && is_stable(it, bid);
+            is_stable(it, it.topic) && (it.rest() == 0 || lowest(it).is_none_or(has_won))
+        };
+        self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
+            if delivery.rest() > 0 && lowest(delivery).is_none() {
+                return json.write_note((BID, delivery.id, taker.name), Stamp::default(), 0);
+            }
+            json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.rest());
+            let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.topic]);
+            topics.for_each(|topic| json.note(topic).clear());
+        })
+    }
+
+    fn stage_deliveries(
+        &self,
+        taker: &Taker,
+        mut most: usize,
+        is_chosen: Choice<'_>,
+        edit: Edit<'_>,
+    ) -> Delta<Json> {
+        // Only the owner of an id uses its complement, and has all its dots (I7).
+        let mut payer = Replica::new(ReplicaId::from_u128(!taker.id.as_u128()));
+        let Ok(((), delta)) = self.stage(&mut payer, |json| {
+            json.edit_deliveries(is_chosen, edit, &mut most);
+            Ok::<_, Infallible>(())
+        });
+        delta
+    }
+}

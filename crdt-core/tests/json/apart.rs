@@ -1,0 +1,199 @@
+//! The rules of hosts that have no link: creations, keys with two bodies, late repeats, and shares of deliveries.
+
+use crdt_core::json::{Error, Kind, Kinds, Request, Taker};
+use serde_json::json;
+
+use super::requests::Changes;
+use super::{Person, meet, plain};
+
+const NOW: u64 = 1_800_000_000_000;
+const DAY: u64 = 86_400_000;
+
+impl Person {
+    fn create(&mut self, millis: u64, value: serde_json::Value) {
+        let kinds: Kinds = serde_json::from_value(json!({"/seats": "stock", "/note": "text"})).unwrap();
+        self.at(NOW + millis).edit(|json| {
+            json.use_rules_of_0_1_4();
+            json.begin_creation();
+            json.with_kinds(&kinds).set(plain(value)).unwrap();
+            json.end_creation();
+        });
+    }
+
+    fn serve(&mut self, request: Request, changes: Changes<'_>) -> Result<bool, Error> {
+        let served = self.try_edit(|json| {
+            json.use_rules_of_0_1_4();
+            json.run_once(&request, || changes(json))
+        });
+        served.map(|(has_run, _)| has_run)
+    }
+
+    fn change_seats(&mut self, key: &str, amounts: &[i64]) -> Result<bool, Error> {
+        self.serve(request(key, 0), &|json| {
+            amounts.iter().try_for_each(|amount| json.entry("seats")?.add(*amount))
+        })
+    }
+
+    /// Each letter is a member.
+    fn taker(&self, name: &str, members: &str) -> Taker {
+        Taker::new(self.me.id(), name, &members.chars().map(String::from).collect::<Vec<_>>())
+    }
+
+    fn take(&mut self, name: &str, keepers: &str) -> i64 {
+        self.doc.merge(self.doc.take_shares(&self.taker(name, keepers), "event", usize::MAX));
+        self.sellable()
+    }
+
+    fn close(&mut self, name: &str, members: &str) -> i64 {
+        let (taker, stable) = (self.taker(name, members), self.doc.context());
+        for _ in 0..2 {
+            self.doc.merge(self.doc.close_deliveries(&taker, &stable, usize::MAX));
+        }
+        self.sellable()
+    }
+}
+
+fn request(key: &str, body: i64) -> Request {
+    Request::new(key.as_bytes(), &body.into())
+}
+
+#[test]
+fn a_creation_loses_against_edits_and_earlier_creations() {
+    for (first, second, owner) in [(1, 900, "ann"), (900, 1, "bob")] {
+        let mut people = [1, 2].map(Person::new);
+        let profile =
+            |owner| json!({"owner": owner, "plan": "free", "paid": 0, "bio": "Hi", "note": "Welcome"});
+        people[0].create(first, profile("ann"));
+        people[0].set("/plan", json!("pro"));
+        people[0].add("/paid", 500);
+        for at in ["/bio", "/note"] {
+            people[0].edit(|json| json.at(at).unwrap().text().unwrap().push_str("!"));
+        }
+        people[1].create(second, profile("bob"));
+        meet(&mut people);
+        people.iter_mut().for_each(|person| _ = person.repair());
+        let mut value = meet(&mut people);
+        // An insertion stays at the place of its copy.
+        let note = value["note"].take();
+        assert!(note == "Welcome!" || owner == "bob" && note == "!Welcome", "{note}");
+        assert_eq!(value, json!({"owner": owner, "plan": "pro", "paid": 500, "bio": "Hi!", "note": null}));
+    }
+}
+
+#[test]
+fn the_first_of_two_bodies_with_one_key_counts() {
+    for order in [[0, 1], [1, 0]] {
+        let mut people = Person::pair(json!({}));
+        for (who, (time, sum)) in order.into_iter().zip([(1, 100), (2, 7)]) {
+            let served = people[who].at(NOW + time).serve(request("payment", sum), &|json| {
+                json.entry("payments")?.push()?.set(plain(json!({"sum": sum, "at": time})))?;
+                json.set_at("/last", time)?;
+                json.entry("paid")?.add(sum)
+            });
+            assert_eq!(served, Ok(true));
+        }
+        meet(&mut people);
+        _ = people[0].repair();
+        assert_eq!(meet(&mut people), json!({"paid": 100, "last": 1, "payments": [{"sum": 100, "at": 1}]}));
+        assert_eq!(people[0].conflicts()[0]["reason"], "reused");
+    }
+}
+
+#[test]
+fn a_lasting_key_outlives_other_keys_for_a_week() {
+    let mut ann = Person::new(1);
+    let keys = [request("payment", 0).lasting(), request("click", 0)];
+    for (day, known) in [(0, [true, true]), (6, [true, false]), (8, [false, false])] {
+        ann.at(NOW + day * DAY);
+        let others = (0..1_500).map(|number| request(&format!("{day} {number}"), 0));
+        for request in keys.into_iter().filter(|_| day == 0).chain(others) {
+            ann.serve(request, &|_| Ok(())).unwrap();
+        }
+        assert_eq!(keys.map(|key| ann.doc.has_run(&key).unwrap()), known, "day {day}");
+        assert_eq!(ann.doc.has_run(&request("payment", 1)).is_err(), known[0]);
+    }
+}
+
+#[test]
+fn a_document_keeps_the_last_ten_thousand_lasting_keys() {
+    let (mut ann, key) = (Person::new(1), |number: u64| request(&number.to_string(), 0).lasting());
+    for number in 0..18_000 {
+        if number % 500 == 0 {
+            ann.at(NOW + number * 2_000);
+        }
+        ann.serve(key(number), &|_| Ok(())).unwrap();
+    }
+    assert_eq!([0, 8_000].map(|number| ann.doc.has_run(&key(number))), [Ok(false), Ok(true)]);
+}
+
+#[test]
+fn equal_creations_sell_their_seats_once() {
+    let mut people = [1, 2].map(Person::new);
+    for (person, name) in people.iter_mut().zip(["a", "b"]) {
+        person.create(0, json!({"seats": 10}));
+        assert_eq!((person.sellable(), person.take(name, "ab"), person.take(name, "ab")), (0, 5, 5));
+        person.add("/seats", -2);
+    }
+    assert_eq!(meet(&mut people), json!({"seats": 6}));
+    assert_eq!([people[0].close("a", "ab"), people[1].close("b", "ab")], [3, 3]);
+    assert!(!people[0].doc.has_open_deliveries());
+}
+
+#[test]
+fn a_delivery_into_two_counters_counts_once() {
+    for mut people in [[1, 2], [2, 1]].map(|ids| ids.map(Person::new)) {
+        people[1].change_seats("small", &[2]).unwrap();
+        people.iter_mut().for_each(|person| _ = person.change_seats("large", &[20]).unwrap());
+        assert_eq!([people[0].take("a", "ab"), people[1].take("b", "ab")], [10, 11]);
+        people[1].sell_all();
+        assert_eq!(meet(&mut people), json!({"seats": 11}));
+        assert_eq!(people[0].take("a", "ab"), 11);
+    }
+}
+
+#[test]
+fn a_request_sells_from_its_own_delivery() {
+    let mut ann = Person::new(1);
+    assert_eq!(ann.change_seats("none", &[5, -6]), Err(Error::SoldOut { asked: 6, units: 5 }));
+    ann.change_seats("first", &[5, 6, -3]).unwrap();
+    assert_eq!((ann.json(), ann.take("a", "ab")), (json!({"seats": 8}), 4));
+    ann.change_seats("second", &[2, -3]).unwrap();
+    assert_eq!((ann.json(), ann.take("a", "ab")), (json!({"seats": 7}), 3));
+}
+
+#[test]
+fn single_units_spread_over_the_keepers() {
+    let mut ann = Person::new(1);
+    (0..300).for_each(|number| _ = ann.change_seats(&number.to_string(), &[1]).unwrap());
+    let shares =
+        ["a", "b", "c"].map(|name| Person { doc: ann.doc.clone(), ..Person::new(2) }.take(name, "abc"));
+    assert!(shares.iter().sum::<i64>() == 300 && shares.iter().all(|share| *share > 70), "{shares:?}");
+}
+
+#[test]
+fn one_of_two_bidders_gets_the_units_that_nobody_has_taken() {
+    let mut people = [1, 2].map(Person::new);
+    people[0].change_seats("delivery", &[12]).unwrap();
+    assert_eq!(people[0].take("a", "ac"), 6);
+    meet(&mut people);
+    assert_eq!(people[1].take("b", "abc"), 0, "c can have taken the other half");
+    assert_eq!([people[0].close("a", "ab"), people[1].close("b", "ab")], [6, 0]);
+    meet(&mut people);
+    assert_eq!(Person { doc: people[0].doc.clone(), ..Person::new(3) }.take("c", "ac"), 0);
+    assert_eq!(people[0].close("a", "ab") + people[1].close("b", "ab"), 12);
+}
+
+#[test]
+fn a_declaration_at_an_index_counts_and_a_key_in_a_list_is_refused() {
+    let event = || plain(json!({"days": [{"seats": 1}, {"seats": 2}], "hall": {"seats": 3}}));
+    let set = |pointer| {
+        let (mut ann, kinds) = (Person::new(1), Kinds::default().with(pointer, Kind::Stock).unwrap());
+        _ = ann.try_edit(|json| json.with_kinds(&kinds).set(event()))?;
+        Ok(["/days/0/seats", "/days/1/seats"].map(|at| ann.try_edit(|json| json.at(at)?.add(-5)).is_ok()))
+    };
+    assert_eq!(set("/days/1/seats"), Ok([true, false]));
+    assert_eq!(set("/*/seats"), Ok([true, true]));
+    for pointer in ["/days/seats", "/days/-/seats", "/days/01/seats", "/days/id=a/seats"] {
+        assert_eq!(set(pointer), Err(Error::Declared { kind: Kind::Map }), "{pointer}");
+    }
+}
