@@ -3,9 +3,13 @@
 //! A replica that lacks a document cannot know whether another one has it. So the values of a creation get a *weak* stamp. It
 //! lies in 1970 and falls with time, so the ordinary merge of every version gives the right order.
 
-use super::JsonEditor;
-use super::node::notes::{CLAIM, RUN, Topic};
+use core::hash::Hasher;
+
+use super::node::notes::{self, CLAIM, ORIGINAL, RUN, Topic};
+use super::{Json, JsonEditor, Step};
 use crate::clock::Stamp;
+use crate::doc::Doc;
+use crate::dot::ReplicaId;
 
 /// Weak stamps are below this one, and above its half.
 const WEAK: u64 = 1 << 48;
@@ -22,12 +26,35 @@ pub(super) fn strengthened(stamp: Stamp) -> Stamp {
     if (WEAK / 2..WEAK).contains(&stamp.to_bits()) { Stamp::from_bits(WEAK) } else { stamp }
 }
 
+fn original(text: &str) -> Topic {
+    (ORIGINAL, notes::hash(|hasher| hasher.write(text.as_bytes())), 0)
+}
+
+impl Doc<Json> {
+    /// Returns whether an earlier creation than that of `writer` has put this text here. It can have been edited since.
+    pub(super) fn has_original(&self, path: &[Step<'_>], text: &str, writer: ReplicaId) -> bool {
+        let node = path.iter().try_fold(&**self, |node, step| node.stored_at(*step));
+        let notes = node.and_then(|node| node.note_place(original(text)));
+        let writers = notes.into_iter().flat_map(|notes| notes.dots()).map(|dot| self.ids().dot(dot).replica);
+        writers.skip_while(|other| *other != writer).nth(1).is_some()
+    }
+}
+
 impl JsonEditor<'_> {
     /// Makes the following changes a creation. Call it at the root of a document without a value, and
     /// [`end_creation`](Self::end_creation) after the changes.
     #[doc(hidden)]
     pub fn begin_creation(&self) {
         self.tx.json.creation.set(Some((weak(self.tx.stamp(None)), self.tx.next_seq())));
+    }
+
+    pub(super) fn note_original(&self, text: &str) {
+        if self.tx.json.creation.get().is_some() && !text.is_empty() {
+            self.tx.json.has_text.set(true);
+            // The repair of a request with a key must keep the same copy.
+            let stamp = self.tx.run.get().map_or_else(|| self.tx.stamp(None), |run| run.stamp);
+            self.write_note(original(text), stamp, 0);
+        }
     }
 
     /// Makes all creations runs of one request if they have a text, so that [`repair_repeats`](crate::Doc::repair_repeats)

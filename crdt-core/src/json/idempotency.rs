@@ -21,7 +21,7 @@ use super::node::notes::{self, ANSWER, CLAIM, LASTING, Note, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
-use crate::dot::Dot;
+use crate::dot::{Dot, ReplicaId};
 use crate::register::{Latest, Stamped};
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
@@ -325,6 +325,8 @@ struct Run {
     /// The time of the earliest other run of the request. A value of the first run is later only if it has replaced one
     /// from a clock that is ahead. It then counts as a value of a later run.
     rival_ms: Option<u64>,
+    /// The writer, if the run is the creation of the document.
+    creator: Option<ReplicaId>,
 }
 
 /// The characters of one run in each text, with their dots.
@@ -373,7 +375,12 @@ impl Doc<Json> {
             _ => (claim.seq, (!stable.contains(claim)).then_some(note.value.1)),
         };
         dots.insert_range(claim.replica, first, end.seq());
-        Some(Run { entries: self.entries_of(&dots), doubtful, rival_ms: None })
+        Some(Run {
+            entries: self.entries_of(&dots),
+            doubtful,
+            rival_ms: None,
+            creator: (topic == CREATION).then_some(claim.replica),
+        })
     }
 
     /// Adds the entries of a run that must go to `dead`, and returns its characters.
@@ -402,7 +409,11 @@ impl Doc<Json> {
             }
         }
         for (path, (text, dots)) in &inserted {
-            if earlier.iter().any(|earlier| earlier.get(path).is_some_and(|(same, _)| same == text)) {
+            let is_copy = match run.creator {
+                Some(writer) => self.has_original(path, text, writer),
+                None => earlier.iter().any(|earlier| earlier.get(path).is_some_and(|(same, _)| same == text)),
+            };
+            if is_copy {
                 dead.union_with(dots);
             }
         }

@@ -195,7 +195,7 @@ impl Doc<Json> {
             |delivery: &Delivery<'_>| delivery.topics(BID).find(|bid| taker.members.contains(&bid.2));
         let is_due = |it: &Delivery<'_>| {
             let has_won = |bid: Topic| bid.2 == taker.name && is_stable(it, bid);
-            is_stable(it, it.topic) && (it.rest() == 0 || lowest(it).is_none_or(has_won))
+            is_stable(it, it.topic) && (it.rest() == 0 || lowest(it).map_or(taker.list() != NO_LIST, has_won))
         };
         self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
             if delivery.rest() > 0 && lowest(delivery).is_none() {

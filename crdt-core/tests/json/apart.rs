@@ -1,6 +1,6 @@
 //! The rules of hosts that have no link: creations, keys with two bodies, late repeats, and shares of deliveries.
 
-use crdt_core::json::{Error, Kind, Kinds, Request, Taker};
+use crdt_core::json::{Content, Error, Kind, Kinds, Request, Taker};
 use serde_json::json;
 
 use super::requests::Changes;
@@ -78,6 +78,31 @@ fn a_creation_loses_against_edits_and_earlier_creations() {
         assert!(note == "Welcome!" || owner == "bob" && note == "!Welcome", "{note}");
         assert_eq!(value, json!({"owner": owner, "plan": "pro", "paid": 500, "bio": "Hi!", "note": null}));
     }
+}
+
+#[test]
+fn a_late_creation_does_not_bring_a_replaced_text_back() {
+    let mut people = [1, 2].map(Person::new);
+    people[0].create(1, json!({"note": "Untitled"}));
+    people[0].set("/note", json!("Report"));
+    people[1].create(2, json!({"note": "Untitled"}));
+    meet(&mut people);
+    people.iter_mut().for_each(|person| _ = person.repair());
+    assert_eq!(meet(&mut people), json!({"note": "Report"}));
+}
+
+#[test]
+fn rules_know_each_entry_of_a_creation_with_a_lasting_key() {
+    let kinds: Kinds = serde_json::from_value(json!({"/seats": "stock", "/note": "text"})).unwrap();
+    let change = Person::new(1).write(|json| {
+        json.use_rules_of_0_1_4();
+        json.begin_creation();
+        let set = || json.with_kinds(&kinds).set(plain(json!({"seats": 3, "note": "Hi"})));
+        json.run_once(&request("order", 0).lasting(), set).unwrap();
+        json.end_creation();
+    });
+    let empty = Person::new(2).doc;
+    assert!(empty.offered(&change).writes().all(|write| write.content != Content::Unknown));
 }
 
 #[test]

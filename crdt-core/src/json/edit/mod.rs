@@ -407,7 +407,6 @@ impl<'a> JsonEditor<'a> {
             self.hide_fragments();
         }
         self.note_values();
-        self.tx.json.has_text.update(|has_text| has_text || matches!(value, Atom::Text));
         self.value.inner.write(Stamped { stamp, value });
     }
 }

@@ -52,6 +52,8 @@ pub(in crate::json) const OPEN: u8 = 12;
 pub(in crate::json) const SHARE: u8 = 13;
 /// At a stock: a member bids for the rest of a delivery. The key is the delivery, and a hash of the member.
 pub(in crate::json) const BID: u8 = 14;
+/// At a text: the creation of the document has written the content with this hash.
+pub(in crate::json) const ORIGINAL: u8 = 15;
 
 /// The few notes of a node that reads need. A node can have one other note for each request of the last minutes.
 #[derive(Clone, Default)]
@@ -178,8 +180,9 @@ impl Json {
     pub(super) fn spare_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
         let has_open = self.indexed_notes(OPEN).next().is_some();
         for (topic, place) in self.notes() {
-            let ran_once =
-                [RECEIPT, UNITS].contains(&topic.0) && place.len() == 1 && !self.has_twin(*topic, place);
+            let ran_once = [RECEIPT, UNITS, ORIGINAL].contains(&topic.0)
+                && place.len() == 1
+                && !self.has_twin(*topic, place);
             if ran_once || topic.0 == HOLD || [SHARE, BID].contains(&topic.0) && !has_open {
                 each(&place.dots().collect::<Vec<_>>());
             }

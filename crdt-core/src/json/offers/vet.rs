@@ -1,7 +1,7 @@
 //! The entries that a guest may add to a node, or remove from it.
 
 use crate::dot::Dot;
-use crate::json::node::notes::{ACCEPTED, CLAIM, HOLD, MARKER, RECEIPT, START, UNITS};
+use crate::json::node::notes::{ACCEPTED, BID, CLAIM, HOLD, MARKER, OPEN, RECEIPT, SHARE, START, UNITS};
 use crate::json::node::parts::Json as Parts;
 use crate::json::node::register::Atom;
 use crate::json::{Json, JsonEntry, Kind};
@@ -24,6 +24,7 @@ pub(in crate::json) fn vet(
             Err(STOCK)
         }
         JsonEntry::Notes(((UNITS | HOLD, ..), _)) => Err(STOCK),
+        JsonEntry::Notes(((OPEN | SHARE | BID, ..), _)) if stock.is_some() => Err(STOCK),
         // A `set` ends conflicts. The first claim of a key stays.
         JsonEntry::Notes((ACCEPTED, _)) if stock.is_some() => Ok(()),
         JsonEntry::Notes((topic @ (CLAIM, ..), claim))

@@ -7,7 +7,10 @@ use core::fmt;
 use crate::counter::RunEntry;
 use crate::doc::Offered;
 use crate::dot::Dot;
-use crate::json::node::notes::{ACCEPTED, ANSWER, CLAIM, FLOOR, HOLD, MARKER, RECEIPT, RUN, START, UNITS};
+use crate::json::node::notes::{
+    ACCEPTED, ANSWER, BID, CLAIM, FLOOR, HOLD, LASTING, MARKER, OPEN, ORIGINAL, RECEIPT, RUN, SHARE, START,
+    UNITS,
+};
 use crate::json::path;
 use crate::json::{Json, JsonEntry, Kind, Value};
 use crate::view::Crdt;
@@ -135,9 +138,9 @@ impl<'a> Content<'a> {
             JsonEntry::Notes((topic, _)) => match topic.0 {
                 _ if *topic == MARKER => Self::Marker,
                 _ if *topic == START => Self::Amount,
-                RECEIPT | UNITS | HOLD => Self::Receipt,
+                RECEIPT | UNITS | HOLD | OPEN | SHARE | BID | ORIGINAL => Self::Receipt,
                 _ if *topic == ACCEPTED => Self::Receipt,
-                CLAIM | FLOOR | RUN if is_root => Self::Note,
+                CLAIM | LASTING | FLOOR | RUN if is_root => Self::Note,
                 subject if is_root && ANSWER.contains(&subject) => Self::Note,
                 _ => Self::Unknown,
             },
