@@ -88,6 +88,8 @@ pub(super) struct Rights {
     pub(super) has_gained: bool,
     /// Whether a write lacked rights while no peer could give any.
     pub(super) lacks_peers: bool,
+    /// Whether this node keeps only the documents that it opens, and so may go away with the rest of a delivery.
+    pub(super) is_device: bool,
     pub(super) shortage: Option<Box<Shortage>>,
     /// Whether members refuse this node, because another process has its name.
     pub(super) is_double: bool,
@@ -103,9 +105,9 @@ pub(super) struct Shortage {
     pub(super) number: u64,
     /// The progress of the document at that time.
     pub(super) mark: (u64, u64),
-    /// The counters, and the missing rights of each.
+    /// The counters, and the missing rights.
     pub(super) places: Vec<CounterPath>,
-    pub(super) lacking: Vec<u64>,
+    pub(super) lacking: u64,
 }
 
 /// The peers to which a node hands over its rights.

@@ -86,6 +86,13 @@ impl Host {
     pub fn all_keep_promises(&self) -> bool {
         self.hub().survey().all_keep_promises()
     }
+
+    /// Returns whether they also have the rules of version 0.1.4 for keys and deliveries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_take_shares(&self) -> bool {
+        self.hub().survey().all_take_shares()
+    }
 }
 
 #[inline(never)]

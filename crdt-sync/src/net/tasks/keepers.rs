@@ -22,7 +22,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
         task.poll(&mut host).await;
         let (is_sure, is_in_doubt) = {
             let ours = hub.placed.certainty.read();
-            (ours.is_sure(), ours.is_in_doubt())
+            (ours.is_sure() && !ours.awaits_admission(), ours.is_in_doubt())
         };
         if std::mem::replace(&mut was_in_doubt, is_in_doubt) && !is_in_doubt {
             // The store gets the shorter history of the placement.

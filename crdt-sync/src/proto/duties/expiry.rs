@@ -201,7 +201,7 @@ pub(crate) async fn answer_sync(site: &mut impl HostEffects, link_id: u64, numbe
 /// Lets a link stand in for the answers of all members, if some give none: those of version 0.1.2, and those without a direct
 /// link. Returns whether there is nothing more to do in this interval.
 fn note_contact(site: &mut impl HostContext, survey: &ClusterView) -> bool {
-    if survey.all_keep_promises() && !survey.is_sparse {
+    if survey.all_keep_promises() && survey.unreached.is_empty() && !survey.is_sparse {
         return true;
     }
     let now = site.now();

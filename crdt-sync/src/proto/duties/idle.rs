@@ -1,16 +1,20 @@
 //! The regular look at a document in memory.
 
 use super::effects::HostEffects;
+use crate::proto::keepers::shares;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::Usage;
 use crate::proto::multidoc::policy::{self, LinkContext};
 
-/// Tells the engine of a named document which members its agreements need.
+/// Tells the engine of a named document which members its agreements need, and lets it take its shares.
 pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, survey: &ClusterView, document: &H::Document) {
     if !document.as_ref().is_empty() {
         let needs = host.read(document, Machine::needs);
         survey.instruct(host, document.as_ref(), needs);
+        if host.read(document, Machine::has_open_deliveries) {
+            shares::take(host, document.as_ref());
+        }
     }
 }
 
@@ -27,8 +31,13 @@ pub(crate) fn sweep<H: HostEffects>(
     }
     host.track(document);
     let (usage, mut compared) = (measure(host), None);
+    let is_used = |host: &mut H, link: &H::Link| host.port(link).mux(|mux| mux.is_used(name));
+    // The next sale can come to any host, and need the units of any other one.
+    let is_on_sale = !usage.is_full
+        && host.read(document, Machine::lists_starts)
+        && host.links().iter().any(|link| is_used(host, link));
     for link in host.links() {
-        if usage.closes(host.port(&link).mux(|mux| mux.is_used(name))) {
+        if usage.closes(is_on_sale || is_used(host, &link)) {
             let state = host.read(document, Machine::state_hash);
             if policy::close_idle(&mut host.port(&link), name, state) {
                 compared = Some(state);

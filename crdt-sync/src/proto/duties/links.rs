@@ -16,7 +16,7 @@ pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// With fewer peers than this, a host passes on each new member at once.
 pub(crate) const FEW_PEERS: usize = 9;
 
-/// Reviews the links, passes on new members, and confirms the store of a host that has become sure.
+/// Reviews the links, passes on new members, and notes in the store that the host has become sure or admitted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReviewTask {
     /// Whether the store has the data that made the host sure.
@@ -38,6 +38,11 @@ impl ReviewTask {
         if !self.is_confirmed && host.certainty(|ours| ours.is_sure()) && confirm(host).await {
             self.is_confirmed = true;
             host.tombstones(Tombstones::note_sure);
+        }
+        let admitted = host.certainty(|ours| ours.admitted());
+        if admitted != host.tombstones(|known| known.admitted()) && are_documents_stored(host).await {
+            let admitted = host.certainty(|ours| ours.admitted()).filter(|epoch| Some(*epoch) == admitted);
+            host.tombstones(|known| known.set_admitted(admitted));
         }
         review
     }
@@ -74,6 +79,10 @@ pub(super) fn publish_members(host: &mut impl HostContext) {
 }
 
 async fn confirm(host: &mut impl HostEffects) -> bool {
+    are_documents_stored(host).await && host.commit_tombstones().await && host.confirm_store().await
+}
+
+async fn are_documents_stored(host: &mut impl HostEffects) -> bool {
     let documents: Vec<_> =
         host.loaded().into_iter().map(|it| (host.read(&it, Machine::token), it)).collect();
     for (token, document) in documents {
@@ -81,5 +90,5 @@ async fn confirm(host: &mut impl HostEffects) -> bool {
             return false;
         }
     }
-    host.commit_tombstones().await && host.confirm_store().await
+    true
 }

@@ -10,13 +10,11 @@ use super::barrier::SyncBarrier;
 use super::context::HostContext;
 use super::join::NotReady;
 use super::review::review;
+use super::shares;
 use super::view::{ClusterView, Member, Silent};
-use crate::proto::machine::shortage::Supply;
 use crate::proto::tombstones::MemberFlags;
 
 pub(crate) const AWAY_AFTER: Duration = Duration::from_secs(10);
-/// The time in which the linked keepers take their shares of held units.
-const SHARING: Duration = Duration::from_millis(400);
 
 /// The thing that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +45,6 @@ pub struct AbsenceCheck {
     barrier: SyncBarrier,
     /// The number of refused edits of the document before the attempt.
     refusals: Option<u64>,
-    /// The time since which only held units could serve the sale.
-    held_since: Option<Duration>,
 }
 
 /// The reason why a member blocks some calls.
@@ -68,17 +64,14 @@ impl AbsenceCheck {
     /// Begins the check for a name, or for a prefix.
     #[must_use]
     pub fn new(name: &str, need: Need) -> Self {
-        Self {
-            name: name.to_owned(),
-            need,
-            barrier: SyncBarrier::about(name),
-            refusals: None,
-            held_since: None,
-        }
+        Self { name: name.to_owned(), need, barrier: SyncBarrier::about(name), refusals: None }
     }
 
-    /// Call it before each attempt of a sale, if other edits can come between the attempt and [`poll`](Self::poll).
+    /// Call it before each attempt of a sale. Other edits can come between the attempt and [`poll`](Self::poll).
     pub(crate) fn begin_attempt(&mut self, site: &mut impl HostContext) {
+        if site.input(&self.name, |engine, _| engine.has_open_deliveries()) == Some(true) {
+            shares::take(site, &self.name);
+        }
         self.refusals = site.input(&self.name, |engine, _| engine.refusals());
     }
 
@@ -147,12 +140,7 @@ impl AbsenceCheck {
 
     /// Returns whether these members have too few rights for the refused sale.
     fn lacks_supply(&mut self, site: &mut impl HostContext, members: &[String]) -> bool {
-        let now = site.now().mono;
-        match site.input(&self.name, |engine, now| engine.supply(members, self.refusals, now)).flatten() {
-            None | Some(Supply::Enough) => false,
-            Some(Supply::Held) => now >= *self.held_since.get_or_insert(now) + SHARING,
-            Some(Supply::Short) => true,
-        }
+        site.input(&self.name, |engine, now| engine.lacks_supply(members, self.refusals, now)) == Some(true)
     }
 }
 

@@ -60,8 +60,21 @@ pub(crate) struct Completeness {
     pub(super) differing: BTreeSet<String>,
     pub(super) is_refused: bool,
     pub(super) join: Join,
+    pub(super) admission: Admission,
     /// For each member and each unreached peer, the last review at which it had a link, or else the first one that knew it.
     pub(super) contacts: BTreeMap<String, Duration>,
+}
+
+/// The right of a host to take [shares](super::shares) of deliveries.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    pub(super) epoch: Option<u64>,
+    /// Whether the first review may take the epoch from the store.
+    pub(super) is_stored: bool,
+    /// Whether configured peers were unreached at the admission. They can belong to an older cluster.
+    pub(super) lacks_peers: bool,
+    /// A hash of the retired hosts.
+    pub(super) retired: u32,
 }
 
 impl Completeness {
@@ -90,6 +103,7 @@ impl Completeness {
             doubts_peers: is_new && !start.was_sure,
             differing: BTreeSet::new(),
             is_refused: false,
+            admission: Admission { is_stored: start.is_confirmed, ..Admission::default() },
             contacts: BTreeMap::new(),
             join: Join::new(start.is_empty, must_join || !is_sure && !is_new),
         };
@@ -156,6 +170,15 @@ impl Completeness {
         self.holds(name) && (self.unsure.is_empty() || !self.unsure.contains(self.current.line(name)))
     }
 
+    /// Returns the epoch in which the host may take shares.
+    pub(crate) fn admitted(&self) -> Option<u64> {
+        self.admission.epoch
+    }
+
+    pub(crate) fn awaits_admission(&self) -> bool {
+        self.keeps_all && !self.few_links && self.admission.epoch.is_none()
+    }
+
     pub(crate) fn is_refused(&self) -> bool {
         self.is_refused
     }
@@ -198,6 +221,7 @@ impl Completeness {
             is_in_doubt: self.is_in_doubt(),
             doubts_peers: self.doubts_peers,
             has_fixed_peers: self.has_fixed_peers,
+            retired: self.admission.retired,
             unsure: self.unsure.iter().map(|prefix| line_hash(prefix)).collect(),
         }
     }

@@ -4,6 +4,7 @@
 //! - `completeness`: the placement of a host, and the lines that it is not sure of
 //! - `context`: a whole host, as the following layers see it
 //! - `view`: the rule that says which members must answer about a name
+//! - `shares`: when a host may take its share of a delivery
 //! - `review`: the question *sure*
 //! - `sole_holder`: whether a host alone decides about a name
 //! - `barrier`: the question *heard*
@@ -15,5 +16,6 @@ pub(crate) mod completeness;
 pub(crate) mod context;
 pub(crate) mod join;
 pub(crate) mod review;
+pub(crate) mod shares;
 mod sole_holder;
 pub(crate) mod view;

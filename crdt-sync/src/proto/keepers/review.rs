@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::join::{LinkSummary, NotReady};
+use super::shares;
 use super::view::{ClusterView, Linked, Member, Silent};
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
@@ -62,6 +63,7 @@ pub(crate) fn review(site: &mut impl HostContext) -> Review {
     if has_become_sure {
         site.root_input(|engine, _| engine.set_sure(true));
     }
+    shares::review(site, &survey, &donors);
     let ours = standing(site, &survey, Times::default());
     let has_deadlines = site.tombstones(|known| {
         for (name, link) in survey.links() {
@@ -111,7 +113,14 @@ pub(crate) fn note_horizon(
 /// Returns the note about this host.
 pub(crate) fn standing(site: &mut impl HostContext, survey: &ClusterView, times: Times) -> Standing {
     let trust = site.certainty(|ours| ours.trust());
-    Standing { wall_ms: site.now().wall_ms, times, roster: survey.roster, trust, takes_early_data: true }
+    Standing {
+        wall_ms: site.now().wall_ms,
+        times,
+        roster: survey.roster,
+        trust,
+        takes_early_data: true,
+        takes_shares: true,
+    }
 }
 
 fn note_contacts(ours: &mut Completeness, survey: &ClusterView, at: Duration) {

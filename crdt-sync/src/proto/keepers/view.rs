@@ -50,7 +50,7 @@ pub(crate) struct ClusterView {
     /// All others on the roster or with a link, by name.
     pub(crate) members: BTreeMap<String, Member>,
     /// The configured peers that count as members.
-    pub(super) unreached: Vec<String>,
+    pub(crate) unreached: Vec<String>,
     pub(super) dialling: Dialling,
     /// A hash of the names on the roster.
     pub(super) roster: u64,
@@ -206,7 +206,15 @@ impl ClusterView {
             let traits = link.and_then(Linked::traits).unwrap_or(member.traits);
             traits.has(MemberFlags::PROMISES) && !traits.has(MemberFlags::FIXED_PEERS)
         };
-        (self.few_links || !self.is_sparse) && self.unreached.is_empty() && self.members.values().all(keeps)
+        // A peer that never starts must not switch the rules off. On version 0.1.3 it does, and all must use the same.
+        let knows_enough = self.unreached.is_empty()
+            || !self.members.is_empty() && self.members.values().all(Member::takes_shares);
+        (self.few_links || !self.is_sparse) && knows_enough && self.members.values().all(keeps)
+    }
+
+    /// Returns whether each member also has the rules of version 0.1.4 for keys and deliveries.
+    pub(crate) fn all_take_shares(&self) -> bool {
+        self.all_keep_promises() && self.members.values().all(Member::takes_shares)
     }
 
     /// Returns the linked hosts with the same setting and at least this progress.
@@ -271,11 +279,16 @@ impl ClusterView {
 }
 
 impl Member {
+    pub(super) fn takes_shares(&self) -> bool {
+        let standing = self.link.as_ref().and_then(|link| link.standing.as_ref());
+        standing.map_or(self.traits.has(MemberFlags::SHARES), |(theirs, _)| theirs.takes_shares)
+    }
+
     pub(crate) fn is_device(&self) -> bool {
         match &self.link {
             Some(link) if !link.may_be_host => true,
             Some(Linked { keeps_all: Some(keeps_all), .. }) => !keeps_all,
-            _ => self.traits.has(MemberFlags::DEVICE) && !self.traits.has(MemberFlags::KEEPS_ALL),
+            _ => self.traits.is_device(),
         }
     }
 }
@@ -351,7 +364,7 @@ impl fmt::Display for Silent {
 
 impl std::error::Error for Silent {}
 
-fn hash(name: &str) -> u64 {
+pub(super) fn hash(name: &str) -> u64 {
     let mut hasher = SipHasher24::new();
     hasher.write(name.as_bytes());
     hasher.finish()

@@ -3,6 +3,7 @@
 //! `Engine` documents the methods. It adds the type of the document.
 
 mod clones;
+mod deliveries;
 mod early;
 mod freeze;
 mod guest_changes;
@@ -20,7 +21,7 @@ mod query;
 mod rights;
 mod roster;
 mod saved;
-pub(super) mod shortage;
+mod shortage;
 mod stability;
 mod stock;
 mod stranded;

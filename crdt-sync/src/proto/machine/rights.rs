@@ -128,7 +128,7 @@ impl Machine {
     }
 
     /// Returns the replica ids that can give or take rights, each with its first connection.
-    fn holders(&self) -> BTreeMap<ReplicaId, PeerId> {
+    pub(super) fn holders(&self) -> BTreeMap<ReplicaId, PeerId> {
         let mut holders = BTreeMap::new();
         let own = self.state.replica();
         for (id, peer) in self.peers.iter().filter(|(_, peer)| peer.is_live() && !peer.share.leaving) {
@@ -363,9 +363,9 @@ impl Machine {
         if drawn.is_empty() || !self.moves_rights() || self.rights.is_leaving() {
             return;
         }
-        self.note_shortage(&drawn);
         // The order of the scratches is random.
         drawn.sort_unstable();
+        self.note_shortage(&mut drawn, now);
         let longest = self.longest_place();
         let drawn = drawn.into_iter().filter(|(place, _)| place.len() <= longest);
         drawn.for_each(|(place, lacking)| self.rights.drew(place, lacking));

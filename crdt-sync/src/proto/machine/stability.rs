@@ -245,6 +245,9 @@ impl Machine {
         if self.begin_write(now).is_err() {
             return false;
         }
+        if self.close_deliveries(stable, now) {
+            return true;
+        }
         // State transfers and snapshots keep the removed entries that they have not sent yet.
         let most = (self.config.walk_stash / 2).min(self.config.max_update_bytes / 32).max(1);
         let is_staged = self.stage_agreed_requests(stable, most)

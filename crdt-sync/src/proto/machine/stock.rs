@@ -60,9 +60,10 @@ impl Machine {
         let ids: BTreeMap<ReplicaId, &Peer> =
             takers.into_iter().filter_map(|peer| Some((peer.share.writer?, peer))).collect();
         let has_no_vector = ids.values().any(|peer| peer.vector_follows);
-        // A missing update can be the takeover of a new start. Its arrival causes the next look.
-        let is_behind =
-            self.state.is_partial() || ids.values().any(|peer| peer.holdings.beyond(self.state.held()) > 0);
+        // A missing update can be the takeover of a new start, or a share. Its arrival causes the next look.
+        let has_more =
+            |peer: &&Peer| peer.holdings.beyond(self.state.held()) > 0 || self.awaits_share_of(&peer.name);
+        let is_behind = self.state.is_partial() || ids.values().any(has_more);
         let ids: Vec<ReplicaId> = ids.into_keys().collect();
         self.rights.may_be_uneven = has_no_vector;
         if has_no_vector || is_behind || ids.is_empty() || self.rights.is_leaving() || self.is_contested() {

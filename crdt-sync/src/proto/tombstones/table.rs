@@ -39,6 +39,7 @@ const IMPLAUSIBLE_MS: u64 = 3_600_000;
 /// first kind leaves the store.
 const TRAITS: &str = "\0m";
 const AGREED: &str = "\0t";
+const ADMITTED: &str = "\0s";
 const NEVER_SURE: &str = "\0n";
 
 /// Returns the key of a document's tombstone in a comparison, or the reverse.
@@ -105,6 +106,8 @@ pub(crate) struct Tombstones {
     inherits: bool,
     /// Whether the host was ever sure with this store, or with its original.
     was_sure: bool,
+    /// The epoch in which the data of the store lets its host take shares of deliveries.
+    admitted: Option<u64>,
     /// Whether the store has a head, and whether it lacks a change of it.
     has_head: bool,
     is_head_changed: bool,
@@ -124,6 +127,12 @@ impl MemberFlags {
     pub(crate) const KEEPS_ALL: Self = Self(8);
     /// It has dialled its configured peers only.
     pub(crate) const FIXED_PEERS: Self = Self(16);
+    /// It has version 0.1.4 or later.
+    pub(crate) const SHARES: Self = Self(32);
+
+    pub(crate) fn is_device(self) -> bool {
+        self.has(Self::DEVICE) && !self.has(Self::KEEPS_ALL)
+    }
 
     pub(crate) fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0
@@ -221,7 +230,7 @@ impl Tombstones {
     pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
         for entry in entries {
             match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
-                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 31)),
+                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
                 None if entry.starts_with('\0') => {}
                 None => self.add_member(&entry, MemberFlags::DELETES),
             }
@@ -286,6 +295,10 @@ impl Tombstones {
     /// Notes that the store has all data that made the host sure.
     pub(crate) fn note_sure(&mut self) {
         self.is_head_changed |= !std::mem::replace(&mut self.was_sure, true);
+    }
+
+    pub(crate) fn set_admitted(&mut self, epoch: Option<u64>) {
+        self.is_head_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
     }
 
     /// Notes the present clocks of linked members. `is_member` tells which of the others still count.
@@ -410,6 +423,14 @@ impl Tombstones {
         self.was_sure
     }
 
+    pub(crate) fn admitted(&self) -> Option<u64> {
+        self.admitted
+    }
+
+    pub(crate) fn member_names(&self) -> impl Iterator<Item = &String> {
+        self.members.keys()
+    }
+
     pub(crate) fn keep(&self) -> Duration {
         Duration::from_millis(self.keep_ms)
     }
@@ -446,6 +467,7 @@ impl Tombstones {
         to.number(self.times.covered_ms);
         let mut entries = vec![format!("{AGREED}{}", self.times.agreed_ms)];
         entries.extend((!self.was_sure).then(|| NEVER_SURE.to_owned()));
+        entries.extend(self.admitted.map(|epoch| format!("{ADMITTED}{epoch}")));
         entries.extend(self.members());
         entries.truncate(MAX_MEMBERS);
         write_members(&entries, &mut to);
@@ -534,6 +556,7 @@ impl Tombstones {
         let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
         self.times.agreed_ms = agreed.max().unwrap_or(0);
         self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
+        self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
         self.add_members(entries);
         (self.has_head, self.has_new_members) = (true, false);
         Ok(())

@@ -44,6 +44,8 @@ pub(crate) struct Standing {
     pub(crate) trust: Trust,
     /// Whether it accepts the frame *early*. Version 0.1.3 does not, and ignores this flag.
     pub(crate) takes_early_data: bool,
+    /// Whether it has the rules of version 0.1.4 for keys and deliveries.
+    pub(crate) takes_shares: bool,
 }
 
 /// How far other hosts can rely on the data of a host.
@@ -57,6 +59,8 @@ pub(crate) struct Trust {
     pub(crate) doubts_peers: bool,
     /// Whether it dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
+    /// A hash of the retired hosts, from which it takes no more data. Version 0.1.3 tells 0.
+    pub(crate) retired: u32,
     /// The [hashes](line_hash) of its lines of the placement whose documents it may lack.
     pub(crate) unsure: BTreeSet<u32>,
 }
@@ -145,16 +149,17 @@ impl Notes {
         self.probes.retain(|_, (asked, _)| now < *asked + PROBE_LIFE);
     }
 
-    /// Returns whether another comparison can end a doubt of this side, because the peer has become sure since the last one.
-    /// The caller then starts it.
+    /// Returns whether another comparison can end a doubt of this side, because the peer has become sure since the last one,
+    /// or has retired a host. The caller then starts it.
     pub(crate) fn take_new_trust(&mut self) -> bool {
         let is_unsure = self.told.as_ref().is_some_and(|(ours, _)| !ours.is_sure || !ours.unsure.is_empty());
         let (Some((theirs, _)), Some(compared)) = (&self.standing, &mut self.compared) else { return false };
         let is_new = (theirs.trust.is_sure, &theirs.trust.unsure) != (compared.is_sure, &compared.unsure);
-        if is_unsure && is_new {
+        let is_due = is_unsure && is_new || theirs.trust.retired != compared.retired;
+        if is_due {
             compared.clone_from(&theirs.trust);
         }
-        is_unsure && is_new
+        is_due
     }
 
     /// Returns whether the peer lacks this trust, or a step of the clock if `with_clock` is set.
@@ -202,12 +207,15 @@ impl Note {
     }
 }
 
-/// Six numbers of eight bytes: the clock, the three times, the roster and the flags. The hashes of lines follow.
+/// Six numbers of eight bytes: the clock, the three times, the roster, and the flags with the retired hosts in their upper
+/// half. The hashes of lines follow.
 impl Standing {
     fn to_bytes(&self) -> Vec<u8> {
-        let Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, unsure } = &self.trust;
-        let flags = [is_sure, is_in_doubt, doubts_peers, has_fixed_peers, &self.takes_early_data];
-        let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum();
+        let Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, retired, unsure } = &self.trust;
+        let flags =
+            [is_sure, is_in_doubt, doubts_peers, has_fixed_peers, &self.takes_early_data, &self.takes_shares];
+        let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum::<u64>();
+        let flags = flags | u64::from(*retired) << 32;
         let Times { agreed_ms, covered_ms, purged_ms } = self.times;
         let numbers = [self.wall_ms, agreed_ms, covered_ms, purged_ms, self.roster, flags];
         let lines = unsure.iter().flat_map(|line| line.to_le_bytes());
@@ -221,13 +229,15 @@ impl Standing {
         let [is_sure, is_in_doubt, doubts_peers, has_fixed_peers] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
         let lines = lines.as_chunks().0.iter().map(|line| u32::from_le_bytes(*line));
         let unsure = lines.filter(|line| *line != 0).collect();
-        let trust = Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, unsure };
+        let retired = (flags >> 32) as u32;
+        let trust = Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, retired, unsure };
         Some(Self {
             wall_ms,
             times: Times { agreed_ms, covered_ms, purged_ms },
             roster,
             trust,
             takes_early_data: flags & 16 != 0,
+            takes_shares: flags & 32 != 0,
         })
     }
 }
@@ -238,13 +248,21 @@ mod tests {
 
     #[test]
     fn a_note_survives_its_keys() {
-        let trust = Trust { doubts_peers: true, unsure: [line_hash("eu/")].into(), ..Trust::default() };
+        let trust =
+            Trust { doubts_peers: true, retired: 7, unsure: [line_hash("eu/")].into(), ..Trust::default() };
         let times = Times { agreed_ms: 2, covered_ms: 3, purged_ms: 4 };
         for note in [
             Note::Setting("eu/ = paris oslo\n* = tokyo".parse().unwrap()),
             Note::Progress(Progress::Delivered),
             Note::Progress(Progress::Clear),
-            Note::Standing(Standing { wall_ms: 1, times, roster: 5, trust, takes_early_data: true }),
+            Note::Standing(Standing {
+                wall_ms: 1,
+                times,
+                roster: 5,
+                trust,
+                takes_early_data: true,
+                takes_shares: true,
+            }),
         ] {
             assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
         }

@@ -1,0 +1,79 @@
+//! When a host may take its share of a delivery to a stock.
+//!
+//! Hosts can have different lists of keepers. The shares stay within the delivery as long as each taker lists all other takers.
+//! A list that only grows keeps this true. But a host can lack a share that was taken without it on the list, by a host that is
+//! no longer on its list, or by its own lost disk. So it must be *admitted* in each *epoch*, which ends with its store, its
+//! placement or the retirement of a host. It is admitted when it has compared its documents with each host in that epoch.
+//! It has then seen all such shares, and the others list it.
+
+use super::context::HostContext;
+use super::view::{ClusterView, Member, hash};
+use crate::proto::machine::{Donor, Machine};
+use crate::proto::tombstones::MemberFlags;
+
+/// Ends or grants the admission, and notes the members that divide deliveries.
+pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[Donor]) {
+    let (epoch, retired) = epoch(site, view);
+    let hosts = || view.members.iter().filter(|(_, member)| !member.is_device());
+    let former = site.root(Machine::retired);
+    let (stored, knows_all) = site.tombstones(|known| {
+        // A host that is cut off would miss the change of the rules, and a repeat would count twice.
+        let may_switch = view.few_links || hosts().all(|(_, member)| member.takes_shares());
+        for (name, member) in view.members.iter().filter(|(_, member)| member.takes_shares()) {
+            if may_switch || member.is_device() {
+                known.add_member(name, MemberFlags::SHARES);
+            }
+        }
+        // A peer names its members before the comparison. Its roster can take longer.
+        let is_known =
+            |name: &String| *name == view.own || view.members.contains_key(name) || former.contains(name);
+        (known.admitted(), known.member_names().all(is_known))
+    });
+    let has_delivered = |(name, member): (&String, &Member)| {
+        let (Some(link), Some(donor)) = (&member.link, donors.iter().find(|donor| donor.name == *name))
+        else {
+            return false;
+        };
+        let is_in_epoch =
+            link.has_same_placement && link.compared.as_ref().is_some_and(|it| it.retired == retired);
+        is_in_epoch && link.has_arrived() && !link.has_failed && (knows_all || donor.has_same_roster)
+    };
+    let admitted = site.certainty(|ours| {
+        let is_complete = ours.keeps_all && ours.unsure.is_empty() && !ours.is_refused;
+        let admission = &mut ours.admission;
+        if std::mem::take(&mut admission.is_stored) {
+            admission.epoch = stored;
+        }
+        let has_found_cluster = admission.lacks_peers && view.links().any(|(_, link)| link.found_new);
+        admission.epoch.take_if(|old| *old != epoch || has_found_cluster);
+        if is_complete && hosts().all(has_delivered) {
+            (admission.epoch, admission.lacks_peers) = (Some(epoch), !view.unreached.is_empty());
+        }
+        admission.retired = retired;
+        admission.epoch
+    });
+    if stored.is_some() && stored != admitted {
+        site.tombstones(|known| known.set_admitted(None));
+    }
+}
+
+/// Lets the engine of a document answer its new deliveries.
+pub(crate) fn take(site: &mut impl HostContext, name: &str) {
+    // An older view can lack a host that is admitted already.
+    let view = ClusterView::of(site);
+    let (epoch, _) = epoch(site, &view);
+    let is_admitted = site.certainty(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused);
+    // The access rule has no part in the list, because it can differ between hosts.
+    let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
+    let keepers = hosts.chain([&view.own]).filter(|host| is_admitted && view.placement.holds(host, name));
+    let keepers: Vec<String> = keepers.cloned().collect();
+    site.input(name, |engine, now| engine.take_shares(name, view.keeps_all.then_some(&keepers), now));
+}
+
+/// Returns a hash of the present epoch, and one of the retired hosts.
+fn epoch(site: &mut impl HostContext, view: &ClusterView) -> (u64, u32) {
+    let mut retired = site.root(Machine::retired);
+    site.tombstones(|known| retired.retain(|name| !known.traits(name).is_device()));
+    let retired = retired.iter().map(|name| hash(name) as u32).fold(0, u32::wrapping_add);
+    (hash(&format!("{retired} {} {}", view.own, view.placement)), retired)
+}

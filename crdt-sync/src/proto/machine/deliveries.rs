@@ -1,0 +1,68 @@
+//! The shares of deliveries to the stocks of a `Json` document. `crdt-core/src/json/shares.rs` has the rules.
+
+use crdt_core::clock::CausalContext;
+use crdt_core::json::Taker;
+use crdt_core::{Delta, Doc, Json};
+
+use super::Machine;
+use crate::proto::time::Now;
+
+/// About the bytes of a share in an update.
+const SHARE_BYTES: usize = 512;
+
+impl Machine {
+    pub(crate) fn has_open_deliveries(&self) -> bool {
+        self.state.doc().json().is_some_and(|json| json.has_open_deliveries())
+    }
+
+    /// Returns whether a member may still take a share.
+    pub(super) fn awaits_share_of(&self, member: &str) -> bool {
+        self.state.doc().json().is_some_and(|json| json.awaits_share_of(member))
+    }
+
+    /// Answers each new delivery of the document with this name. The share is empty unless this node is one of the `keepers`.
+    /// A device has none.
+    pub(crate) fn take_shares(&mut self, name: &str, keepers: Option<&[String]>, now: Now) {
+        self.rights.is_device = keepers.is_none();
+        // A clone, or the next start without a store, would take the share again.
+        let may_take = self.disk.is_some() && !self.is_contested();
+        let Some(taker) = self.taker(keepers.filter(|_| may_take).unwrap_or_default(), now) else { return };
+        let is_due = |this: &Self| this.state.doc().json().is_some_and(|json| json.has_share_for(&taker));
+        while is_due(self) && self.draw(now, &|json, most| json.take_shares(&taker, name, most)) {
+            self.check_stability_soon(now);
+        }
+    }
+
+    /// Closes some of the deliveries that all members have, or bids for their rest. Returns whether there were any.
+    pub(super) fn close_deliveries(&mut self, stable: &CausalContext, now: Now) -> bool {
+        if !self.has_open_deliveries() || self.is_contested() {
+            return false;
+        }
+        let mut members = self.others();
+        members.extend((!self.rights.is_device).then(|| self.roster.own().to_owned()));
+        let Some(taker) = self.taker(&members, now) else { return false };
+        self.draw(now, &|json, most| json.close_deliveries(&taker, stable, most))
+    }
+
+    fn taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
+        // A part of a state can have a delivery without its shares.
+        let is_ready = !self.state.is_partial() && self.may_repair() && !self.needs_listing();
+        is_ready.then(|| self.begin_write(now).ok())??;
+        Some(Taker::new(self.state.replica()?, self.roster.own(), members))
+    }
+
+    /// Writes one update, which no peer gets before the store has it. Returns whether there was a change.
+    fn draw(&mut self, now: Now, change: &dyn Fn(&Doc<Json>, usize) -> Delta<Json>) -> bool {
+        let mut most = self.config.max_update_bytes.div_ceil(SHARE_BYTES);
+        while most > 0 && self.state.doc_mut().stage_json(&|json| change(json, most)) {
+            if matches!(self.finish_write(Vec::new(), now), Ok(Some(_))) {
+                let end = self.state.log().end();
+                self.disk.iter_mut().for_each(|disk| disk.await_durable(end));
+                return true;
+            }
+            // The paths are long.
+            most /= 4;
+        }
+        false
+    }
+}
