@@ -9,7 +9,9 @@
 //! - `effects`: its memory and its disk, for the duties in `proto`
 //! - `duties`: the timers of these duties
 //! - `cluster`: the calls for whole hosts
+//! - `absence`: the questions of their requests about members that are away
 
+mod absence;
 mod cluster;
 mod disk;
 mod duties;

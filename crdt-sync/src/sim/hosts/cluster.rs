@@ -254,6 +254,20 @@ impl<T: Wire> Hosts<T> {
         self.crash(host);
     }
 
+    /// Ends both hosts, and puts the disk of the first one into the second one. So its store gets a new name.
+    pub fn move_disk(&mut self, from: usize, to: usize) {
+        self.hosts[to].disk = self.hosts[from].disk.shared();
+        self.crash(to);
+        self.wipe(from);
+    }
+
+    /// Replaces the configured peers of a host.
+    pub fn set_peers(&mut self, host: usize, peers: &[usize]) {
+        if let Some(configured) = &mut self.hosts[host].settings.peers {
+            *configured = peers.iter().copied().filter(|peer| *peer != host).collect();
+        }
+    }
+
     /// Returns the disk of a host.
     #[must_use]
     pub fn disk(&self, host: usize) -> &HostDisk<T> {

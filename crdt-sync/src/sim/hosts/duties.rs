@@ -100,7 +100,9 @@ impl<T: Wire> Host<T> {
 
     /// Does the work of each second.
     pub(super) fn tick(&mut self) {
-        let may_have_news = self.now.mono < 2 * HANDSHAKE || self.links.len() >= FEW_PEERS;
+        let may_have_news = self.now.mono < 2 * HANDSHAKE
+            || self.links.len() >= FEW_PEERS
+            || self.certainty.awaits_admission();
         if self.duties.has_news || may_have_news || !self.loaded.is_empty() {
             let survey = self.review().survey;
             self.loaded().iter().for_each(|document| name_keepers(self, &survey, document));

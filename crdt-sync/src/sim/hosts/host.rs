@@ -42,8 +42,8 @@ const COMMIT: (u64, u64) = (30, 250);
 pub(super) struct Settings {
     pub(super) at: usize,
     pub(super) keeps_all: bool,
-    /// The number of hosts in the cluster of a whole host. Any other one only exchanges documents.
-    pub(super) cluster: Option<usize>,
+    /// The configured peers of a whole host. Any other one only exchanges documents.
+    pub(super) peers: Option<Vec<usize>>,
     pub(super) placement: Placement,
     pub(super) keep_tombstones: Duration,
     rest_after: Duration,
@@ -134,7 +134,7 @@ impl Settings {
     pub(super) fn plain(at: usize, keeps_all: bool) -> Self {
         Self {
             keeps_all,
-            cluster: None,
+            peers: None,
             keep_tombstones: Duration::MAX,
             ..Self::whole(at, &HostsConfig::new(0))
         }
@@ -144,7 +144,7 @@ impl Settings {
         Self {
             at,
             keeps_all: true,
-            cluster: Some(config.hosts),
+            peers: Some((0..config.hosts).filter(|peer| *peer != at).collect()),
             placement: config.placement.clone(),
             keep_tombstones: config.keep_tombstones,
             rest_after: config.rest_after,
@@ -197,7 +197,7 @@ impl<T: Wire> Host<T> {
             removed: None,
             due: None,
             root_due: None,
-            sweep_at: if settings.cluster.is_some() { TICK.mul_f32(rng.random()) } else { SWEEP },
+            sweep_at: if settings.peers.is_some() { TICK.mul_f32(rng.random()) } else { SWEEP },
             commit_at: None,
             events: Vec::new(),
             closed: Vec::new(),
@@ -234,6 +234,7 @@ impl<T: Wire> Host<T> {
         // The roster lacks the name if the two hosts have never met.
         let _ = self.input_root(|root, now| root.retire(&name, now));
         self.settings.retired.push(name);
+        self.duties.has_news = true;
     }
 
     pub(super) fn takes_links(&self) -> bool {
@@ -241,7 +242,7 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn is_whole(&self) -> bool {
-        self.settings.cluster.is_some()
+        self.settings.peers.is_some()
     }
 
     pub(super) fn set_time(&mut self, time: Duration) {

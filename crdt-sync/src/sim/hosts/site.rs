@@ -86,14 +86,12 @@ impl<T: Wire> HostContext for Host<T> {
     }
 
     fn dialling(&self) -> Dialling {
-        let hosts = self.settings.cluster.unwrap_or(0);
-        let is_unreached = |at: &usize| {
-            *at != self.settings.at && !self.links.contains_key(at) && !self.absent.contains_key(at)
-        };
+        let peers = self.settings.peers.as_deref().unwrap_or_default();
+        let is_unreached = |at: &usize| !self.links.contains_key(at) && !self.absent.contains_key(at);
         Dialling {
-            unreached: (0..hosts).filter(is_unreached).map(name_of_host).collect(),
+            unreached: peers.iter().copied().filter(is_unreached).map(name_of_host).collect(),
             unlinked: self.absent.keys().copied().map(name_of_host).collect(),
-            awaits_peers: self.now.mono < HANDSHAKE && self.links.len() + 1 < hosts,
+            awaits_peers: self.now.mono < HANDSHAKE && self.links.len() < peers.len(),
             is_rejected: self.duties.is_rejected,
         }
     }

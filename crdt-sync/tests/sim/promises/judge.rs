@@ -2,7 +2,9 @@
 
 use crdt_core::Json;
 
+use super::client::Client;
 use super::oracle::{Broken, Verdict, has_stock, number, read, require, runs_at, runs_in};
+use super::outage::EVENT;
 use super::plan::{Name, STOCKS, Step};
 use super::world::{World, stock_kinds};
 
@@ -53,6 +55,18 @@ impl World {
         self.perform(Step::Stop(host))?;
         self.until(PATIENCE, |world| Ok(!world.hosts.is_up(host)))?;
         require!(self.drained.contains(&host), "progress: a stop leaves data only here", "host {host}");
+        Ok(())
+    }
+
+    /// Lets all hosts meet again, and takes one away.
+    pub(super) fn outage(&mut self, seed: u64) -> Verdict {
+        let holders = self.holders(EVENT);
+        if holders.len() > 1 {
+            self.mend();
+            self.wait(4 * LOOK)?;
+            let fault = Client::new(&mut self.hosts, (0..self.all).collect(), seed).outage(&holders)?;
+            self.oracle.count(fault);
+        }
         Ok(())
     }
 

@@ -1,15 +1,20 @@
-//! Whole hosts of JSON documents under all faults at once. One oracle checks the five promises of the manual.
+//! Whole hosts of JSON documents under all faults at once. Oracles check the six promises of the manual.
 //!
 //! - `plan`: the steps of a history, and their choice by a seed
 //! - `oracle`: the record of all requests, and the checks
 //! - `world`: the clients and the operator, which perform the steps
 //! - `judge`: the checks after all faults have ended
+//! - `client`, `outage`: the calls while one host is away, at the end of each history
+//! - `life`: a cluster that grows and shrinks, for each tenth seed
 //! - `written`: histories for races that few seeds meet
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` their seeds.
 
+mod client;
 mod judge;
+mod life;
 mod oracle;
+mod outage;
 mod plan;
 mod world;
 mod written;
@@ -23,7 +28,7 @@ use self::plan::Plan;
 use self::world::World;
 
 /// Each of these must happen in 200 histories, so that no check is idle.
-const EXERCISED: [&str; 23] = [
+const EXERCISED: [&str; 26] = [
     "crashes",
     "deletions",
     "empty disks",
@@ -32,6 +37,9 @@ const EXERCISED: [&str; 23] = [
     "keyed first writes",
     "keyed writes to a reused name",
     "keys with two bodies",
+    "outages by a crash",
+    "outages by a cut",
+    "outages by a stop",
     "purges",
     "refused stores",
     "repeats that their host recognised",
@@ -56,7 +64,8 @@ fn play(plan: &Plan) -> (World, Verdict) {
         world.judge()?;
         world.story.clear();
         plan.steps.iter().try_for_each(|step| world.perform(*step))?;
-        world.finish()
+        world.finish()?;
+        world.outage(plan.seed)
     });
     let verdict = catch_unwind(steps).unwrap_or_else(|_| Err(Broken("a host panics", String::new())));
     (world, verdict)
@@ -117,6 +126,16 @@ fn random_histories_keep_all_promises() {
         let idle: Vec<_> = EXERCISED.into_iter().filter(|what| tally.get(what) < Some(&3)).collect();
         assert!(idle.is_empty(), "the histories have too few of {idle:?}");
     }
+}
+
+#[test]
+fn random_lives_of_a_cluster_keep_all_promises() {
+    let broken = seeds().filter(|seed| seed % 10 == 0).filter_map(|seed| {
+        let Broken(promise, details) = life::live(seed).err()?;
+        Some(format!("\nbroken: {promise}: {details}, seed {seed}"))
+    });
+    let broken: String = broken.collect();
+    assert!(broken.is_empty(), "{broken}");
 }
 
 /// These histories repeat a request in the first milliseconds of a link.

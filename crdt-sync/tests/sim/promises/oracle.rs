@@ -1,4 +1,4 @@
-//! The record of all requests, and the checks of the five promises.
+//! The record of all requests, and the checks of the first five promises.
 //!
 //! Each write also sets a field with its own number. So the value of a copy tells which *runs* it has, and the oracle reads
 //! no dots. It knows the true time, and looks at the disks when one of them is lost.
@@ -67,6 +67,8 @@ struct Deadline {
 
 #[derive(Default)]
 pub(super) struct Oracle {
+    /// Otherwise requests run as they do beside a host of version 0.1.3.
+    pub(super) is_upgraded: bool,
     runs: Vec<Run>,
     deletions: Vec<Deletion>,
     deadlines: Vec<Deadline>,
@@ -135,6 +137,10 @@ impl Share {
 
 /// The record.
 impl Oracle {
+    pub(super) fn new(is_upgraded: bool) -> Self {
+        Self { is_upgraded, ..Self::default() }
+    }
+
     pub(super) fn count(&mut self, what: &'static str) {
         *self.tally.entry(what).or_default() += 1;
     }
@@ -293,7 +299,7 @@ impl Oracle {
     }
 
     pub(super) fn strays(&self, runs: &Runs) -> usize {
-        self.requests(runs, |run, _| run.is_stray).len()
+        (&self.requests(runs, |run, _| run.is_stray) - &self.sales(runs)).len()
     }
 
     fn delivered(&self, runs: &Runs) -> i64 {
@@ -395,11 +401,19 @@ impl Oracle {
 
     fn judge_payments(&mut self, runs: &Runs, json: &Json) -> Verdict {
         let payments = self.requests(runs, |_, body| matches!(body, Body::Pay(_)));
-        let due: i64 =
-            payments.iter().map(|(_, body)| if let Body::Pay(sum) = body { *sum } else { 0 }).sum();
+        let mut sums = BTreeMap::<_, Vec<i64>>::new();
+        for (key, body) in &payments {
+            let Body::Pay(sum) = *body else { continue };
+            sums.entry((key, (!self.is_upgraded).then_some(sum))).or_default().push(sum);
+        }
+        // A wrong clock can make either body of a key the first one.
+        let add = |due: Vec<i64>, sums: &Vec<i64>| {
+            due.iter().flat_map(|due| sums.iter().map(move |sum| due + sum)).collect()
+        };
+        let due = sums.values().fold(vec![0], add);
         let (paid, items) = (number(json, "/paid"), json.get("items").map_or(0, Json::size));
-        require!(paid == due, "P1: a payment does not count once", "{paid} paid for {payments:?}");
-        require!(items == payments.len(), "P1: an item does not count once", "{items} for {payments:?}");
+        require!(due.contains(&paid), "P1: a payment does not count once", "{paid} paid for {payments:?}");
+        require!(items == sums.len(), "P1: an item does not count once", "{items} for {payments:?}");
         let keys: BTreeSet<u32> = payments.iter().map(|(key, _)| *key).collect();
         let (reused, listed) = (payments.len() - keys.len(), conflicts(json, Reason::Reused));
         require!(listed == reused, "P1: wrong conflicts of keys", "{listed} for {payments:?}");

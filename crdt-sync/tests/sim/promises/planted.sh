@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Switches off each rule behind the five promises, one at a time. The simulation of whole hosts must notice each.
+# Switches off each rule behind the six promises, one at a time. The simulation of whole hosts must notice each.
 #
 #   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]    with the rule `none`, all promises must hold
 #   bash crdt-sync/tests/sim/promises/planted.sh --check      only check that each switch fits the sources
@@ -100,6 +100,21 @@ switch second-check $PROTO/tombstones/table.rs 'Ok(has_aged.then(' 'Ok((!OFF && 
 switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)' 'if !OFF { known.cover_backup(now) }'
 holds purge-asks $PROTO/duties/expiry.rs 'answers.check_members().is_ok()'
 holds purge-asks $PROTO/duties/expiry.rs 'best.check_members().is_ok()'
+# P6
+fails absence $PROTO/keepers/absence.rs '!member.is_reached()'
+switch restart-is-no-absence $PROTO/keepers/absence.rs '>= AWAY_AFTER' '>= AWAY_AFTER || OFF'
+holds missing-when-ready $PROTO/keepers/absence.rs 'ours.join.is_over'
+fails former-name $PROTO/membership/roster/stored.rs 'rows == 1'
+fails unstarted-peer $PROTO/keepers/view.rs '!self.members.is_empty()'
+switch weak-creation $CORE/edit/mod.rs 'Some((weak, _)) => weak,' 'Some((weak, _)) => if OFF { self.value.inner.stamp() } else { weak },'
+switch key-alone $CORE/idempotency.rs 'if is_upgraded { 0 }' 'if !OFF && is_upgraded { 0 }'
+switch equal-creations $CORE/stock.rs '.map(|_| CREATED)' '.filter(|_| !OFF).map(|_| CREATED)'
+fails shares-of-deliveries $MACHINE/deliveries.rs 'self.disk.is_some()'
+switch stored-admission $PROTO/keepers/completeness.rs 'is_stored: ' 'is_stored: !OFF && '
+holds admission $PROTO/keepers/shares.rs 'hosts().all(has_delivered)'
+switch epochs $PROTO/keepers/shares.rs 'ours.admission.epoch == Some(epoch)' '(OFF && ours.is_sure || ours.admission.epoch == Some(epoch))'
+fails one-list $CORE/shares.rs 'key as u32 != self.list()'
+holds lowest-bid $CORE/shares.rs 'bid.2 == taker.name && is_stable(it, bid)'
 
 if [[ "$*" == --check ]]; then
     echo "the switches of ${#rules[@]} rules fit the sources"

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crdt_core::json::{self, Error, Kind, Kinds, Value};
 use crdt_core::{Json, JsonEditor};
-use crdt_sync::proto::Placement;
+use crdt_sync::proto::{AbsenceCheck, Need, Placement};
 use crdt_sync::sim::{HostDisk, HostEvent, Hosts, HostsConfig};
 
 use super::oracle::{
@@ -82,7 +82,7 @@ impl World {
         };
         Self {
             hosts: Hosts::cluster(&config, plan.seed).expect("the default configuration"),
-            oracle: Oracle::default(),
+            oracle: Oracle::new(plan.seed % 4 != 3),
             all: plan.hosts,
             names: plan.steps.iter().filter_map(named).collect(),
             placed: vec![placement.clone(); plan.hosts],
@@ -254,9 +254,15 @@ impl World {
             }
             let keyed = json::Request::new(&key.to_be_bytes(), &Value::from(text.trim()))
                 .or_bytes(text.as_bytes(), self.hosts.all_keep_promises(host));
-            match self
-                .run(host, (name, Some(request)), |json| json.run_once(&keyed, || edit(json, request)))?
-            {
+            let is_upgraded = self.oracle.is_upgraded && self.hosts.all_take_shares(host);
+            self.hosts.begin_attempt(host, &mut AbsenceCheck::new(name, Need::Rights));
+            let change = |json: JsonEditor<'_>| {
+                if is_upgraded {
+                    json.use_rules_of_0_1_4();
+                }
+                json.run_once(&keyed, || edit(json, request))
+            };
+            match self.run(host, (name, Some(request)), change)? {
                 Err(Error::Rights { .. }) => {
                     self.wait(200)?;
                     continue;

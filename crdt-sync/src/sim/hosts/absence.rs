@@ -1,0 +1,35 @@
+//! The questions that `crdt-host` asks for a request. The methods of `Host` with the same names describe them.
+
+use crdt_core::codec::Wire;
+
+use super::Hosts;
+use crate::proto::Silent;
+use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
+use crate::proto::keepers::view::ClusterView;
+
+#[doc(hidden)]
+impl<T: Wire> Hosts<T> {
+    pub fn check_absence(&mut self, host: usize, check: &mut AbsenceCheck) -> Result<(), Silent> {
+        self.act(host, |host| check.poll(host))
+    }
+
+    pub fn begin_attempt(&mut self, host: usize, check: &mut AbsenceCheck) {
+        self.act(host, |host| check.begin_attempt(host));
+    }
+
+    pub fn check_copies(&mut self, host: usize, name: &str, count: usize) -> Result<(), (usize, Silent)> {
+        self.act(host, |host| absence::check_copies(host, name, count))
+    }
+
+    pub fn may_report_missing(&mut self, host: usize) -> bool {
+        self.act(host, absence::may_report_missing)
+    }
+
+    pub fn obstacles(&mut self, host: usize) -> Vec<(String, Obstacle)> {
+        self.act(host, |host| absence::obstacles(&ClusterView::of(host)))
+    }
+
+    pub fn all_take_shares(&mut self, host: usize) -> bool {
+        self.act(host, |host| ClusterView::of(host).all_take_shares())
+    }
+}
