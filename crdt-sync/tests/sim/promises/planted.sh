@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Switches off each rule behind the six promises, one at a time. The simulation of whole hosts must notice each.
 #
-#   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]    with the rule `none`, all promises must hold
+#   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]    with the rule `none`, all promises must hold for PROMISE_SEEDS
 #   bash crdt-sync/tests/sim/promises/planted.sh --check      only check that each switch fits the sources
 #
 # The switches are in a copy of the sources, which is built once. Later runs reuse it from target/planted-rules.
@@ -20,7 +20,7 @@ cp -R crdt-sync/tests/sim/promises "$copy/check/sim"
 echo 'mod sim { mod promises; }' >"$copy/check/main.rs"
 sed -e '/^members = \[$/,/^\]$/d' -e '/^\[profile\./,$d' Cargo.toml |
     awk '{ print } $0 == "[workspace]" { print "members = [\"check\"]" }' >"$copy/Cargo.toml"
-printf '[profile.dev]\nopt-level = 1\ndebug = false\nlto = "off"\n' >>"$copy/Cargo.toml"
+printf '[profile.dev]\nopt-level = 2\ndebug = false\nincremental = false\n' >>"$copy/Cargo.toml"
 cat >"$copy/check/Cargo.toml" <<'END'
 [package]
 name = "check"
@@ -110,7 +110,7 @@ switch weak-creation $CORE/edit/mod.rs 'Some((weak, _)) => weak,' 'Some((weak, _
 switch key-alone $CORE/idempotency.rs 'if is_upgraded { 0 }' 'if !OFF && is_upgraded { 0 }'
 switch equal-creations $CORE/stock.rs '.map(|_| CREATED)' '.filter(|_| !OFF).map(|_| CREATED)'
 fails shares-of-deliveries $MACHINE/deliveries.rs 'self.disk.is_some()'
-switch stored-admission $PROTO/keepers/completeness.rs 'is_stored: ' 'is_stored: !OFF && '
+switch stored-admission $PROTO/keepers/completeness.rs 'is_stored: start' 'is_stored: !OFF && start'
 holds admission $PROTO/keepers/shares.rs 'hosts().all(has_delivered)'
 switch epochs $PROTO/keepers/shares.rs 'ours.admission.epoch == Some(epoch)' '(OFF && ours.is_sure || ours.admission.epoch == Some(epoch))'
 fails one-list $CORE/shares.rs 'key as u32 != self.list()'
@@ -126,7 +126,6 @@ fi
     cmp -s "$copy/$file" "$PLACE/sources/$file" || { mkdir -p "$PLACE/sources/${file%/*}" && cp "$copy/$file" "$PLACE/sources/$file"; }
 done
 program="$(RUSTFLAGS='--cap-lints allow' cargo test --no-run --manifest-path "$PLACE/sources/Cargo.toml" --target-dir "$PLACE" \
-    --config 'profile.dev.package.crdt-core.opt-level=1' --config 'profile.dev.package.crdt-sync.opt-level=1' \
     --message-format json-render-diagnostics --package check | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
 # finds RULE LABEL TEST SEEDS: prints the first broken promise, if there is one.
@@ -140,7 +139,7 @@ finds() {
 status=0
 for rule in "$@"; do
     if [[ "$rule" == none ]]; then
-        finds none '' promises 200 || continue
+        "$program" "${PROMISE_SEEDS:+random}" && continue
         echo 'error: a promise breaks although all rules are on' >&2
         exit 1
     fi

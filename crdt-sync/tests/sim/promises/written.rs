@@ -151,3 +151,20 @@ fn held_units_leave_a_former_holder() {
 fn reclaim_waits_for_the_release_of_held_units() {
     check(3, None, &[Send(0, DELIVERY), Wait(221), Wipe(0)]);
 }
+
+#[test]
+fn reclaim_leaves_the_units_of_a_former_holder_that_cannot_hand_over_yet() {
+    let moved = [Cut(1, 2), Move(Some([0b011; 2])), Place(0), Place(1), Place(2), Wait(20_000)];
+    let reclaimed = [Isolate(2), Reclaim(0), Wait(8_000)];
+    for reclaimed in [&reclaimed[..], &reclaimed[1..]] {
+        check(3, None, &[&[Send(2, DELIVERY), Wait(4_000)], &moved[..], reclaimed].concat());
+    }
+}
+
+#[test]
+fn a_host_gets_its_share_of_a_stock_again_after_a_stop() {
+    let second = Request { key: 2, ..DELIVERY };
+    for host in 0..3 {
+        check(3, None, &[Send(0, DELIVERY), Send(0, second), Wait(4_000), Stop(host), Wait(3_000)]);
+    }
+}
