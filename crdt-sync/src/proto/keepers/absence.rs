@@ -206,7 +206,7 @@ pub(crate) fn obstacles(view: &ClusterView) -> Vec<(String, Obstacle)> {
             None if member.traits == MemberFlags::default() => Obstacle::Unknown,
             None => Obstacle::Unlinked,
             Some(link) if link.may_be_host && !link.is_compared => return None,
-            Some(link) if link.traits()?.has(MemberFlags::PROMISES) => return None,
+            Some(link) if link.traits()?.has(MemberFlags::PROMISES) && link.takes_shares() => return None,
             Some(_) => Obstacle::Outdated,
         };
         Some((name.clone(), obstacle))

@@ -19,8 +19,8 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
     let (stored, knows_all) = site.tombstones(|known| {
         // A host that is cut off would miss the change of the rules, and a repeat would count twice.
         let may_switch = view.few_links || hosts().all(|(_, member)| member.takes_shares());
-        for (name, member) in view.members.iter().filter(|(_, member)| member.takes_shares()) {
-            if may_switch || member.is_device() {
+        for (name, link) in view.links().filter(|(_, link)| link.takes_shares()) {
+            if may_switch || link.keeps_all == Some(false) {
                 known.add_member(name, MemberFlags::SHARES);
             }
         }

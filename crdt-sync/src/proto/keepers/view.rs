@@ -66,6 +66,9 @@ pub(crate) struct Member {
     pub(crate) traits: MemberFlags,
     /// Whether this host has no link to it by design, and no other member misses it.
     pub(super) is_relayed: bool,
+    /// Whether its flags have not arrived, in a cluster of version 0.1.4. If a host used older rules meanwhile, a repeat would
+    /// count twice.
+    is_newcomer: bool,
     pub(crate) link: Option<Linked>,
 }
 
@@ -128,6 +131,13 @@ impl ClusterView {
         site.tombstones(|known| {
             survey.members.iter_mut().for_each(|(name, member)| member.traits = known.traits(name));
         });
+        let upgraded = MemberFlags::SHARES.with(MemberFlags::KEEPS_ALL);
+        if survey.members.values().any(|member| member.traits.has(upgraded)) {
+            survey
+                .members
+                .values_mut()
+                .for_each(|member| member.is_newcomer = MemberFlags::DELETES.has(member.traits));
+        }
         if survey.is_sparse && survey.links().next().is_some() {
             for here in site.root(Machine::members).iter().filter(|member| member.state == MemberState::Here)
             {
@@ -198,12 +208,7 @@ impl ClusterView {
     /// Returns whether each member has announced the rules of version 0.1.3, and can be linked for an agreement.
     pub(crate) fn all_keep_promises(&self) -> bool {
         let keeps = |member: &Member| {
-            // A new link looks like one of version 0.1.2 until the peer's standing arrives.
-            let link = member
-                .link
-                .as_ref()
-                .filter(|link| link.is_compared || link.standing.is_some() || !link.may_be_host);
-            let traits = link.and_then(Linked::traits).unwrap_or(member.traits);
+            let traits = member.version();
             traits.has(MemberFlags::PROMISES) && !traits.has(MemberFlags::FIXED_PEERS)
         };
         // A peer that never starts must not switch the rules off. On version 0.1.3 it does, and all must use the same.
@@ -279,9 +284,14 @@ impl ClusterView {
 }
 
 impl Member {
+    /// Returns the flags that decide on the rules for requests.
+    fn version(&self) -> MemberFlags {
+        let latest = self.is_newcomer.then(|| MemberFlags::PROMISES.with(MemberFlags::SHARES));
+        self.link.as_ref().and_then(Linked::traits).or(latest).unwrap_or(self.traits)
+    }
+
     pub(super) fn takes_shares(&self) -> bool {
-        let standing = self.link.as_ref().and_then(|link| link.standing.as_ref());
-        standing.map_or(self.traits.has(MemberFlags::SHARES), |(theirs, _)| theirs.takes_shares)
+        self.version().has(MemberFlags::SHARES) || self.link.as_ref().is_some_and(Linked::takes_shares)
     }
 
     pub(crate) fn is_device(&self) -> bool {
@@ -312,6 +322,10 @@ impl Linked {
         }
     }
 
+    pub(super) fn takes_shares(&self) -> bool {
+        self.standing.as_ref().is_some_and(|(theirs, _)| theirs.takes_shares)
+    }
+
     pub(super) fn trust(&self) -> Option<&Trust> {
         self.standing.as_ref().map(|(theirs, _)| &theirs.trust)
     }
@@ -323,7 +337,8 @@ impl Linked {
 
     /// Returns the traits that the link shows, as soon as it has shown all of them.
     pub(crate) fn traits(&self) -> Option<MemberFlags> {
-        if self.may_be_host && !self.is_compared && !self.shares_deletions {
+        // A new link looks like one of version 0.1.2 until the peer's standing arrives.
+        if self.may_be_host && !self.is_compared && !(self.shares_deletions && self.standing.is_some()) {
             return None;
         }
         let shown = [

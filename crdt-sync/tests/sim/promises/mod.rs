@@ -138,6 +138,13 @@ fn random_lives_of_a_cluster_keep_all_promises() {
     assert!(broken.is_empty(), "{broken}");
 }
 
+#[test]
+fn a_repeat_counts_once_while_a_host_joins() {
+    for seed in [540, 920, 1080] {
+        life::live(seed).unwrap();
+    }
+}
+
 /// These histories repeat a request in the first milliseconds of a link.
 #[test]
 fn a_repeat_counts_once_while_a_link_is_being_set_up() {

@@ -106,6 +106,7 @@ switch restart-is-no-absence $PROTO/keepers/absence.rs '>= AWAY_AFTER' '>= AWAY_
 holds missing-when-ready $PROTO/keepers/absence.rs 'ours.join.is_over'
 fails former-name $PROTO/membership/roster/stored.rs 'rows == 1'
 fails unstarted-peer $PROTO/keepers/view.rs '!self.members.is_empty()'
+switch newcomer $PROTO/keepers/view.rs 'member.is_newcomer = ' 'member.is_newcomer = !OFF && '
 switch weak-creation $CORE/edit/mod.rs 'Some((weak, _)) => weak,' 'Some((weak, _)) => if OFF { self.value.inner.stamp() } else { weak },'
 switch key-alone $CORE/idempotency.rs 'if is_upgraded { 0 }' 'if !OFF && is_upgraded { 0 }'
 switch equal-creations $CORE/stock.rs '.map(|_| CREATED)' '.filter(|_| !OFF).map(|_| CREATED)'
