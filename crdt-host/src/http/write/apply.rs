@@ -264,6 +264,9 @@ impl Change<'_> {
             }
             Ok::<_, EditError>(())
         };
+        if self.is_upgraded() {
+            json.use_rules_of_0_1_4();
+        }
         if self.conditions.only_creates() && json.before().and_then(Json::kind).is_none() {
             json.begin_creation();
         }
@@ -297,6 +300,11 @@ impl Change<'_> {
     fn reserve(&self, value: Option<&RawValue>) -> Result<(), Problem> {
         let Some(value) = value else { return Ok(()) };
         Ok(self.share.try_resize(self.share.bytes().saturating_add(value.get().len()))?)
+    }
+
+    fn is_upgraded(&self) -> bool {
+        (self.once.is_some() || self.conditions.only_creates())
+            && self.call.app.documents.host().all_take_shares()
     }
 
     fn request(&self) -> Option<Request> {
