@@ -5,9 +5,11 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_sync::sim::{Hosts, HostsConfig};
 
+use super::client::Client;
 use super::plan::Step::{self, *};
 use super::plan::{ACCOUNTS, Body, Holders, KEEP, NEVER, Name, Plan, Request, SESSIONS, STOCKS};
 use super::report;
+use super::world::stock_kinds;
 
 const ACCOUNT: Name = ACCOUNTS[0];
 const SESSION: Name = SESSIONS[0];
@@ -145,6 +147,29 @@ fn a_host_that_restarts_without_documents_knows_the_version_of_its_members() {
 #[test]
 fn held_units_leave_a_former_holder() {
     check(3, None, &[Send(2, DELIVERY), Wait(265), Crash(2), Move(Some([0b011; 2])), Judge]);
+}
+
+#[test]
+fn held_units_of_an_earlier_start_move_without_reclaim() {
+    for seed in 0..12 {
+        let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(3), seed).unwrap();
+        let mut client = Client::new(&mut hosts, vec![0, 1, 2], seed);
+        client.wait(2_000);
+        client.cut_off.insert(2);
+        client.wait(0);
+        let (request, kinds) = (crdt_core::json::Request::new(b"key", &6.into()), stock_kinds());
+        let delivered = client.hosts.try_write(2, STOCKS[0], |json| {
+            json.run_once(&request, || json.with_kinds(&kinds).entry("seats")?.add(6))
+        });
+        assert_eq!(delivered.unwrap(), Ok(true));
+        client.wait(500);
+        client.hosts.crash(2);
+        (0..3).for_each(|host| client.hosts.place(host, "p/ = host-0 host-1".parse().unwrap()));
+        client.start(2);
+        client.cut_off.clear();
+        client.wait(5_000);
+        client.sell_out(&[0, 1], STOCKS[0], 6).unwrap();
+    }
 }
 
 #[test]
