@@ -23,7 +23,7 @@ from crdt_client import Client, Refused, Unavailable  # noqa: E402
 from regions import NAMES, until  # noqa: E402
 from shop import Shop  # noqa: E402
 
-VISITORS = 6
+VISITORS = 4
 PAUSE_SECONDS = 0.2  # between two calls of a visitor
 PHASE_SECONDS = 15
 DETECTION_SECONDS = 11

@@ -108,6 +108,7 @@ def a_long_cut_ends_impossible_calls_and_no_others(rig):
 
     db.put("long/cart", 1, expires=2, copies=1)
     until(lambda: rig.tokyo.get("long/cart", "") is None and rig.oslo.get("long/cart", "") is None)
+    equal(db.get("long/cart"), None)
     first.seen.clear()
     error = failure(db.put, "long/cart", 2)
     equal([error.unsure, "lima" in error.text, attempts(first)], [False, True, [1]])

@@ -27,10 +27,12 @@ fn a_request_that_needs_an_absent_member_names_it() {
     let lost = lima.header("PUT /documents/lost", "", "1", SESSION);
     let early = tokyo.ask_with("GET /documents/lost", &format!("{lost}{NO_WAIT}"), "");
     assert_eq!((early.1["session"].clone(), advice(early)), (json!(true), json!([503, "busy", null])));
-    tokyo.change("PUT /documents/cart?expires=1&copies=1", "1");
+    let cart = tokyo.header("PUT /documents/cart?expires=1&copies=1", "", "1", SESSION);
     let away = json!([503, "away", ["lima"]]);
     until("lima is away", || advice(tokyo.ask_with("GET /documents/lost", ALL, "")) == away);
 
+    until("the expiry", || tokyo.get("/documents/cart").is_null());
+    assert_eq!(tokyo.ask_with("GET /documents/cart", &cart, "").0, 404);
     let query = r#"{"prefix": "", "selector": {}}"#;
     for (line, headers, body) in [
         ("GET /documents/lost", &*lost, ""),

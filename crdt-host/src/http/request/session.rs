@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::wait::{Deadline, unless_away};
 use crate::http::app::App;
 use crate::http::message::conditions::digest;
-use crate::http::message::failure::Failure;
+use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 
 /// The header of an answer.
@@ -153,12 +153,19 @@ impl After {
                 result => Ok(result),
             }
         };
-        unless_away(host, (name, Need::Session), limit, wait).await.map_err(|unmet| {
-            let mut failure = unmet.refusal(|_| late("this host lacks changes that your session has seen"));
-            failure.advice.session = true;
-            failure
-        })??;
-        Ok(())
+        let unmet = match unless_away(host, (name, Need::Session), limit, wait).await {
+            Ok(arrived) => return Ok(arrived.map(drop)?),
+            Err(unmet) => unmet,
+        };
+        // The wait for an expired document ends with its deletion, which needs all keepers.
+        if matches!(unmet.reason, Reason::Away { .. })
+            && host.has_expired_with(name, &token_of(writers)).await
+        {
+            return Ok(());
+        }
+        let mut failure = unmet.refusal(|_| late("this host lacks changes that your session has seen"));
+        failure.advice.session = true;
+        Err(failure)
     }
 }
 
@@ -235,18 +242,22 @@ async fn wait_with_floor(
 ) -> Result<(), WaitError> {
     let mut is_floor = false;
     loop {
-        let mut updates = CausalContext::default();
-        writers
-            .iter()
-            .filter(|(_, last)| *last > 0)
-            .for_each(|(id, last)| _ = updates.insert_range(*id, 1, *last));
-        if is_floor && node.token()?.updates().is_superset(&updates) {
+        let token = token_of(&writers);
+        if is_floor && node.token()?.updates().is_superset(token.updates()) {
             return Ok(());
         }
         // The awaited updates can raise the floor.
-        node.wait_for(&Token::new(updates), end.saturating_duration_since(Instant::now())).await?;
+        node.wait_for(&token, end.saturating_duration_since(Instant::now())).await?;
         (writers, is_floor) = (node.read(|doc| doc.floor())?, true);
     }
+}
+
+fn token_of(writers: &[(ReplicaId, u64)]) -> Token {
+    let mut updates = CausalContext::default();
+    for (id, last) in writers.iter().filter(|(_, last)| *last > 0) {
+        updates.insert_range(*id, 1, *last);
+    }
+    Token::new(updates)
 }
 
 pub(crate) fn with_token(mut answer: Response, token: &str) -> Response {

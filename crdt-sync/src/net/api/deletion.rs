@@ -12,10 +12,11 @@ use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::error::{DeleteError, WaitError};
 use crate::net::replicated::Replicated;
+use crate::net::tasks::documents::find_or_load;
 use crate::net::tasks::wait::within;
 use crate::net::tasks::{deletions, keepers, persist};
 use crate::proto::keepers::barrier::SyncBarrier;
-use crate::proto::{DeletionMark, Machine, Silent};
+use crate::proto::{DeletionMark, Machine, Silent, Terms, Token};
 
 /// The interval between two checks whether a deletion has arrived.
 const POLL: Duration = Duration::from_millis(5);
@@ -61,6 +62,15 @@ impl Host {
         let hub = self.hub();
         let verdict = |document: &Loaded| hub.is_expired(&hub.key_of(name)) && deletions::always(document);
         deletions::delete(hub, name, Box::new(verdict)).await
+    }
+
+    /// Returns whether this host has an expired document with these updates. Unlike an opening, it asks no keeper.
+    #[doc(hidden)]
+    pub async fn has_expired_with(&self, name: &str, token: &Token) -> bool {
+        let (hub, key) = (self.hub(), self.hub().key_of(name));
+        let is_expired = || hub.documents.contains(&key) && hub.is_expired(&key);
+        let found = hub.boxed(find_or_load(hub, name, Terms::default(), is_expired));
+        is_expired() && found.await.is_ok_and(|document| document.read(|engine| engine.covers(token)))
     }
 
     /// Lets a document expire after this time, or never. Returns whether this host has the document.
