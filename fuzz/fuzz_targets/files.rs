@@ -3,11 +3,19 @@
 //! The target adds lengths and checksums as `docs/internals/store-format.md` describes, so that changed bytes get behind them.
 #![no_main]
 
+#[path = "../../crdt-host/src/cli/mirror/parameters.rs"]
+#[expect(dead_code, reason = "only the mirror connects")]
+mod parameters;
+#[path = "../../crdt-host/src/cli/mirror/passfile.rs"]
+#[expect(dead_code, reason = "the input is the text of the file")]
+mod passfile;
+
 use std::fmt::Debug;
 
 use crdt_core::json::Kinds;
 use crdt_core::{Anchor, Dot, Json, UndoLog, UniqueId};
 use crdt_host::access::Tokens;
+use crdt_host::http::{Quotas, UserLimits, parse_origin};
 use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
@@ -33,6 +41,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         (b"undo", [bytes]) => undo_log(bytes),
         (b"value", [json]) => values(json),
         (b"settings", [text]) => settings(text),
+        (b"usage", [json]) => drop(Quotas::load(UserLimits::default(), file(json).path())),
+        (b"option", [text]) => option(&String::from_utf8_lossy(text)),
         _ => {}
     }
 });
@@ -122,6 +132,13 @@ fn settings(text: &[u8]) {
     if let Ok(read) = PlacementFile::load(file.path()) {
         let told = read.placement().to_string();
         assert_eq!(told.parse().as_ref(), Ok(read.placement()), "a peer reads the same placement");
+    }
+}
+
+fn option(text: &str) {
+    let _ = (parameters::Parameters::new(text), passfile::find(text, ["db", "5432", "shop", "mirror"]));
+    if let Ok(origin) = parse_origin(text) {
+        assert_eq!(parse_origin(&origin).as_ref(), Ok(&origin));
     }
 }
 
