@@ -148,25 +148,36 @@ step_crossed() {
 
 # A tool compares all public items.
 step_api() {
-    local version packages=(-p crdt-core -p crdt-sync)
+    local version status=0 packages=(-p crdt-core -p crdt-sync)
     cargo_tool cargo-semver-checks
+    # The tool would compile all dependencies again for each package of each version.
+    export CARGO_BUILD_BUILD_DIR="$ROOT/target/releases/api" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
     for version in "${VERSIONS[@]}"; do
-        cargo semver-checks --baseline-rev "${COMMITS[$version]}" --release-type minor "${packages[@]}"
+        if [[ ! -d "$BUILT/$version/sources" ]]; then
+            unpack "$version" "$BUILT/$version/unpacking"
+            mv "$BUILT/$version"/{unpacking,sources}
+        fi
+        cargo semver-checks --baseline-root "$BUILT/$version/sources" --release-type minor "${packages[@]}" || status=$?
         packages=(-p crdt-core -p crdt-sync -p crdt-web -p crdt-host)
     done
+    return "$status"
 }
 
 # A separate workspace. Its tests run every scenario with every crate, at a small size. Measure its times on a
 # quiet machine only.
 step_peers() {
     rust_component clippy clippy
+    export CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
     cargo clippy --locked --manifest-path benches/peers/Cargo.toml --all-targets -- -D warnings
     cargo test --locked --manifest-path benches/peers/Cargo.toml
 }
 
-# A short run also compares the values of all three engines with a plain map.
+# A short run also compares the values of all three engines with a plain map. Its times mean nothing, because the
+# build is not optimised.
 step_engines() {
     rust_component clippy clippy
-    cargo clippy --locked --release --manifest-path benches/engines/Cargo.toml -- -D warnings
+    export CARGO_PROFILE_RELEASE_OPT_LEVEL=0
+    # Unlike `cargo clippy`, this shares the compiled dependencies with the run.
+    RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc --locked --release --manifest-path benches/engines/Cargo.toml -- -D warnings
     python3 benches/evidence.py engines --quick
 }
