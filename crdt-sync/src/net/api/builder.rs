@@ -45,7 +45,7 @@ use crate::store::Store;
 /// The settings of a node that is about to start, from [`Node::builder`].
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder<T> {
-    pub(in crate::net) settings: Settings,
+    pub(in crate::net) settings: Box<Settings>,
     value: PhantomData<fn() -> T>,
 }
 
@@ -83,13 +83,13 @@ pub(in crate::net) struct Settings {
 
 impl<T> Default for Builder<T> {
     fn default() -> Self {
-        Self { settings: Settings::default(), value: PhantomData }
+        Self { settings: Settings::boxed(), value: PhantomData }
     }
 }
 
 impl<T> fmt::Debug for Builder<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { listen, identity, peers, store, .. } = &self.settings;
+        let Settings { listen, identity, peers, store, .. } = &*self.settings;
         f.debug_struct("Builder")
             .field("listen", listen)
             .field("identity", identity)
@@ -109,7 +109,7 @@ impl<T> Builder<T> {
     /// Sets the certificate of the node, which contains its name, and the trusted authorities. Required.
     /// [`Identity::from_secret`] is the shortest way to one.
     pub fn identity(mut self, identity: Identity) -> Self {
-        self.settings.identity = Some(identity);
+        self.settings.set_identity(identity);
         self
     }
 
@@ -230,18 +230,38 @@ impl<T: Replicated> Builder<T> {
     /// certificate, so that no peer would accept it, if a peer's address has no port, if the store cannot be
     /// read, or if the listen address is in use. Nothing is left running.
     pub async fn start(self) -> Result<Node<T>, StartError> {
-        let config = self.settings.check()?;
-        let engine = Machine::<Typed<T>>::new(config, env::random(), Now::default())?;
-        let engine = Arc::new(SharedMachine::new(engine));
+        let engine = self.engine()?;
         let hub = self.settings.start(engine.clone(), true).await?;
+        Ok(Self::node(hub, engine))
+    }
+
+    // The compiler copies the body of an `async fn` into each caller, so these two stay outside.
+    #[inline(never)]
+    fn engine(&self) -> Result<Arc<SharedMachine<Typed<T>>>, StartError> {
+        let engine = Machine::new(self.settings.check()?, env::random(), Now::default())?;
+        Ok(Arc::new(SharedMachine::new(engine)))
+    }
+
+    #[inline(never)]
+    fn node(hub: Arc<Hub>, engine: Arc<SharedMachine<Typed<T>>>) -> Node<T> {
         let document = Document::new(hub.root.clone(), engine);
         timers::start(&hub, &hub.root, Arc::<Document<T>>::downgrade(&document));
         let in_use = DocumentGuard::new(hub.root.clone());
-        Ok(Node::new(Arc::new(Running(hub)), in_use, document))
+        Node::new(Arc::new(Running(hub)), in_use, document)
     }
 }
 
 impl Settings {
+    #[inline(never)]
+    fn boxed() -> Box<Self> {
+        Box::default()
+    }
+
+    #[inline(never)]
+    fn set_identity(&mut self, identity: Identity) {
+        self.identity = Some(identity);
+    }
+
     /// Checks the settings: none may be missing, unusable or in conflict with the certificate. Returns the
     /// configuration of the engine.
     pub(in crate::net) fn check(&self) -> Result<Config, StartError> {
@@ -265,7 +285,7 @@ impl Settings {
     /// Starts everything around the new engine. `has_root` tells whether its document is in the store.
     #[inline(never)]
     pub(super) fn start(
-        self,
+        self: Box<Self>,
         engine: Arc<SharedMachine>,
         has_root: bool,
     ) -> Boxed<'static, Result<Arc<Hub>, StartError>> {

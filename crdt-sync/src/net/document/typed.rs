@@ -15,7 +15,7 @@ pub(in crate::net) struct Document<T: Replicated> {
     /// The same engine as that of `loaded`.
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The last conflicts.
-    pub(in crate::net) journal: ConflictLog<T>,
+    pub(in crate::net) journal: ConflictLog,
 }
 
 /// A [`Document`] of any type. The tasks use this trait, so that they are compiled once.
@@ -47,7 +47,7 @@ pub(in crate::net) type Make = fn(&str, Config, Now) -> Result<Entry, ConfigErro
 
 impl<T: Replicated> Document<T> {
     pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
-        Arc::new(Self { loaded, engine, journal: ConflictLog::default() })
+        Arc::new(Self { loaded, engine, journal: ConflictLog::new(TypeId::of::<T>()) })
     }
 }
 
@@ -55,7 +55,7 @@ impl<T: Replicated> AnyDocument for Document<T> {
     fn examine_conflicts(&self) -> bool {
         let before = self.loaded.conflicts.counts();
         let has_more =
-            look_at_some(&self.loaded.conflicts, || self.loaded.read_lock(&self.engine), &self.journal);
+            look_at_some(&self.loaded.conflicts, self.loaded.read_lock(&self.engine).doc(), &self.journal);
         if self.loaded.conflicts.counts() != before {
             self.loaded.alarm.ring();
         }

@@ -1,18 +1,17 @@
 //! Conflicts that a node saw: counted by kind, and the last ones in full.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, SystemTime};
 
 use crdt_core::codec::Writer;
 use crdt_core::{Conflict, Doc, Dot};
-use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::net::env;
 use crate::net::replicated::Replicated;
-use crate::proto::{Machine, Typed};
 
 /// Conflicts that are kept in full.
 const KEPT: usize = 256;
@@ -145,50 +144,60 @@ impl ConflictWatch {
     }
 }
 
-/// The last conflicts of one document.
-pub(in crate::net) struct ConflictLog<T: Replicated> {
-    entries: Mutex<VecDeque<Record<T::Entry>>>,
+/// The last conflicts of one document. It has no type parameter, so that it is compiled once.
+pub(in crate::net) struct ConflictLog {
+    document_type: TypeId,
+    entries: Mutex<VecDeque<Record>>,
 }
 
-struct Record<E> {
-    record: ConflictRecord<E>,
+pub(in crate::net) struct Record {
+    /// The record without its writes.
+    record: ConflictRecord<()>,
+    /// A [`Conflict`] with the entries of the document's type.
+    writes: Option<Box<dyn Any + Send>>,
+    siblings: usize,
     since: Instant,
     /// The encoded size of its values.
     bytes: usize,
 }
 
-impl<T: Replicated> Default for ConflictLog<T> {
-    fn default() -> Self {
-        Self { entries: Mutex::default() }
+impl ConflictLog {
+    pub(in crate::net) fn new(document_type: TypeId) -> Self {
+        Self { document_type, entries: Mutex::default() }
     }
-}
 
-impl<T: Replicated> ConflictLog<T> {
-    fn entries(&self) -> MutexGuard<'_, VecDeque<Record<T::Entry>>> {
+    fn entries(&self) -> MutexGuard<'_, VecDeque<Record>> {
         self.entries.lock()
     }
 
-    /// Returns the last conflicts, the oldest first.
-    pub(in crate::net) fn records(&self) -> Vec<ConflictRecord<T::Entry>> {
-        self.entries().iter().map(|entry| entry.record.clone()).collect()
+    /// Returns the last conflicts, the oldest first. `E` is the entry of the document's type.
+    pub(in crate::net) fn records<E: Clone + 'static>(&self) -> Vec<ConflictRecord<E>> {
+        let typed = |entry: &Record| {
+            let ConflictRecord { at, update, dot, kind, settled_after, .. } = entry.record;
+            let writes = entry.writes.as_ref().and_then(|writes| writes.downcast_ref()).cloned();
+            ConflictRecord { at, update, dot, kind, writes, settled_after }
+        };
+        self.entries().iter().map(typed).collect()
     }
 
     /// Returns the records for the time in which the document is evicted, and about their size in bytes.
     pub(in crate::net) fn park(&self) -> Option<(Box<dyn Any + Send>, usize)> {
         let records = std::mem::take(&mut *self.entries());
         let bytes = records.iter().map(|record| size_of_val(record) + record.bytes).sum();
-        (!records.is_empty()).then(|| (Box::new(records) as _, bytes))
+        (!records.is_empty()).then(|| (Box::new((self.document_type, records)) as _, bytes))
     }
 
     /// Continues with the records from [`park`](Self::park), if they are of this type.
     pub(in crate::net) fn resume(&self, parked: Box<dyn Any + Send>) {
-        if let Ok(records) = parked.downcast() {
-            *self.entries() = *records;
+        if let Ok(parked) = parked.downcast::<(TypeId, VecDeque<Record>)>()
+            && parked.0 == self.document_type
+        {
+            *self.entries() = parked.1;
         }
     }
 
     /// Adds a line. The oldest give way if there are too many, or they are too large.
-    fn add(&self, entry: Record<T::Entry>) {
+    fn add(&self, entry: Record) {
         let mut entries = self.entries();
         entries.push_back(entry);
         while entries.len() > KEPT || entries.iter().map(|entry| entry.bytes).sum::<usize>() > KEPT_BYTES {
@@ -197,15 +206,12 @@ impl<T: Replicated> ConflictLog<T> {
     }
 
     /// Adds the conflicts of the document that are not listed, up to the length of the list.
-    fn add_unlisted(&self, doc: &Doc<T>) {
+    fn add_unlisted(&self, doc: &dyn Conflicts) {
         let listed: BTreeSet<Dot> = self.entries().iter().map(|entry| entry.record.dot).collect();
-        let conflicts = doc.find_conflicts();
-        let is_listed = |conflict: &Conflict<T::Entry>| {
-            std::iter::once(&conflict.shown).chain(&conflict.others).any(|(dot, _)| listed.contains(dot))
-        };
-        let unlisted = conflicts.iter().filter(|conflict| !is_listed(conflict));
-        for (dot, _) in unlisted.flat_map(|conflict| &conflict.others).take(KEPT) {
-            self.add(look(doc, (*dot, *dot)));
+        let conflicts = doc.dots();
+        let unlisted = conflicts.iter().filter(|dots| !dots.iter().any(|dot| listed.contains(dot)));
+        for dot in unlisted.flat_map(|dots| &dots[1..]).take(KEPT) {
+            self.add(doc.describe(*dot, *dot));
         }
     }
 
@@ -215,8 +221,7 @@ impl<T: Replicated> ConflictLog<T> {
         for entry in self.entries().iter_mut().filter(|entry| entry.record.settled_after.is_none()) {
             if is_open(entry.record.dot) {
                 counts.open += 1;
-                let others = entry.record.writes.as_ref().map_or(1, |writes| writes.others.len());
-                counts.most_siblings = counts.most_siblings.max(others + 1);
+                counts.most_siblings = counts.most_siblings.max(entry.siblings);
             } else {
                 let after = entry.since.elapsed();
                 entry.record.settled_after = Some(after);
@@ -239,17 +244,16 @@ impl ConflictWatch {
 }
 
 /// Examines new conflicts, and the unsettled ones again. Returns whether there are more.
-pub(in crate::net) fn look_at_some<'a, T: Replicated>(
+pub(in crate::net) fn look_at_some(
     watch: &ConflictWatch,
-    lock_engine: impl FnOnce() -> RwLockReadGuard<'a, Machine<Typed<T>>>,
-    journal: &ConflictLog<T>,
+    doc: &dyn Conflicts,
+    journal: &ConflictLog,
 ) -> bool {
     let found = watch.take();
-    let engine = lock_engine();
-    let entries: Vec<_> = found.iter().map(|found| look(engine.doc(), *found)).collect();
     let mut counts = watch.counts();
     let before = counts.unseen;
-    for entry in entries {
+    for (update, dot) in &found {
+        let entry = doc.describe(*update, *dot);
         counts.count(entry.record.kind);
         journal.add(entry);
     }
@@ -259,12 +263,11 @@ pub(in crate::net) fn look_at_some<'a, T: Replicated>(
         state.needs_search && state.found.is_empty()
     };
     if searches {
-        journal.add_unlisted(engine.doc());
+        journal.add_unlisted(doc);
     }
-    journal.resolve_duplicates(&mut counts, |dot| engine.doc().is_contested(dot));
+    journal.resolve_duplicates(&mut counts, |dot| doc.is_open(dot));
     let mut state = watch.state();
     state.needs_search &= !searches;
-    drop(engine);
     // Conflicts without room in the queue were only counted.
     counts.unseen += state.counts.unseen - before;
     state.counts = counts;
@@ -299,22 +302,59 @@ pub(in crate::net) fn count_open<T: Replicated>(doc: &Doc<T>) -> usize {
     doc.find_conflicts().iter().flat_map(|conflict| &conflict.others).take(KEPT).count()
 }
 
-/// Describes a conflict.
-fn look<T: Replicated>(doc: &Doc<T>, (update, dot): (Dot, Dot)) -> Record<T::Entry> {
-    let writes = doc.conflict_of(dot);
-    let kind = match &writes {
-        None => ConflictKind::Unseen,
-        Some(writes) if T::stamp(&writes.shown.1).is_none() => ConflictKind::AllShown,
-        Some(writes) if writes.shown.0 == dot => ConflictKind::Replaced,
-        Some(_) => ConflictKind::Outdone,
-    };
-    let bytes = writes.as_ref().map_or(0, size::<T>);
-    let writes = writes.filter(|_| bytes <= KEPT_BYTES);
-    let bytes = if writes.is_some() { bytes } else { 0 };
-    // A conflict that is settled already was open for less than a moment.
-    let settled_after = (kind == ConflictKind::Unseen).then_some(Duration::ZERO);
-    let record = ConflictRecord { at: env::wall(), update, dot, kind, writes, settled_after };
-    Record { record, since: env::instant(), bytes }
+/// The conflicts in a document of any type.
+pub(in crate::net) trait Conflicts {
+    /// Returns the dots of each conflict, the shown one first.
+    fn dots(&self) -> Vec<Vec<Dot>>;
+
+    fn is_open(&self, dot: Dot) -> bool;
+
+    fn describe(&self, update: Dot, dot: Dot) -> Record;
+}
+
+impl<T: Replicated> Conflicts for Doc<T> {
+    fn dots(&self) -> Vec<Vec<Dot>> {
+        let mut all = Vec::new();
+        for conflict in &self.find_conflicts() {
+            let mut dots = vec![conflict.shown.0];
+            for (dot, _) in &conflict.others {
+                dots.push(*dot);
+            }
+            all.push(dots);
+        }
+        all
+    }
+
+    fn is_open(&self, dot: Dot) -> bool {
+        self.is_contested(dot)
+    }
+
+    fn describe(&self, update: Dot, dot: Dot) -> Record {
+        let Some(writes) = self.conflict_of(dot) else {
+            return Record::new(update, dot, ConflictKind::Unseen);
+        };
+        let kind = match &writes.shown {
+            (_, entry) if T::stamp(entry).is_none() => ConflictKind::AllShown,
+            (shown, _) if *shown == dot => ConflictKind::Replaced,
+            _ => ConflictKind::Outdone,
+        };
+        let record = Record::new(update, dot, kind);
+        let bytes = size::<T>(&writes);
+        if bytes > KEPT_BYTES {
+            return record;
+        }
+        Record { siblings: writes.others.len() + 1, writes: Some(Box::new(writes)), bytes, ..record }
+    }
+}
+
+impl Record {
+    /// Returns a record without writes. Each conflict has at least two.
+    fn new(update: Dot, dot: Dot, kind: ConflictKind) -> Self {
+        // A conflict that is settled already was open for less than a moment.
+        let settled_after = (kind == ConflictKind::Unseen).then_some(Duration::ZERO);
+        let record = ConflictRecord { at: env::wall(), update, dot, kind, writes: None, settled_after };
+        Self { record, writes: None, siblings: 2, since: env::instant(), bytes: 0 }
+    }
 }
 
 /// Returns the bytes of all writes of a conflict.
