@@ -230,6 +230,8 @@ impl Tombstones {
     pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
         for entry in entries {
             match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
+                // In the next list, such a name would be a mark.
+                Some((_, name)) if name.starts_with('\0') => {}
                 Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
                 None if entry.starts_with('\0') => {}
                 None => self.add_member(&entry, MemberFlags::DELETES),
@@ -592,4 +594,17 @@ pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String
         names.push(name.to_owned());
     }
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_with_a_mark_as_its_name_cannot_set_the_agreed_time() {
+        let mut table = Tombstones::default();
+        table.add_members([format!("{TRAITS}A{AGREED}99"), format!("{TRAITS}Aoslo")]);
+        let again = Tombstones::recover(vec![(HEAD, table.row(&HEAD).unwrap())], Duration::ZERO).unwrap();
+        assert_eq!((again.times.agreed_ms, again.members()), (0, vec!["oslo".to_owned()]));
+    }
 }
