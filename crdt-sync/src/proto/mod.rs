@@ -140,6 +140,8 @@ pub use config::{Config, StoreFormat};
 pub(crate) use digest::{Digest, Key, key_of};
 #[cfg(feature = "quic")]
 pub(crate) use document::Document;
+#[cfg(feature = "sim")]
+pub(crate) use document::Nothing;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use document::Typed;
 #[cfg(feature = "quic")]

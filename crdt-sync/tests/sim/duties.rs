@@ -25,3 +25,10 @@ fn a_stop_counts_the_copy_of_an_absent_member_but_not_that_of_a_retired_one() {
         );
     }
 }
+
+#[test]
+fn other_threads_can_run_and_read_the_hosts() {
+    let mut hosts = Hosts::<crdt_core::Json>::new(1, &[], 0).unwrap();
+    std::thread::scope(|scope| _ = scope.spawn(|| hosts.open(0, "a").unwrap()));
+    std::thread::scope(|scope| _ = scope.spawn(|| assert_eq!(hosts.names(0), ["a"])));
+}

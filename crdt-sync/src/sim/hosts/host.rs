@@ -1,6 +1,7 @@
 //! One simulated host: its documents in memory, those at rest, its tombstones and its timers.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ use crate::proto::keepers::completeness::Completeness;
 use crate::proto::moves::MoveTask;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{
-    Backlog, Config, Event, Key, Machine, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError, key_of,
-    policy,
+    Backlog, Config, Event, Key, Machine, Nothing, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError,
+    key_of, policy,
 };
 use crate::sim::error::SimError;
 use crate::store::{DeletionBatch, DocumentInfo, NamedBatch, Store, inherit};
@@ -68,7 +69,7 @@ pub(super) struct Host<T: Wire> {
     started: Duration,
     pub(super) now: Now,
     /// The engine without a document, which keeps the roster.
-    pub(super) root: Box<Machine>,
+    pub(super) root: Root,
     pub(super) loaded: BTreeMap<String, Loaded<T>>,
     pub(super) evicted: BTreeMap<String, Evicted>,
     /// The names of all documents.
@@ -102,6 +103,23 @@ pub(super) struct Host<T: Wire> {
     pub(super) events: Vec<HostEvent<T>>,
     pub(super) closed: Vec<usize>,
     pub(super) outdated: Option<usize>,
+}
+
+/// With a `Box<Machine>`, the hosts would not be `Send` and `Sync`.
+pub(super) struct Root(Machine<Nothing>);
+
+impl Deref for Root {
+    type Target = Machine;
+
+    fn deref(&self) -> &Machine {
+        &self.0
+    }
+}
+
+impl DerefMut for Root {
+    fn deref_mut(&mut self) -> &mut Machine {
+        &mut self.0
+    }
 }
 
 pub(super) struct Loaded<T: Wire> {
@@ -168,8 +186,7 @@ impl<T: Wire> Host<T> {
     ) -> Result<Self, SimError> {
         let (name, mut rng) = (name_of_host(settings.at), ChaCha12Rng::seed_from_u64(seed));
         let config = Config { name: name.clone(), ..Config::new(CLUSTER) };
-        let mut root: Box<Machine> =
-            Box::new(Machine::without_document(config.clone(), rng.random(), Now::default())?);
+        let mut root = Root(Machine::without_document(config.clone(), rng.random(), Now::default())?);
         root.recall_roster(&disk.store.clone().members().expect(FAULTLESS))?;
         let mut host = Self {
             name,
