@@ -63,7 +63,7 @@ pub(crate) fn review(site: &mut impl HostContext) -> Review {
     if has_become_sure {
         site.root_input(|engine, _| engine.set_sure(true));
     }
-    shares::review(site, &survey, &donors);
+    shares::review(site, &survey, &donors, unsure.is_empty() && !is_refused);
     let ours = standing(site, &survey, Times::default());
     let has_deadlines = site.tombstones(|known| {
         for (name, link) in survey.links() {

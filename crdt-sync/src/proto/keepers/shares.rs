@@ -12,7 +12,7 @@ use crate::proto::machine::{Donor, Machine};
 use crate::proto::tombstones::MemberFlags;
 
 /// Ends or grants the admission, and notes the members that divide deliveries.
-pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[Donor]) {
+pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[Donor], is_complete: bool) {
     let (epoch, retired) = epoch(site, view);
     let hosts = || view.members.iter().filter(|(_, member)| !member.is_device());
     let former = site.root(Machine::retired);
@@ -39,14 +39,13 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
         is_in_epoch && link.has_arrived() && !link.has_failed && (knows_all || donor.has_same_roster)
     };
     let admitted = site.certainty(|ours| {
-        let is_complete = ours.keeps_all && ours.unsure.is_empty() && !ours.is_refused;
         let admission = &mut ours.admission;
         if std::mem::take(&mut admission.is_stored) {
             admission.epoch = stored;
         }
         let has_found_cluster = admission.lacks_peers && view.links().any(|(_, link)| link.found_new);
         admission.epoch.take_if(|old| *old != epoch || has_found_cluster);
-        if is_complete && hosts().all(has_delivered) {
+        if view.keeps_all && is_complete && hosts().all(has_delivered) {
             (admission.epoch, admission.lacks_peers) = (Some(epoch), !view.unreached.is_empty());
         }
         admission.retired = retired;

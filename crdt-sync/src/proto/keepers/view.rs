@@ -212,8 +212,7 @@ impl ClusterView {
             traits.has(MemberFlags::PROMISES) && !traits.has(MemberFlags::FIXED_PEERS)
         };
         // A peer that never starts must not switch the rules off. On version 0.1.3 it does, and all must use the same.
-        let knows_enough = self.unreached.is_empty()
-            || !self.members.is_empty() && self.members.values().all(Member::takes_shares);
+        let knows_enough = self.unreached.is_empty() || self.members.values().all(Member::takes_shares);
         (self.few_links || !self.is_sparse) && knows_enough && self.members.values().all(keeps)
     }
 

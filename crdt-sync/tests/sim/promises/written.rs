@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_sync::sim::{Hosts, HostsConfig};
 
-use super::client::Client;
+use super::client::{Answer, Client};
 use super::plan::Step::{self, *};
 use super::plan::{ACCOUNTS, Body, Holders, KEEP, NEVER, Name, Plan, Request, SESSIONS, STOCKS};
 use super::report;
@@ -192,4 +192,17 @@ fn a_host_gets_its_share_of_a_stock_again_after_a_stop() {
     for host in 0..3 {
         check(3, None, &[Send(0, DELIVERY), Send(0, second), Wait(4_000), Stop(host), Wait(3_000)]);
     }
+}
+
+#[test]
+fn a_host_that_starts_without_a_link_sells_and_counts_a_repeat_once() {
+    let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(3), 0).unwrap();
+    let mut client = Client::new(&mut hosts, vec![0, 1, 2], 0);
+    client.cut_off.insert(2);
+    client.wait(7_000);
+    [0, 2].into_iter().for_each(|host| client.deliver(host, STOCKS[0], 1, 10));
+    assert_eq!(client.sell(2, STOCKS[0], 4), Answer::Done);
+    client.cut_off.clear();
+    client.wait(5_000);
+    assert_eq!(client.number(1, STOCKS[0], "/seats"), Some(6));
 }
