@@ -61,7 +61,12 @@ pub(super) fn live(seed: u64) -> Verdict {
         life.client.hosts.retire(host);
         life.stage(stage, has_outage)?;
     }
-    Ok(())
+    let last = life.any();
+    life.leave(last);
+    life.client.hosts.move_disk(last, FIRST);
+    life.client.members = vec![FIRST];
+    life.client.start(FIRST);
+    life.stage("the first name again", false)
 }
 
 impl Life<'_> {

@@ -1,12 +1,14 @@
-//! A store that starts under a new name, and that no other member has known under the old one.
+//! A store that starts under a new name, and that no present member has known under the old one.
 
 use super::{RESTORED, Roster, Row};
 use crate::proto::config::Config;
 
 impl Roster {
-    /// Returns whether all names on the roster are those of this store.
+    /// Returns whether all names on the roster are those of this store, or retired.
     pub(super) fn is_unshared(&self) -> bool {
-        self.rows.keys().all(|name| *name == self.own || name == RESTORED || self.former.contains(name))
+        self.rows.keys().all(|name| {
+            *name == self.own || name == RESTORED || self.former.contains(name) || self.is_retired(name)
+        })
     }
 
     /// Removes the lines of former names that never had rights. Agreements would wait for them forever.
@@ -29,7 +31,7 @@ impl Roster {
         }
         self.drop_former_rows();
         self.former.retain(|name| self.rows.get(name).is_some_and(|row| !row.ids.is_empty()));
-        if self.rows.len() > 1 {
+        if !self.former.is_empty() {
             self.join(RESTORED, Row::default(), None, config);
         }
     }

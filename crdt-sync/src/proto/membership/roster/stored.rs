@@ -139,7 +139,7 @@ impl Roster {
         self.is_unsaved = name != self.own;
         if name != self.own && !name.is_empty() {
             self.former.insert(name);
-            if rows == 1 {
+            if rows == 1 + self.retired().len() as u64 {
                 self.drop_former_rows();
             }
         }
