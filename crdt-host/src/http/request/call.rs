@@ -149,7 +149,8 @@ impl Call {
     ) -> Result<Self, Problem> {
         parameters.check(method).map_err(|text| Problem::new(StatusCode::BAD_REQUEST, text))?;
         let mut after = After::from_headers(headers, &name)?;
-        if let Some(first) = After::of_repeat(headers, &name)? {
+        let repeated = After::of_repeat(headers, &name)?;
+        if let Some(first) = repeated {
             if method.is_safe() {
                 return Err(Problem::new(
                     StatusCode::BAD_REQUEST,
