@@ -123,6 +123,8 @@ mod dot;
 mod equal;
 mod few;
 mod flag;
+#[cfg(feature = "std")]
+mod fork;
 #[cfg(feature = "codec")]
 pub mod guest;
 mod id;
@@ -279,6 +281,8 @@ pub use doc::{
 };
 pub use dot::{Dot, ParseDotError, ReplicaId};
 pub use flag::{DisabledFirst, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor};
+#[cfg(feature = "std")]
+pub use fork::Fork;
 pub use id::{IdGen, ParseIdError, UniqueId};
 #[cfg(feature = "derive")]
 pub use json::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot, SetFrom};

@@ -16,6 +16,7 @@ use crate::dot::{Dot, ReplicaId};
 ///
 /// A clone of a document needs a `Replica` of its own. A [`BoundedCounter`](crate::BoundedCounter) loses changes if
 /// one `Replica` writes to two clones. [`Doc::lacks_writes_of`](crate::Doc::lacks_writes_of) detects this case.
+/// For a draft, use a [`Fork`](crate::Fork), which has both the copy and the writer.
 ///
 /// Programs use [`Replica::random`]. The other constructors are for tests and for custom clocks.
 ///
@@ -37,6 +38,8 @@ use crate::dot::{Dot, ReplicaId};
 pub struct Replica {
     id: ReplicaId,
     next: u64,
+    /// Counters continue no run that began at or before this sequence number.
+    pub(crate) closed: u64,
     hlc: Hlc,
     /// The largest timestamp that the caller trusts.
     observed: Stamp,
@@ -72,7 +75,7 @@ impl Replica {
     /// [`random`](Replica::random) or [`with_clock`](Replica::with_clock).
     #[must_use]
     pub fn new(id: ReplicaId) -> Self {
-        Self { id, next: 1, hlc: Hlc::default(), observed: Stamp::default(), clock: None }
+        Self { id, next: 1, closed: 0, hlc: Hlc::default(), observed: Stamp::default(), clock: None }
     }
 
     /// Creates a writer whose timestamps follow `clock`.

@@ -15,6 +15,7 @@ impl<T: Wire> Delta<T> {
     /// The replica id of the delta is a hash of its content, so equal content has equal dots. It has the time 0, so every
     /// other write wins against it. `write` is called twice and must do the same each time. Merge the delta only into a
     /// document [without a history](Doc::is_new): content that differs from the earlier one would be added to it.
+    /// For other documents, use [`Delta::migration`].
     ///
     /// ```
     /// use crdt_core::{Delta, Doc, Replica, Text};
@@ -33,16 +34,22 @@ impl<T: Wire> Delta<T> {
     /// The error of `write`. If the content cannot be encoded, or has a [`BoundedCounter`](crate::BoundedCounter) with
     /// units: no replica could use their rights.
     pub fn initial<E: From<InitialError>>(write: impl Fn(T::Editor<'_>) -> Result<(), E>) -> Result<Self, E> {
+        Self::addressed_by_content(write, |_, hash| hash)
+    }
+
+    /// Writes into an empty document, under the id that `id_of` returns for the content and its hash.
+    pub(super) fn addressed_by_content<E: From<InitialError>>(
+        write: impl Fn(T::Editor<'_>) -> Result<(), E>,
+        id_of: impl Fn(&Self, ReplicaId) -> ReplicaId,
+    ) -> Result<Self, E> {
         let (mut draft, nobody) = (Doc::<T>::new(), ReplicaId::from_u128(0));
         let ((), delta) = draft.try_update(&mut Replica::new(nobody), &write)?;
-        let mut has_rights = false;
-        draft.rights_of(nobody, &mut |_| has_rights = true);
-        if has_rights {
+        if draft.has_rights_of(nobody) {
             return Err(InitialError::Rights.into());
         }
         let hash = SipHasher24::new().hash(&delta.encode().map_err(InitialError::Encode)?);
-        let ((), delta) =
-            Doc::<T>::new().stage(&mut Replica::new(ReplicaId::from_bytes(hash.as_bytes())), &write)?;
+        let id = id_of(&delta, ReplicaId::from_bytes(hash.as_bytes()));
+        let ((), delta) = Doc::<T>::new().stage(&mut Replica::new(id), &write)?;
         Ok(delta)
     }
 
@@ -60,7 +67,7 @@ impl<T: Wire> Delta<T> {
     }
 }
 
-/// The reason why content cannot be [initial content](Delta::initial).
+/// The reason why content cannot be [initial content](Delta::initial) or a [migration](Delta::migration).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum InitialError {

@@ -400,7 +400,9 @@ impl RunsEditor<'_> {
 
     /// Returns the newest record of the run that the next increment continues.
     fn open_run(self, own: &Lists) -> Option<&Record> {
-        let shown = own.newest().filter(|record| !self.tx.is_superseded(record.dot));
+        let shown = own
+            .newest()
+            .filter(|record| record.run.seq > self.tx.closed && !self.tx.is_superseded(record.dot));
         let open = shown.filter(|record| own.longest_taken(record.run).count == 0).last();
         // Another clone of the document may have continued the run. The copies of a run must not diverge.
         open.filter(|_| !self.tx.is_behind() || own.runs.len() >= MOST_RUNS)

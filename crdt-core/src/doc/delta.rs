@@ -1,6 +1,7 @@
 //! Deltas: parts of a state to send.
 
 use alloc::boxed::Box;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
@@ -193,6 +194,27 @@ fn append<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::Entry)) {
 impl<T: Crdt> Default for Delta<T> {
     fn default() -> Self {
         Self::new(Few::default(), CausalContext::default())
+    }
+}
+
+/// [Merges](Delta::merge) deltas into this one.
+impl<T: Crdt> Extend<Self> for Delta<T> {
+    fn extend<I: IntoIterator<Item = Self>>(&mut self, deltas: I) {
+        self.merge(deltas.into_iter().collect());
+    }
+}
+
+/// [Merges](Delta::merge) deltas into one.
+impl<T: Crdt> FromIterator<Self> for Delta<T> {
+    fn from_iter<I: IntoIterator<Item = Self>>(deltas: I) -> Self {
+        // Merge in pairs. In a row, the deltas of many writers would take quadratic time.
+        let mut queue: VecDeque<Self> = deltas.into_iter().collect();
+        loop {
+            let mut first = queue.pop_front().unwrap_or_default();
+            let Some(second) = queue.pop_front() else { return first };
+            first.merge(second);
+            queue.push_back(first);
+        }
     }
 }
 

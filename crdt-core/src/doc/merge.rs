@@ -184,6 +184,13 @@ impl<T: Crdt> Doc<T> {
         self.join_dead(&dead) | changed
     }
 
+    /// Merges two documents into each other, so that they are equal. Returns whether either one changed.
+    ///
+    /// Call it as `Doc::sync(&mut laptop, &mut phone)`. A method could hide one of your struct.
+    pub fn sync(one: &mut Self, other: &mut Self) -> bool {
+        one.merge_from(other) | other.merge_from(one)
+    }
+
     /// Returns the smallest delta that brings `other` up to date with `self`, removals included: other ⊔ d =
     /// other ⊔ self.
     pub fn difference(&self, other: &Self) -> Delta<T> {

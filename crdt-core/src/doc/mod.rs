@@ -151,6 +151,32 @@ impl<T: Crdt> Doc<T> {
         in_table.or_else(|| self.index.ended().get(replica))
     }
 
+    /// Returns the ids in the context that pass a test, ascending.
+    #[cfg(feature = "codec")]
+    pub(crate) fn replicas_where(&self, is_wanted: impl Fn(ReplicaId) -> bool) -> Vec<ReplicaId> {
+        let in_table = self.index.replicas().iter().map(|replica| (replica.id, &replica.context));
+        let all = in_table.chain(self.index.ended().dots().into_iter().flat_map(CausalContext::iter));
+        let mut ids: Vec<_> =
+            all.filter(|(id, seen)| is_wanted(*id) && !seen.is_empty()).map(|(id, _)| id).collect();
+        sort::ascending(&mut ids);
+        ids.dedup();
+        ids
+    }
+
+    /// Returns whether a replica has a live entry, readable or not.
+    #[cfg(feature = "codec")]
+    pub(crate) fn has_entries_of(&self, replica: ReplicaId) -> bool {
+        self.replica_index(replica).is_some_and(|replica| replica.blocks().next().is_some())
+    }
+
+    /// Returns whether a replica holds rights of a stock.
+    #[cfg(feature = "std")]
+    pub(crate) fn has_rights_of(&self, replica: ReplicaId) -> bool {
+        let mut has_rights = false;
+        self.root.rights_of(replica, &mut |_| has_rights = true);
+        has_rights
+    }
+
     /// Returns whether this replica has written something that the document has not seen. The write went into
     /// another clone of the document, into another document, or into a [staged](Doc::stage) delta that is not
     /// merged.

@@ -30,6 +30,8 @@ pub struct Tx<'a> {
     unread: Stamp,
     /// Whether the writer has written something that the document has not seen.
     is_behind: bool,
+    /// See [`Replica::closed`].
+    pub(crate) closed: u64,
     /// Whether leftovers may be records from before a required field.
     pub(crate) keeps_leftovers: bool,
     superseded: RefCell<Few<(u32, Intervals)>>,
@@ -79,6 +81,7 @@ impl<'a> Tx<'a> {
         let now_millis = if T::HAS_STAMPS { replica.now_millis() } else { 0 };
         let (hlc, next) = (Cell::new(replica.hlc()), Cell::new(first));
         let unread = unread.filter(|unread| is_near(*unread, now_millis)).unwrap_or_default();
+        let closed = replica.closed;
         let (replica, superseded) = (replica.id(), RefCell::default());
         let is_behind = first > seen.saturating_add(1);
         Self {
@@ -92,6 +95,7 @@ impl<'a> Tx<'a> {
             observed,
             unread,
             is_behind,
+            closed,
             keeps_leftovers: false,
             superseded,
             removals: Cell::new(0),

@@ -1,0 +1,142 @@
+//! Migrations that count once, however many replicas run them.
+//!
+//! The replica id of a run has three parts: 56 bits of a hash of the name, 24 bits for the number of entries, and 48 bits of
+//! a hash of the content. So the causal context lists all runs of a name, and the greatest id wins. The rank of a run depends
+//! on its id alone. Otherwise two replicas could each remove the other's winner.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use siphasher::sip128::SipHasher24;
+
+use super::{InitialError, Wire};
+use crate::clock::CausalContext;
+use crate::doc::{Delta, Doc};
+use crate::dot::ReplicaId;
+use crate::view::Crdt;
+
+const CONTENT_BITS: u32 = 48;
+const SIZE_BITS: u32 = 24;
+/// The bits in which the runs of one name differ.
+const RUN_MASK: u128 = (1 << (SIZE_BITS + CONTENT_BITS)) - 1;
+
+impl<T: Wire> Delta<T> {
+    /// Returns a change that fills new fields from old data. It counts once, however many replicas run it.
+    ///
+    /// Call it after loading the document and after each merge from a peer. Merge the result, and send it like any delta.
+    ///
+    /// `write` gets an empty editor and the time 0, so it only adds data, and every other write wins against it. It cannot
+    /// edit existing items of a list. It is called twice and must do the same each time, so read maps with `sorted`.
+    ///
+    /// ```
+    /// use crdt_core::codec::InitialError;
+    /// use crdt_core::{Crdt, Delta, Doc, LwwRegister, OrMap, Replica, Text};
+    ///
+    /// #[derive(Crdt)]
+    /// struct Page {
+    ///     old_body: LwwRegister<String>,
+    ///     body: Text,
+    /// }
+    /// type Wiki = OrMap<u32, Page>;
+    ///
+    /// fn migrate(wiki: &Doc<Wiki>) -> Result<Delta<Wiki>, InitialError> {
+    ///     let runs = wiki.iter().map(|(id, page)| {
+    ///         let body = page.old_body.get().map_or("", String::as_str);
+    ///         Delta::migration(wiki, &format!("body/{id}"), |new| Ok(new.entry(id).body.push_str(body)))
+    ///     });
+    ///     runs.collect()
+    /// }
+    ///
+    /// let (mut laptop, mut phone) = (Doc::<Wiki>::new(), Doc::<Wiki>::new());
+    /// phone.merge(laptop.update(&mut Replica::random(), |wiki| wiki.entry(&1).old_body.set("Hello.".into())));
+    /// let _ = phone.update(&mut Replica::random(), |wiki| wiki.entry(&2).old_body.set("Offline.".into()));
+    /// laptop.merge(migrate(&laptop)?);
+    /// phone.merge(migrate(&phone)?);
+    ///
+    /// Doc::sync(&mut laptop, &mut phone);
+    /// laptop.merge(migrate(&laptop)?);
+    /// assert_eq!([1, 2].map(|id| laptop[&id].body.to_string()), ["Hello.", "Offline."]);
+    /// # Ok::<(), InitialError>(())
+    /// ```
+    ///
+    /// # Several runs of one name
+    /// | situation | result |
+    /// |---|---|
+    /// | The document has seen a run, even a removed one. | `write` is not called. A run that wrote nothing does not count. |
+    /// | Concurrent runs wrote the same. | They are one run, and all later edits count. |
+    /// | Concurrent runs wrote different content. | Both show until the next call. It keeps the run with more entries, or else chooses by a hash. |
+    /// | A user has edited the losing copy. | New values, increments and characters stay, but characters can move to an end of the text. Removals and moves are lost. An edited list item is like one that was removed concurrently. |
+    /// | The winner lacked some old data, or an old build writes later. | This data stays in the old fields only. |
+    ///
+    /// **Give each record its own name,** as above, if devices can migrate offline. A run then loses only if the devices
+    /// disagree about that record, and the next call also copies records that arrive late. Each name adds a replica id to the
+    /// document. [`Migrations::runs`] tells whether a run has lost.
+    ///
+    /// # Errors
+    /// As [`Delta::initial`].
+    #[doc(alias = "migrate")]
+    pub fn migration<E: From<InitialError>>(
+        doc: &Doc<T>,
+        name: &str,
+        write: impl Fn(T::Editor<'_>) -> Result<(), E>,
+    ) -> Result<Self, E> {
+        let runs = runs_of(doc, name);
+        if !runs.is_empty() {
+            return Ok(remove_losers(doc, &runs));
+        }
+        Self::addressed_by_content(write, |content, hash| {
+            let size = u128::from(content.live().len().min((1 << SIZE_BITS) - 1));
+            let hash = hash.as_u128() >> (u128::BITS - CONTENT_BITS);
+            ReplicaId::from_u128(prefix_of(name) | size << CONTENT_BITS | hash)
+        })
+    }
+}
+
+/// The names of [migrations](Delta::migration). An engine keeps them to remove losing runs that arrive later.
+#[derive(Clone, Debug, Default)]
+pub struct Migrations {
+    prefixes: BTreeSet<u128>,
+}
+
+impl Migrations {
+    /// Returns the number of different runs of a migration that a document has seen.
+    ///
+    /// With more than one, replicas have migrated different data. Compare the old fields with the new ones before you drop them.
+    #[must_use]
+    pub fn runs<T: Crdt>(doc: &Doc<T>, name: &str) -> usize {
+        runs_of(doc, name).len()
+    }
+
+    /// Adds a name.
+    pub fn insert(&mut self, name: &str) {
+        self.prefixes.insert(prefix_of(name));
+    }
+
+    /// Returns the removal of the losing runs of all names. It is empty if they have no live entries.
+    pub fn repair<T: Crdt>(&self, doc: &Doc<T>) -> Delta<T> {
+        remove_losers(doc, &doc.replicas_where(|id| self.prefixes.contains(&prefix(id))))
+    }
+}
+
+fn prefix_of(name: &str) -> u128 {
+    SipHasher24::new_with_key(b"crdt-core/migrat").hash(name.as_bytes()).as_u128() & !RUN_MASK
+}
+
+fn prefix(run: ReplicaId) -> u128 {
+    run.as_u128() & !RUN_MASK
+}
+
+fn runs_of<T: Crdt>(doc: &Doc<T>, name: &str) -> Vec<ReplicaId> {
+    let wanted = prefix_of(name);
+    doc.replicas_where(|id| prefix(id) == wanted)
+}
+
+/// Returns the removal of all runs but the last of each name. `runs` ascend.
+fn remove_losers<T: Crdt>(doc: &Doc<T>, runs: &[ReplicaId]) -> Delta<T> {
+    let losers = runs.windows(2).filter(|pair| prefix(pair[0]) == prefix(pair[1])).map(|pair| pair[0]);
+    let dead: CausalContext = losers
+        .filter(|loser| doc.has_entries_of(*loser))
+        .filter_map(|loser| Some((loser, doc.seen_of(loser)?.clone())))
+        .collect();
+    Delta::new(Vec::new(), dead)
+}

@@ -1,0 +1,155 @@
+//! Private copies of a document, for forms and drafts.
+
+use alloc::collections::VecDeque;
+use core::ops::Deref;
+use core::{fmt, mem};
+use std::sync::{Mutex, PoisonError};
+
+use crate::clock::Intervals;
+use crate::doc::{Delta, Doc};
+use crate::dot::ReplicaId;
+use crate::replica::Replica;
+use crate::view::Crdt;
+
+/// A private copy of a document, for a form or a draft. It dereferences to the copy.
+///
+/// Create the fork when the form opens, and fill the form from it. Indices and `set_from` then refer to the state that the
+/// user saw. The edits merge like those of another device, so they keep the changes that others have made since. To cancel
+/// the draft, drop the fork.
+///
+/// ```
+/// use crdt_core::{Crdt, Doc, Fork, LwwRegister, PnCounter, Replica, SetFrom};
+///
+/// #[derive(Crdt, serde::Serialize)]
+/// struct Profile {
+///     name: LwwRegister<String>,
+///     visits: PnCounter,
+/// }
+///
+/// let (mut bob, mut profile) = (Replica::random(), Doc::<Profile>::new());
+/// let _ = profile.update(&mut bob, |profile| profile.visits.add(100));
+///
+/// let mut draft = Fork::of(&profile);
+/// let mut form = serde_json::to_value(&**draft)?;
+/// let _ = profile.update(&mut bob, |profile| profile.visits.add(1));
+/// form["name"] = "Ann".into();
+/// draft.try_update(|profile| profile.set_from(&form))?;
+///
+/// profile.merge(draft.into_delta());
+/// assert_eq!(serde_json::to_string(&*profile)?, r#"{"name":"Ann","visits":101}"#);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Cost
+/// A fork copies the whole document. It takes over the replica id of a finished fork of this process, if the document has
+/// all writes of that id. So saved forms add about as many ids as there are open forms. Each fork that changes a counter
+/// adds one entry to it.
+///
+/// # Stock
+/// A fork holds no rights of a [`BoundedCounter`](crate::BoundedCounter), and no replica can use units that a fork adds.
+/// Change a stock in the document itself.
+#[doc(alias("draft", "branch", "snapshot"))]
+#[must_use = "the edits of a fork count only when its delta is merged"]
+pub struct Fork<T: Crdt> {
+    copy: Doc<T>,
+    edits: Delta<T>,
+    writer: Lease,
+}
+
+impl<T: Crdt> Fork<T> {
+    /// Copies a document.
+    pub fn of(doc: &Doc<T>) -> Self {
+        let mut copy = Doc::<T>::new();
+        copy.merge_from(doc);
+        let writer = Lease::take(&|id| doc.seen_of(id).filter(|_| !doc.has_rights_of(id)));
+        Self { copy, edits: Delta::default(), writer }
+    }
+
+    /// Edits the copy, like [`Doc::update`]. Returns the result of the closure.
+    pub fn update<R>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> R) -> R {
+        let Ok(result) = self.try_update(|editor| Ok::<_, core::convert::Infallible>(edit(editor)));
+        result
+    }
+
+    /// Edits the copy if the closure succeeds, like [`Doc::try_update`].
+    ///
+    /// # Errors
+    /// If the closure returns an error. The fork then keeps only its earlier edits.
+    pub fn try_update<R, E>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>) -> Result<R, E> {
+        let (result, delta) = self.copy.try_update(&mut self.writer.replica, edit)?;
+        self.edits.merge(delta);
+        Ok(result)
+    }
+
+    /// Returns all edits as one delta. Merge it into the document, and send it to the other replicas.
+    #[doc(alias("commit", "save"))]
+    pub fn into_delta(self) -> Delta<T> {
+        self.edits
+    }
+
+    /// Returns whether the fork has added units to a stock. No replica could use them.
+    #[must_use]
+    pub fn adds_stock(fork: &Self) -> bool {
+        fork.copy.has_rights_of(fork.writer.replica.id())
+    }
+}
+
+impl<T: Crdt> Deref for Fork<T> {
+    type Target = Doc<T>;
+
+    fn deref(&self) -> &Doc<T> {
+        &self.copy
+    }
+}
+
+impl<T: Crdt + fmt::Debug> fmt::Debug for Fork<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Fork").field("value", &*self.copy).finish_non_exhaustive()
+    }
+}
+
+/// The writers of finished forks with their process ids, oldest first. A writer is moved and never copied (I7).
+///
+/// The pool is not part of a document, because a server may load the document again for each form.
+static POOL: Mutex<VecDeque<(u32, Replica)>> = Mutex::new(VecDeque::new());
+
+const POOL_CAPACITY: usize = 1024;
+
+/// A writer that returns to the pool when it is dropped.
+struct Lease {
+    replica: Replica,
+    process: u32,
+}
+
+impl Lease {
+    /// Takes a writer of which a document has seen exactly all dots, or else creates one.
+    fn take<'a>(seen: &dyn Fn(ReplicaId) -> Option<&'a Intervals>) -> Self {
+        // On Unix, a child process can inherit a copy of the pool.
+        let process = if cfg!(unix) { std::process::id() } else { 0 };
+        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = pool.iter().rposition(|(owner, replica)| {
+            let is_whole = |seen: &Intervals| seen.runs() == 1 && seen.prefix() == replica.last();
+            *owner == process && seen(replica.id()).is_some_and(is_whole)
+        });
+        let mut replica = found.and_then(|at| pool.remove(at)).map_or_else(Replica::random, |spare| spare.1);
+        // While this fork is open, nodes can remove a counter and free the tombstone. A continued run would bring it back.
+        replica.closed = replica.last();
+        Self { replica, process }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if self.replica.last() == 0 {
+            return;
+        }
+        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+        if pool.len() == POOL_CAPACITY {
+            pool.pop_front();
+        }
+        pool.push_back((
+            self.process,
+            mem::replace(&mut self.replica, Replica::new(ReplicaId::from_u128(0))),
+        ));
+    }
+}
