@@ -115,6 +115,14 @@ impl<T: Crdt> Delta<T> {
         live
     }
 
+    /// Returns whether an entry belongs to a counter, or may belong to one in a newer build.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_counts(&self) -> bool {
+        let mut standings = self.entries.iter().map(|(dot, entry)| T::standing(None, entry, *dot));
+        standings.any(|standing| standing.is_count || standing.is_unknown)
+    }
+
     /// Returns the stamps of the entries.
     pub fn stamps(&self) -> impl Iterator<Item = Stamp> + '_ {
         let unread = self.unread().iter().filter_map(|(_, kept)| kept.stamp);
