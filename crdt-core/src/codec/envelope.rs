@@ -376,7 +376,7 @@ impl<T: Wire> Doc<T> {
     /// those of [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable),
     /// or reads only in part.
     ///
-    /// The bytes do not name the type. For a file, prefer [`encode_named`](Doc::encode_named).
+    /// The bytes have no type name and no checksum. For a file, prefer [`encode_named`](Doc::encode_named).
     ///
     /// # Errors
     /// If a user's key or value cannot be serialised.

@@ -83,6 +83,9 @@ pub enum DecodeError {
         /// A description of the mismatch.
         reason: String,
     },
+    /// The bytes of [`Doc::encode_named`](crate::Doc::encode_named) were changed or cut short. Load a backup, or get the
+    /// document from another replica.
+    Checksum,
 }
 
 impl DecodeError {
@@ -116,6 +119,9 @@ impl fmt::Display for DecodeError {
                  struct were added, removed or moved, give each one the number that it had, by \
                  `#[crdt(tag = N)]`: {reason}"
             ),
+            Self::Checksum => {
+                f.write_str("wrong checksum: the data is damaged or cut short; load another copy")
+            }
             Self::Value { reason } => write!(f, "a key or value is not of the expected type: {reason}"),
         }
     }

@@ -67,6 +67,10 @@
 //! A [`Shape`] has the length of the type's name, the name, and the number of its parts. Each part has its tag, the
 //! length of the rest, 1 if the tag is a position or else 0, the length of its name, the name, and its shape.
 //!
+//! The last part of the root has the tag [`LEDGER_TAG`](crate::guest::LEDGER_TAG), no name, and a checksum in place of a shape:
+//! the 128-bit SipHash-2-4 of the document. Its key is the same hash, under a key of zeros, of the shape's bytes before the
+//! checksum. Releases before 0.1.4 skip this part, and their files load without it.
+//!
 //! # Format, version 6
 //! Version 6 is for types that can contain texts or lists, such as [`Json`](crate::Json). It is a tree in which each key
 //! and each branch stands once. One entry with a path of fewer than 32 steps stays in version 1, and a document that

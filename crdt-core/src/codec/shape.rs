@@ -4,11 +4,31 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use siphasher::sip128::SipHasher24;
+
 use super::{DecodeError, EncodeError, HiddenRecords, Limits, Reader, Wire, Writer};
 use crate::doc::Doc;
+use crate::view::LEDGER_TAG;
 
 /// The first byte of version 5: a shape, then a document in another version.
 const NAMED: u8 = 5;
+
+const CHECKSUM_LEN: usize = 16;
+
+/// The beginning of the last part of a file's shape: its tag, its length, no position and no name. The checksum follows.
+/// No field has this tag, so releases without checksums skip the part.
+const CHECKSUM_HEAD: [u8; 7] = {
+    let tag = LEDGER_TAG;
+    [
+        tag as u8 | 0x80,
+        (tag >> 7) as u8 | 0x80,
+        (tag >> 14) as u8 | 0x80,
+        (tag >> 21) as u8,
+        2 + CHECKSUM_LEN as u8,
+        0,
+        0,
+    ]
+};
 
 const STRUCT: &str = "struct";
 
@@ -128,9 +148,26 @@ impl Shape {
     /// Returns the bytes for [`check`](Shape::check).
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
+        self.to_bytes_before(0)
+    }
+
+    /// Returns the bytes of version 5 for an encoded document.
+    fn to_file(&self, document: &[u8]) -> Vec<u8> {
+        let mut shape = self.to_bytes_before(1);
+        shape.extend(CHECKSUM_HEAD);
+        shape.extend(checksum(&shape, document));
+        let mut out = Writer::default();
+        out.raw(&[NAMED]);
+        write_bytes(&shape, &mut out);
+        out.raw(document);
+        out.into_bytes()
+    }
+
+    /// Returns the bytes of the shape. The caller appends this many further parts.
+    fn to_bytes_before(&self, further: u64) -> Vec<u8> {
         let mut out = Writer::default();
         write_bytes(self.name.as_bytes(), &mut out);
-        out.number(self.parts.len() as u64);
+        out.number(self.parts.len() as u64 + further);
         for part in &self.parts {
             let mut rest = Writer::default();
             rest.number(part.is_position);
@@ -194,10 +231,11 @@ impl Shape {
 }
 
 impl<T: Wire> Doc<T> {
-    /// Encodes the whole document together with its [`Shape`]. Use it for files.
+    /// Encodes the whole document together with its [`Shape`] and a checksum. Use it for files.
     ///
-    /// [`decode`](Doc::decode) refuses these bytes for another type, and for a struct whose fields have moved. It can
-    /// only guess this from the bytes of [`encode`](Doc::encode). Programs of the first release cannot read the result.
+    /// [`decode`](Doc::decode) refuses these bytes if they are damaged, for another type, and for a struct whose fields
+    /// have moved. It can only guess this from the bytes of [`encode`](Doc::encode). Programs of the first release
+    /// cannot read the result.
     ///
     /// Texts in unknown fields stay as compact as they were in the loaded file. `encode` writes each of their characters
     /// as an entry.
@@ -220,15 +258,12 @@ impl<T: Wire> Doc<T> {
     /// If a user's key or value cannot be serialised.
     #[doc(alias = "save")]
     pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = Writer::default();
-        out.raw(&[NAMED]);
-        write_bytes(&Shape::of(self).to_bytes(), &mut out);
         let loaded = self.source().and_then(|source| source.tree.as_deref());
-        out.raw(&match loaded.filter(|_| self.live_len() > 1 && !self.has_kept()) {
+        let document = match loaded.filter(|_| self.live_len() > 1 && !self.has_kept()) {
             Some(loaded) => self.encode_like(loaded)?,
             None => self.encode()?,
-        });
-        Ok(out.into_bytes())
+        };
+        Ok(Shape::of(self).to_file(&document))
     }
 }
 
@@ -248,11 +283,23 @@ pub(super) fn named<'a>(
     input.raw(1)?;
     let len = input.count()?;
     let stored = input.raw(len)?;
-    shape().check(stored)?;
-    match input.rest() {
-        [NAMED, ..] => Err(DecodeError::Malformed { rule: "a document has one shape" }),
-        document => Ok((stored, document)),
+    let document = input.rest();
+    if document.first() == Some(&NAMED) {
+        return Err(DecodeError::Malformed { rule: "a document has one shape" });
     }
+    if let Some((covered, sum)) = stored.split_last_chunk()
+        && covered.ends_with(&CHECKSUM_HEAD)
+        && *sum != checksum(covered, document)
+    {
+        return Err(DecodeError::Checksum);
+    }
+    shape().check(stored)?;
+    Ok((stored, document))
+}
+
+fn checksum(shape: &[u8], document: &[u8]) -> [u8; CHECKSUM_LEN] {
+    let hash = |key, bytes| SipHasher24::new_with_key(&key).hash(bytes).as_bytes();
+    hash(hash([0; 16], shape), document)
 }
 
 fn write_bytes(bytes: &[u8], out: &mut Writer) {

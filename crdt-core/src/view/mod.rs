@@ -44,6 +44,8 @@ pub(crate) use through::{take_back_through, view_through};
 #[cfg(feature = "derive")]
 pub(crate) use tx::KeyedRun;
 pub use tx::Tx;
+#[cfg(feature = "codec")]
+pub(crate) use unknown::LEDGER_TAG;
 pub(crate) use unknown::Unknown;
 pub use unknown::{At, Look, Opaque};
 pub use vet::{Flaw, Vetting};
@@ -135,6 +137,11 @@ pub trait Crdt: Default + 'static {
     /// unrelated write can drop. Nodes then send their updates in the order of their logs.
     #[doc(hidden)]
     const NEEDS_ORDER: bool = false;
+
+    /// Whether the type is a struct with a required field, also in a nested struct. Entries of unknown fields then do not
+    /// show its record, because they can be tombstones.
+    #[doc(hidden)]
+    const HAS_REQUIRED: bool = false;
 
     /// Whether editors of the type may [stamp](Tx::stamp) their writes. If false, an edit does not read the
     /// clock, which can take as long as the edit itself.

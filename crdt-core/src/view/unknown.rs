@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{Ids, LocalDot};
+use super::{Ids, LocalDot, Tx};
 use crate::few::push_tight;
 
 /// An entry of a field from a newer build: its tag and its original bytes.
@@ -27,7 +27,9 @@ pub struct Opaque {
 pub(crate) struct Unknown(BTreeMap<(u32, LocalDot), Block>);
 
 /// The value of `guest::LEDGER_TAG`. Its entries are always stored whole.
-const LEDGER_TAG: u32 = 267_218_517;
+pub(crate) const LEDGER_TAG: u32 = 267_218_517;
+/// The tag of the marker of an unreadable value. No field has it.
+const MARKER_TAG: u32 = 0;
 /// The length of the longest character in UTF-8.
 const TAIL: usize = 4;
 
@@ -49,6 +51,12 @@ struct Entry {
     model: u8,
     /// Replaces the last bytes of the model.
     tail: [u8; TAIL],
+}
+
+impl Entry {
+    fn dot(self, base: LocalDot) -> LocalDot {
+        LocalDot::new(base.replica(), base.seq() + u64::from(self.low))
+    }
 }
 
 /// Returns the first dot of a dot's block, and the difference to it.
@@ -113,7 +121,29 @@ impl Block {
 impl Unknown {
     /// Returns whether there are entries for the value at `holder`.
     pub(crate) fn holds(&self, holder: u32) -> bool {
-        !self.0.is_empty() && self.dots(holder).next().is_some()
+        self.shows(holder, false, None)
+    }
+
+    /// Returns whether the entries show the record at `holder`, although it reads empty. If it has a required field, only an
+    /// unreadable value does. `tx` leaves out the entries that an edit does not see.
+    #[inline]
+    pub(crate) fn shows(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
+        !self.0.is_empty() && self.has_content(holder, has_required, tx)
+    }
+
+    fn has_content(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
+        let counts = |(model, _): &(Opaque, u16)| !has_required || model.tag == MARKER_TAG;
+        // A block of a text has few models, so they are faster to check than its entries.
+        self.blocks(holder).filter(|(_, block)| block.models.iter().any(counts)).any(|(&(_, base), block)| {
+            block.entries.iter().any(|entry| {
+                counts(&block.models[usize::from(entry.model)])
+                    && tx.is_none_or(|tx| !tx.is_superseded(entry.dot(base)))
+            })
+        })
+    }
+
+    fn blocks(&self, holder: u32) -> impl Iterator<Item = (&(u32, LocalDot), &Block)> {
+        self.0.range((holder, LocalDot::new(0, 0))..=(holder, LocalDot::new(u32::MAX, u64::MAX)))
     }
 
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
@@ -135,13 +165,11 @@ impl Unknown {
 
     /// Returns the dot and the model of each entry for the value at `holder`.
     fn models(&self, holder: u32) -> impl Iterator<Item = (LocalDot, &Opaque)> + '_ {
-        let first = (holder, LocalDot::new(0, 0));
-        let last = (holder, LocalDot::new(u32::MAX, u64::MAX));
-        self.0.range(first..=last).flat_map(|(&(_, base), block)| {
-            block.entries.iter().map(move |entry| {
-                let dot = LocalDot::new(base.replica(), base.seq() + u64::from(entry.low));
-                (dot, &block.models[usize::from(entry.model)].0)
-            })
+        self.blocks(holder).flat_map(|(&(_, base), block)| {
+            block
+                .entries
+                .iter()
+                .map(move |entry| (entry.dot(base), &block.models[usize::from(entry.model)].0))
         })
     }
 }
@@ -179,7 +207,7 @@ impl<'a> At<'a> {
     #[cfg(feature = "codec")]
     pub(crate) fn mark(&mut self, dot: LocalDot, is_in: bool) {
         if is_in {
-            self.keep(dot, Opaque { tag: 0, bytes: Box::default() });
+            self.keep(dot, Opaque { tag: MARKER_TAG, bytes: Box::default() });
         } else {
             self.release(dot);
         }

@@ -113,6 +113,6 @@ fn a_damaged_shape_is_refused_or_harmless() {
 #[test]
 fn the_bytes_of_a_shape_stay_as_they_are() {
     let head =
-        b"\x05\x2e\x06struct\x02\x01\x14\x01\x05title\x0bLwwRegister\x00\x02\x0e\x01\x05stars\x05OrSet\x00\x01";
+        b"\x05\x45\x06struct\x03\x01\x14\x01\x05title\x0bLwwRegister\x00\x02\x0e\x01\x05stars\x05OrSet\x00";
     assert_eq!(file()[..head.len()], *head);
 }

@@ -1,0 +1,57 @@
+//! The checksum of saved documents.
+#![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
+
+use crdt_core::codec::{DecodeError, Limits, Wire};
+use crdt_core::guest::LEDGER_TAG;
+use crdt_core::{Delta, Doc, Json, OrSet, Replica, ReplicaId, SetFrom, Text};
+use serde_json::{Value, json};
+use siphasher::sip128::SipHasher24;
+
+fn document<T: Wire>(value: &Value) -> Doc<T>
+where
+    for<'a> T::Editor<'a>: SetFrom,
+{
+    let mut doc = Doc::<T>::new();
+    let _ = doc.try_update(&mut Replica::new(ReplicaId::from_u128(7)), |doc| doc.set_from(value)).unwrap();
+    doc
+}
+
+fn damage<T: Wire>(doc: &Doc<T>) {
+    let (file, content) = (doc.encode_named().unwrap(), doc.encode().unwrap());
+    let load = |bytes: &[u8]| Doc::<T>::decode(bytes, &Limits::default()).map(|doc| doc.encode().unwrap());
+    assert_eq!(load(&file).unwrap(), content);
+    for bit in 0..file.len() * 8 {
+        let mut bytes = file.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        if bit / 8 > file.len() - content.len() {
+            assert_eq!(load(&bytes), Err(DecodeError::Checksum));
+            assert_eq!(Delta::<T>::decode(&bytes, &Limits::default()), Err(DecodeError::Checksum));
+        } else if let Ok(loaded) = load(&bytes) {
+            assert_eq!(loaded, content, "bit {bit}");
+        }
+    }
+    assert!((0..file.len()).all(|len| load(&file[..len]).is_err()));
+}
+
+#[test]
+fn no_changed_bit_loads_as_another_document() {
+    damage(&document::<OrSet<String>>(&json!(["tea", "milk"])));
+    damage(&document::<Text>(&json!("Dear Ann")));
+    damage(&document::<Json>(&json!({ "prices": [100, 101], "shop": "Corner" })));
+}
+
+#[test]
+fn the_checksum_is_a_part_that_earlier_releases_skip_and_lack() {
+    let doc = document::<OrSet<String>>(&json!(["tea"]));
+    let content = doc.encode().unwrap();
+    let mut tag = crdt_core::codec::Writer::default();
+    tag.number(LEDGER_TAG);
+    let mut shape = [b"\x05OrSet\x01", &tag.into_bytes()[..], b"\x12\0\0"].concat();
+    let key = SipHasher24::new().hash(&shape).as_bytes();
+    shape.extend(SipHasher24::new_with_key(&key).hash(&content).as_bytes());
+    assert_eq!(doc.encode_named().unwrap(), [&[5, 30], &shape[..], &content].concat());
+    assert_eq!(OrSet::<String>::shape().check(&shape), Ok(()));
+
+    let earlier = [b"\x05\x07\x05OrSet\0", &content[..]].concat();
+    assert_eq!(Doc::decode(&earlier, &Limits::default()), Ok(doc));
+}
