@@ -314,7 +314,7 @@ impl<T: Crdt> UndoLog<T> {
             let mut made = made.inspect_err(|_| from.drop_index())?;
             self.restored = from.steps.pop_back().map(|step| step.removed.live()).unwrap_or_default();
             if !made.is_empty() {
-                made.spared.union_with(&renewed.spared);
+                made.spare(&renewed.spared, is_undo);
                 self.note_writer(&made);
                 self.rename(renewed, &made.added);
                 (if is_undo { &mut self.future } else { &mut self.past }).steps.push_back(made);

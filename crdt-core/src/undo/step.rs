@@ -55,9 +55,7 @@ impl<T: Crdt> UndoStep<T> {
                 firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
         }
-        // Concurrent undos make two copies. If the change removes one, the other must not count as its return.
-        let removes_copy =
-            removed.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|at| at.is_copy));
+        let removes_copy = has_copy(&removed);
         Self {
             added: Delta::new(change.entries.to_vec(), CausalContext::default()),
             removed,
@@ -85,6 +83,20 @@ impl<T: Crdt> UndoStep<T> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty()
+    }
+
+    /// Records the entries of others that an undo or a redo has left at its places.
+    ///
+    /// A redo may hide the values that its undo has revealed. But no undo may hide those that a redo has revealed: they can
+    /// have arrived after the user's change.
+    pub(super) fn spare(&mut self, others: &CausalContext, is_undo: bool) {
+        if is_undo {
+            self.spared.union_with(others);
+        } else if has_copy(&self.removed) {
+            self.spared = self.spared.difference(others);
+        } else {
+            self.spared = CausalContext::default();
+        }
     }
 
     /// Adds a later change. Entries that this one added and the later one removed drop out.
@@ -237,6 +249,12 @@ impl<T: Crdt> Views<'_, T> {
         let result = write(&|editor| T::take_back(&editor, &change));
         (result, names.renewed.into_inner())
     }
+}
+
+/// Returns whether an undo had brought back one of the removed elements. Concurrent undos make two copies. If a change
+/// removes one, the other must not count as its return.
+fn has_copy<T: Crdt>(removed: &Delta<T>) -> bool {
+    removed.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|at| at.is_copy))
 }
 
 /// Returns the dots of the entries whose standing in a view is such.

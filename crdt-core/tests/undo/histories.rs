@@ -18,14 +18,14 @@ type Play = fn(u64, &[u64], &mut Vec<String>) -> Result<(), String>;
 /// The character before the first one that a writer marks its values with. Each turn has 100, and each writer 10,000.
 const MARKS: u32 = 0x1_0000;
 
-fn dice(seed: u64, turn: u64) -> Dice {
+pub(super) fn dice(seed: u64, turn: u64) -> Dice {
     let mut dice = Dice((seed << 8 | turn).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     dice.0 ^= dice.0 >> 29;
     dice
 }
 
 /// Plays histories of this many turns. Prints the shortest stories of those that fail.
-fn check(play: Play, turns: u64, histories: u64) {
+pub(super) fn check(play: Play, turns: u64, histories: u64) {
     let histories = std::env::var("UNDO_HISTORIES").map_or(histories, |count| count.parse().unwrap());
     let all: Vec<u64> = (0..turns).collect();
     let fails = |seed, turns: &[u64]| play(seed, turns, &mut Vec::new()).is_err();

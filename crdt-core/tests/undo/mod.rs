@@ -5,6 +5,7 @@ mod cost;
 mod examples;
 mod histories;
 mod merged;
+mod others;
 mod released;
 mod several;
 mod subjects;
