@@ -103,6 +103,15 @@ impl fmt::Display for ReplicaId {
     }
 }
 
+/// Reads the UUID that `Display` writes.
+impl FromStr for ReplicaId {
+    type Err = uuid::Error;
+
+    fn from_str(text: &str) -> Result<Self, uuid::Error> {
+        Uuid::parse_str(text).map(Self::from)
+    }
+}
+
 /// Prints the first eight hexadecimal digits. They are enough to distinguish replicas in a log.
 impl fmt::Debug for ReplicaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -41,9 +41,9 @@ equal! {
         let (one, other) = (one.values(), other.values());
         one.len() == other.len() && one.iter().all(|value| other.contains(value))
     };
-    [K: Hash + Eq] GSet<K>: |one, other| one.len() == other.len() && one.iter().all(|it| other.contains(it));
-    [K: Hash + Eq] OrSet<K>: |one, other| one.len() == other.len() && one.iter().all(|it| other.contains(it));
-    [K: Hash + Eq] RwSet<K>: |one, other| one.len() == other.len() && one.iter().all(|it| other.contains(it));
+    [K: Hash + Eq] GSet<K>: |one, other| one.len() == other.len() && one.is_subset(other);
+    [K: Hash + Eq] OrSet<K>: |one, other| one.len() == other.len() && one.is_subset(other);
+    [K: Hash + Eq] RwSet<K>: |one, other| one.len() == other.len() && one.is_subset(other);
     [K: Hash + Eq, V: PartialEq] LwwMap<K, V>: |one, other| {
         one.len() == other.len() && one.iter().all(|(key, value)| other.get(key) == Some(value))
     };
@@ -57,3 +57,23 @@ equal! {
 equal! {
     [] Json: |one, other| one.value() == other.value();
 }
+
+impl Eq for GCounter {}
+impl Eq for PnCounter {}
+impl Eq for BoundedCounter {}
+impl Eq for EwFlag {}
+impl Eq for DwFlag {}
+impl<V: Eq> Eq for LwwRegister<V> {}
+impl<V: Eq> Eq for RankedRegister<V> {}
+impl<V: Eq + Clone, R: Resolve<V>> Eq for ResolvedRegister<V, R> {}
+impl<V: Ord> Eq for Max<V> {}
+impl<V: Ord> Eq for Min<V> {}
+impl<V: Eq> Eq for MvRegister<V> {}
+impl<K: Hash + Eq> Eq for GSet<K> {}
+impl<K: Hash + Eq> Eq for OrSet<K> {}
+impl<K: Hash + Eq> Eq for RwSet<K> {}
+impl<K: Hash + Eq, V: Eq> Eq for LwwMap<K, V> {}
+impl<K: Hash + Eq, V: Crdt + Eq> Eq for OrMap<K, V> {}
+impl<V: Eq> Eq for List<V> {}
+#[cfg(feature = "derive")]
+impl Eq for Json {}

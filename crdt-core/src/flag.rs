@@ -63,6 +63,11 @@ pub struct EwFlagEditor<'a> {
 }
 
 impl EwFlagEditor<'_> {
+    /// Calls [`enable`](Self::enable) or [`disable`](Self::disable).
+    pub fn set(&self, is_enabled: bool) {
+        if is_enabled { self.enable() } else { self.disable() }
+    }
+
     /// Enables the flag. Call it also on an enabled flag, to protect it from concurrent disabling.
     pub fn enable(&self) {
         self.inner.set(());
@@ -172,6 +177,11 @@ pub struct DwFlagEditor<'a> {
 }
 
 impl DwFlagEditor<'_> {
+    /// Calls [`enable`](Self::enable) or [`disable`](Self::disable).
+    pub fn set(&self, is_enabled: bool) {
+        if is_enabled { self.enable() } else { self.disable() }
+    }
+
     /// Enables the flag. This replaces all marks that this replica has seen.
     pub fn enable(&self) {
         self.inner.write(true);

@@ -13,6 +13,20 @@
 //! assert!(other_cart.contains("apple"));
 //! ```
 //!
+//! # Ten names for most programs
+//! | name | use |
+//! |---|---|
+//! | [`#[derive(Crdt)]`](derive@Crdt) | makes your struct a replicated type |
+//! | [`Doc`] | holds it: [`update`](Doc::update), [`sync`](Doc::sync), [save](Doc::encode_named) and [load](Doc::decode) |
+//! | [`Replica`] | the writer; take a [random](Replica::random) one at each start |
+//! | [`Delta`] | a change to send, or a [migration](Delta::migration) |
+//! | [`Fork`] | a private copy for a form, filled through [`SetFrom`] |
+//! | [`LwwRegister`] | a plain value |
+//! | [`PnCounter`] | a number that several users add to |
+//! | [`Text`] | a string that several users type in |
+//! | [`OrMap`] | records by key |
+//! | [`List`] | records in an order |
+//!
 //! # The parts
 //! - A [`Doc`] holds one value of a replicated type and merges deltas and other documents into it. A
 //!   [`Delta`] is the change of one [`update`](Doc::update). Deltas may be lost, duplicated, reordered and
@@ -47,6 +61,17 @@
 //! [`IdGen`] makes unique ids without coordination. With an [`Observed`] token, an outdated screen removes
 //! only the entries that it showed. If no struct of these types fits, write a type by hand: [`view`] explains
 //! how, and `laws` checks it. The example `leaderboard` in the repository is such a type.
+//!
+//! # Calls that differ from `std`
+//! | you look for | use | because |
+//! |---|---|---|
+//! | `new`, `From`, `collect`, `Deserialize` for a value | [`Doc::update`] with [`SetFrom`], or [`Delta::initial`] | content needs a writer |
+//! | `doc.field = x`, `map[key] = x`, `+=` | the editor in [`Doc::update`] | each write must become a delta |
+//! | `insert`, `get_mut` on an `OrMap` | [`OrMapEditor::entry`] | values merge, and are not replaced |
+//! | `pop`, `drain`, `take` | a read, then `remove` | two replicas can take the same item |
+//! | `sort`, `swap` | [`ListEditor::move_to`], or sort when you read | concurrent moves mix |
+//! | `insert_str`, `replace_range` | [`TextEditor::insert`], [`TextEditor::replace`] | indices count characters, not bytes |
+//! | `clone` for a `Replica` | [`Fork`] | two writers with one id lose writes |
 //!
 //! # How to display a document
 //! Every type serialises as its visible value, in the same order everywhere. Use that for a screen or a web
@@ -99,7 +124,7 @@
 //! # Features
 //! | feature | default | what it adds |
 //! |---|---|---|
-//! | `std` | yes | random ids and the system clock |
+//! | `std` | yes | random ids, the system clock and [`Fork`] |
 //! | `codec` | yes | [canonical bytes](codec) and serde for documents and deltas; needs `std` |
 //! | `derive` | yes | `#[derive(Crdt)]` and [`Json`] |
 //! | `serde_json` | no | `From` between `serde_json::Value` and [`json::Value`], as in `set(json!(..))` |
@@ -243,6 +268,9 @@ pub mod view;
 /// bytes, so builds without it show the fragment. Require a new field only after all records have it: see
 /// `codec::HiddenRecords`.
 ///
+/// Give each record such a field from the first release on. A removed counter leaves an entry. If a build does not know that
+/// counter's field, only the empty required field tells it that the record was removed.
+///
 /// ```
 /// # use crdt_core::{Crdt, Doc, EwFlag, LwwRegister, OrMap, Replica};
 /// #[derive(Clone, Crdt)]
@@ -272,8 +300,8 @@ pub use crdt_core_derive::Crdt;
 
 pub use changes::Changes;
 pub use counter::{
-    BoundedCounter, BoundedCounterEditor, CounterScratch, GCounter, GCounterEditor, InsufficientRights,
-    PnCounter, PnCounterEditor, RightsEntry, RightsScratch, RunEntry, Tally,
+    BoundedCounter, BoundedCounterEditor, GCounter, GCounterEditor, InsufficientRights, PnCounter,
+    PnCounterEditor, RightsEntry, RunEntry, Tally,
 };
 pub use doc::{
     Conflict, Delta, Digest, Disagreement, Doc, Holder, Journal, Objection, Observed, Offered, Past, Span,
@@ -285,8 +313,8 @@ pub use flag::{DisabledFirst, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor};
 pub use fork::Fork;
 pub use id::{IdGen, ParseIdError, UniqueId};
 #[cfg(feature = "derive")]
-pub use json::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot, SetFrom};
-pub use list::{List, ListChange, ListEditor, ListEntry, ListScratch, ListSlot};
+pub use json::{Json, JsonEditor, JsonEntry, SetFrom};
+pub use list::{List, ListChange, ListEditor, ListEntry};
 pub use map::{LwwMap, LwwMapEditor, OrMap, OrMapEditor};
 pub use register::{
     Highest, Latest, Listed, LwwRegister, LwwRegisterEditor, Max, MaxEditor, Min, MinEditor, MvRegister,
@@ -295,7 +323,18 @@ pub use register::{
 };
 pub use replica::Replica;
 pub use set::{GSet, GSetEditor, OrSet, OrSetEditor, RwSet, RwSetEditor};
-pub use text::{Anchor, Side, Text, TextChange, TextEditor, TextEntry, TextScratch, TextSlot};
+pub use text::{Anchor, Side, Text, TextChange, TextEditor, TextEntry};
 pub use tree::Tree;
 pub use undo::{UndoLog, UndoStep};
 pub use view::Crdt;
+
+// Only implementations of `Crdt` need these names.
+#[doc(hidden)]
+pub use counter::{CounterScratch, RightsScratch};
+#[cfg(feature = "derive")]
+#[doc(hidden)]
+pub use json::{JsonScratch, JsonSlot};
+#[doc(hidden)]
+pub use list::{ListScratch, ListSlot};
+#[doc(hidden)]
+pub use text::{TextScratch, TextSlot};

@@ -1,7 +1,10 @@
 //! Structs with a required field leave no fragments in maps and lists.
 
-use crdt_core::codec::Limits;
-use crdt_core::{Crdt, Doc, EwFlag, List, LwwRegister, OrMap, Replica, ReplicaId, Text, UndoLog};
+use crdt_core::codec::{Limits, Wire};
+use crdt_core::{
+    Crdt, Doc, EwFlag, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, SetFrom, Text, UndoLog,
+};
+use serde_json::{Value, json};
 
 #[derive(Clone, Crdt)]
 struct Task {
@@ -100,4 +103,101 @@ fn the_undo_of_a_creation_keeps_the_required_field_for_the_edits_of_others() {
     let _ = pages.update(&mut replica(2), |pages| pages.entry(1).body.push_str("theirs"));
     log.undo(&mut pages, &mut me);
     assert!(pages.len() == 1 && pages[0].name == "b" && pages[0].body == "theirs");
+}
+
+/// A build with one more field, and with authors that `Task` cannot read.
+#[derive(Crdt)]
+struct CountedTask {
+    #[crdt(required)]
+    author: LwwRegister<u16>,
+    done: EwFlag,
+    likes: PnCounter,
+}
+
+impl CountedTaskEditor<'_> {
+    fn create(&self, author: u16) {
+        self.author.set(author);
+        self.likes.add(5);
+    }
+}
+
+fn load<A: Wire, B: Wire>(doc: &Doc<A>) -> Option<Doc<B>> {
+    Doc::decode(&doc.encode_named().ok()?, &Limits::default()).ok()
+}
+
+#[test]
+fn a_removed_counter_in_an_unknown_field_shows_no_key() {
+    let (mut me, mut new) = (replica(1), Doc::<OrMap<u8, CountedTask>>::new());
+    let _ = new.update(&mut me, |tasks| (0..100).for_each(|id| tasks.entry(&id).create(7)));
+    let mut running: Doc<OrMap<u8, Task>> = load(&new).unwrap();
+    let _ = new.update(&mut me, |tasks| tasks.retain(|id, _| *id >= 50));
+    let loaded = load(&new).unwrap();
+    running.merge_from(&loaded);
+    for mut old in [running, loaded] {
+        assert_eq!((old.len(), old.iter().count(), old.leftovers().count()), (50, 50, 0));
+        let _ = old.update(&mut replica(2), |tasks| assert!(tasks.len() == 50 && !tasks.contains_key(&0)));
+        assert!(load(&old).as_ref() == Some(&new), "the tombstones are kept");
+    }
+
+    let _ = new.update(&mut me, |tasks| tasks.entry(&0).create(1000));
+    let mut old: Doc<OrMap<u8, Task>> = load(&new).unwrap();
+    assert!(old.contains_key(&0), "an unreadable value shows its record");
+    let _ = old.update(&mut replica(2), |tasks| assert!(tasks.remove(&0) && !tasks.contains_key(&0)));
+}
+
+#[test]
+fn a_removed_counter_in_an_unknown_field_shows_no_item() {
+    let (mut me, mut new) = (replica(1), Doc::<List<CountedTask>>::new());
+    let _ = new.update(&mut me, |tasks| (0..10).for_each(|author| tasks.push().create(author)));
+    let mut running: Doc<List<Task>> = load(&new).unwrap();
+    let _ = new.update(&mut me, |tasks| tasks.truncate(2));
+    let loaded = load(&new).unwrap();
+    running.merge_from(&loaded);
+    for old in [running, loaded] {
+        assert!(old.iter().map(|task| task.author.get()).eq([Some(&0), Some(&1)]));
+        assert!(load(&old).as_ref() == Some(&new), "the tombstones are kept");
+    }
+}
+
+/// Returns a document that got an edit, then saved a form, and only then got the creation of the edited record.
+fn saved_between<T: Crdt>([create, edit]: [fn(T::Editor<'_>); 2], form: &Value) -> Doc<T>
+where
+    for<'a> T::Editor<'a>: SetFrom,
+{
+    let (mut there, mut here) = (Doc::<T>::new(), Doc::<T>::new());
+    let creation = there.update(&mut replica(1), create);
+    here.merge(there.update(&mut replica(2), edit));
+    assert!(here.try_update(&mut replica(3), |all| all.set_from(form)).is_ok());
+    here.merge(creation);
+    here
+}
+
+#[test]
+fn a_form_keeps_an_edit_that_arrived_before_its_record() {
+    let tasks = saved_between::<OrMap<u8, Task>>(
+        [|tasks| tasks.entry(&1).author.set(7), |tasks| tasks.entry(&1).done.enable()],
+        &json!({ "2": { "author": 8 } }),
+    );
+    assert!(tasks.len() == 2 && tasks[&1].done.is_enabled());
+}
+
+#[test]
+fn a_form_keeps_an_edit_that_arrived_before_its_item() {
+    let boards = saved_between::<OrMap<u8, List<Task>>>(
+        [|boards| boards.entry(&1).push().author.set(7), |boards| boards.entry(&1).entry(0).done.enable()],
+        &json!({ "1": [{ "author": 8 }] }),
+    );
+    assert!(boards[&1].iter().any(|task| task.author.get() == Some(&7) && task.done.is_enabled()));
+}
+
+#[test]
+fn a_form_that_creates_a_record_again_drops_its_leftovers() {
+    let (mut tasks, _) = merged::<OrMap<u8, Task>>([
+        |tasks| tasks.entry(&1).author.set(7),
+        |tasks| _ = tasks.remove(&1),
+        |tasks| tasks.entry(&1).done.enable(),
+    ]);
+    let _ =
+        tasks.try_update(&mut replica(4), |tasks| tasks.set_from(&json!({ "1": { "author": 8 } }))).unwrap();
+    assert!(!tasks[&1].done.is_enabled());
 }

@@ -25,8 +25,9 @@ impl<T: Wire> Delta<T> {
     ///
     /// Call it after loading the document and after each merge from a peer. Merge the result, and send it like any delta.
     ///
-    /// `write` gets an empty editor and the time 0, so it only adds data, and every other write wins against it. It cannot
-    /// edit existing items of a list. It is called twice and must do the same each time, so read maps with `sorted`.
+    /// `write` gets an empty editor and the time 0, so it only adds data, and every writer with a clock wins against it. It
+    /// cannot edit existing items of a list. It is called twice and must do the same each time, so
+    /// read maps with `sorted`.
     ///
     /// ```
     /// use crdt_core::codec::InitialError;

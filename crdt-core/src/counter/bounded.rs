@@ -525,6 +525,7 @@ impl Rights for BoundedCounterEditor<'_> {
 
 impl BoundedCounterEditor<'_> {
     /// Adds `amount` and creates the same number of rights for this replica. Zero sends nothing.
+    #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
         self.grow(None, (amount.into(), 0));
     }
@@ -535,6 +536,7 @@ impl BoundedCounterEditor<'_> {
     /// [`InsufficientRights`]. Nothing has changed. Return the error from
     /// [`try_update`](crate::Doc::try_update), so that the other changes of the closure are dropped too.
     /// `update` would keep them.
+    #[doc(alias("decrement", "dec"))]
     pub fn sub(&self, amount: u64) -> Result<(), InsufficientRights> {
         let checked = self.check(amount);
         if amount > 0 {

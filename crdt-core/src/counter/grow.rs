@@ -68,6 +68,7 @@ pub struct GCounterEditor<'a> {
 
 impl GCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
+    #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
         self.runs.step(amount, 0);
     }

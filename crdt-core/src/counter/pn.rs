@@ -69,11 +69,13 @@ pub struct PnCounterEditor<'a> {
 
 impl PnCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
+    #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
         self.runs.step(amount, 0);
     }
 
     /// Subtracts `amount`. Zero changes and sends nothing.
+    #[doc(alias("decrement", "dec"))]
     pub fn sub(&self, amount: u64) {
         self.runs.step(0, amount);
     }

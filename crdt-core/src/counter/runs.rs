@@ -374,6 +374,14 @@ impl RunsEditor<'_> {
         self.select(None, |dot| self.tx.is_superseded(dot))
     }
 
+    /// Returns whether an observed run has changed since the observation. The edit then cannot tell the observed sum.
+    #[cfg(feature = "derive")]
+    pub(super) fn is_stale(self) -> bool {
+        let Some(observed) = self.tx.observed else { return false };
+        let has_changed = |record: &Record| observed.contains(record.run) && !self.tx.observes(record.dot);
+        self.base.is_some_and(|base| base.read(None, |runs, taken| runs.iter().chain(taken).any(has_changed)))
+    }
+
     /// Adds one increment or decrement. Does nothing if both amounts are zero.
     pub(super) fn step(self, plus: u64, minus: u64) {
         self.step_by(plus.into(), minus.into());
@@ -569,6 +577,13 @@ macro_rules! counter_of_runs {
             ) -> $crate::view::Standing {
                 let is_first = view.is_none_or(|counter| counter.runs.is_empty());
                 $crate::view::Standing { is_count: true, ..$crate::view::Standing::first(is_first) }
+            }
+        }
+
+        #[cfg(feature = "derive")]
+        impl $editor<'_> {
+            pub(crate) fn is_stale(&self) -> bool {
+                self.runs.is_stale()
             }
         }
 

@@ -103,10 +103,14 @@ impl<T: Crdt> Doc<T> {
         Observed { context }
     }
 
-    /// Edits the document as it was when `observed` was taken. The editor sees and removes only the entries
-    /// of that time, and its own changes.
+    /// Edits the document without the entries that are newer than `observed`. The editor sees and removes only the older
+    /// entries that are still live, and its own changes.
     ///
-    /// Use it for screens that may be stale. Users press "remove" for the entries on their screen, not for
+    /// This is no snapshot: data that was replaced or removed since is missing. So indices can differ from those on the
+    /// screen, and `set_from` writes old values again, or fails at a changed counter. Use a [`Fork`](crate::Fork) for both.
+    ///
+    /// Use this call for removals by key or id from a stale screen.
+    /// Users press "remove" for the entries on their screen, not for
     /// entries that arrived later. A plain [`update`](Doc::update) would remove the later ones too, and their
     /// writer would get no notice. A register keeps both values, as a visible conflict.
     ///
@@ -136,7 +140,7 @@ impl<T: Crdt> Doc<T> {
         self.update_with(me, Some(observed), edit)
     }
 
-    /// Edits the document [as it was when `observed` was taken](Doc::update_observed), [if the closure
+    /// Edits the document [without entries newer than `observed`](Doc::update_observed), [if the closure
     /// succeeds](Doc::try_update). Returns the closure's result and the changes.
     ///
     /// # Errors

@@ -360,5 +360,12 @@ impl<T: Crdt + fmt::Debug> fmt::Debug for Doc<T> {
     }
 }
 
+/// Prints the value.
+impl<T: Crdt + fmt::Display> fmt::Display for Doc<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.root.fmt(f)
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -117,8 +117,8 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 ///
 /// # Whole values
 /// [`set`](JsonEditor::set) takes a whole JSON value and writes only the differences. It also removes data that has
-/// arrived since the program read the document. To keep such data, call [`observe`](crate::Doc::observe) with the read,
-/// and write with [`update_observed`](crate::Doc::update_observed). [`merge_patch`](JsonEditor::merge_patch) applies a
+/// arrived since the program read the document. To keep such data, read from a [`Fork`](crate::Fork),
+/// and write to that fork. [`merge_patch`](JsonEditor::merge_patch) applies a
 /// JSON Merge Patch.
 ///
 /// # Texts and strings

@@ -144,6 +144,13 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.item(self.with(|places| self.item_at(places, at)))
     }
 
+    /// Returns the editor of the item at this index, if the index is below the length.
+    #[must_use]
+    #[doc(alias = "get_mut")]
+    pub fn get(&self, at: usize) -> Option<V::Editor<'a>> {
+        self.id(at).map(|item| self.item(item))
+    }
+
     /// Iterates over the editors of the items, with the changes so far. You can edit the list during the loop.
     ///
     /// ```
@@ -157,6 +164,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// });
     /// assert!(tasks.len() == 2 && tasks.iter().all(EwFlag::is_enabled));
     /// ```
+    #[doc(alias("iter_mut"))]
     pub fn iter(&self) -> impl Iterator<Item = V::Editor<'a>> + '_ {
         let items: Vec<Dot> = (0..self.len()).filter_map(|at| self.id(at)).collect();
         items.into_iter().filter(|item| self.index_of(*item).is_some()).map(|item| self.item(item))
@@ -167,6 +175,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// # Panics
     /// If an index is not below the length.
     #[track_caller]
+    #[doc(alias("sort", "sort_by", "sort_by_key", "swap", "reverse"))]
     pub fn move_to(&self, from: usize, to: usize) {
         self.check(to, 0);
         self.check(from, 0);
@@ -186,6 +195,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// # Panics
     /// If the index is not below the length.
     #[track_caller]
+    #[doc(alias("pop", "drain", "take"))]
     pub fn remove(&self, at: usize)
     where
         V: Reset,
@@ -306,7 +316,15 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         }
     }
 
-    /// Removes every item.
+    /// Removes all items after the first `len`. Concurrent insertions stay, so a merged list can be longer.
+    pub fn truncate(&self, len: usize)
+    where
+        V: Reset,
+    {
+        (len..self.len()).rev().for_each(|at| self.remove(at));
+    }
+
+    /// Removes every item, and [drops the leftovers](Self::drop_leftovers).
     pub fn clear(&self)
     where
         V: Reset,
@@ -315,7 +333,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.drop_leftovers();
     }
 
-    /// Removes the [leftovers](List::leftovers) that this replica has seen.
+    /// Removes the [leftovers](List::leftovers) that this replica has seen. If deltas arrive out of order, they include
+    /// the edits of records that have not arrived yet.
     pub fn drop_leftovers(&self)
     where
         V: Reset,

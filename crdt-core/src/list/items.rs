@@ -87,9 +87,9 @@ impl<V: Crdt> Items<V> {
     /// item with its last entry.
     pub(super) fn settle(&mut self, slot: u32) {
         let (&id, item) = self.all.get(slot);
-        let has_content = !item.value.is_empty() || self.unknown.holds(slot);
+        let has_content = !item.value.is_empty() || self.unknown.shows(slot, V::HAS_REQUIRED, None);
         let place = item.moves.values().next_back().copied().or(item.inserted);
-        let is_over = place.is_none() && !has_content && item.value.is_bottom();
+        let is_over = place.is_none() && item.value.is_bottom() && !self.unknown.holds(slot);
         // A move alone keeps no item that was removed.
         let shows = item.inserted.is_some() || has_content;
         let is_at_end = shows && place.is_none();

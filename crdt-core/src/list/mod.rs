@@ -92,6 +92,18 @@ impl<V> List<V> {
         Some(&self.items.all.get(self.items.slot(at)?).1.value)
     }
 
+    /// Returns the first item.
+    #[must_use]
+    pub fn first(&self) -> Option<&V> {
+        self.get(0)
+    }
+
+    /// Returns the last item.
+    #[must_use]
+    pub fn last(&self) -> Option<&V> {
+        self.get(self.len().checked_sub(1)?)
+    }
+
     /// Returns the id of the item at an index: it stays the same when the item moves, and is the same on
     /// every replica.
     #[must_use]

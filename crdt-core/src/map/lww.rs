@@ -299,6 +299,7 @@ pub struct LwwMapEditor<'a, K, V> {
 impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     /// Writes the value of a key.
     #[inline]
+    #[doc(alias("get_mut", "entry"))]
     pub fn insert(&self, key: K, value: V) {
         self.write(key, Some(value));
     }
@@ -307,6 +308,7 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     ///
     /// The removal wins over a concurrent insertion with a smaller timestamp. Removing an absent key changes
     /// and sends nothing.
+    #[doc(alias("drain", "take"))]
     pub fn remove<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -376,6 +378,15 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.scratch.borrow().is_empty() && self.base_keys().next().is_none()
+    }
+
+    /// Iterates over copies of the values, like [`iter`](Self::iter).
+    pub fn values(&self) -> impl Iterator<Item = V> + '_
+    where
+        K: Clone,
+        V: Clone,
+    {
+        self.iter().map(|(_, value)| value)
     }
 
     /// Copies the keys that have a value, including the changes of this update. The map can be edited during

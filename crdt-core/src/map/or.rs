@@ -145,7 +145,7 @@ impl<K, V: Crdt> OrMap<K, V> {
 
 /// Returns whether a key with this value is in a map. `unknown` contains the map's entries of unknown fields.
 fn shows<V: Crdt>(value: &V, unknown: &Unknown, slot: u32) -> bool {
-    !value.is_empty() || unknown.holds(slot)
+    !value.is_empty() || unknown.shows(slot, V::HAS_REQUIRED, None)
 }
 
 impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {

@@ -114,6 +114,14 @@ impl<K: Hash + Eq> GSetEditor<'_, K> {
         });
     }
 
+    /// Iterates over copies of the elements, with the changes so far. You can edit the set during the loop.
+    pub fn iter(&self) -> impl Iterator<Item = K> + use<K>
+    where
+        K: Clone,
+    {
+        self.to_vec().into_iter()
+    }
+
     /// Copies the elements, including the changes of this update.
     #[must_use]
     pub fn to_vec(&self) -> Vec<K>

@@ -209,6 +209,7 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     /// Removes the element as far as this replica has seen it. Returns whether it was in the set.
     ///
     /// Removing an absent element changes and sends nothing.
+    #[doc(alias("drain", "take"))]
     pub fn remove<Q: Hash + Eq + ?Sized>(&self, element: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -236,6 +237,14 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.scratch.borrow().is_empty() && self.base_elements().next().is_none()
+    }
+
+    /// Iterates over copies of the elements, with the changes so far. You can edit the set during the loop.
+    pub fn iter(&self) -> impl Iterator<Item = K> + use<K>
+    where
+        K: Clone,
+    {
+        self.to_vec().into_iter()
     }
 
     /// Copies the elements, including the changes of this update. The set can be edited during a loop over

@@ -111,6 +111,7 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
     }
 
     /// Removes the element and wins over concurrent insertions. Returns whether it was in the set.
+    #[doc(alias("drain", "take"))]
     pub fn remove<Q>(&self, element: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -128,6 +129,11 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
         K: Borrow<Q>,
     {
         self.inner.contains_key(element)
+    }
+
+    /// Iterates over copies of the elements, with the changes so far. You can edit the set during the loop.
+    pub fn iter(&self) -> impl Iterator<Item = K> + use<K> {
+        self.to_vec().into_iter()
     }
 
     /// Copies the elements, including the changes of this update. The set can be edited during a loop over

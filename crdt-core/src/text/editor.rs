@@ -104,6 +104,7 @@ impl<'a> TextEditor<'a> {
     /// # Panics
     /// If the index exceeds the length.
     #[track_caller]
+    #[doc(alias("insert_str"))]
     pub fn insert(&self, at: usize, text: &str) {
         check(at, self.len());
         self.insert_in(at, text);
@@ -139,6 +140,7 @@ impl<'a> TextEditor<'a> {
     /// # Panics
     /// If the range exceeds the text.
     #[track_caller]
+    #[doc(alias("pop", "drain", "truncate", "delete"))]
     pub fn remove(&self, range: impl RangeBounds<usize>) {
         self.remove_in(bounds(range, self.len()));
     }
@@ -156,6 +158,7 @@ impl<'a> TextEditor<'a> {
     /// # Panics
     /// If the range exceeds the text.
     #[track_caller]
+    #[doc(alias("splice", "replace_range"))]
     pub fn replace(&self, range: impl RangeBounds<usize>, text: &str) {
         let (from, to) = bounds(range, self.len());
         self.remove_in((from, to));
@@ -334,6 +337,14 @@ impl<'a> TextEditor<'a> {
 
     fn open(&self, changes: &mut Changes) {
         changes.draft.open(self.base, self.tx, |spot| !self.tx.is_superseded(self.base.dot(spot)));
+    }
+}
+
+/// Appends to the text, as in `write!(text, "{count} items")`. It never fails.
+impl fmt::Write for TextEditor<'_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.push_str(text);
+        Ok(())
     }
 }
 

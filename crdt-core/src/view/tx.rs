@@ -25,7 +25,7 @@ pub struct Tx<'a> {
     /// The first sequence number of the edit. The edit's own dots start here.
     first: u64,
     /// The dots that the edit may see, or `None` for all.
-    observed: Option<&'a CausalContext>,
+    pub(crate) observed: Option<&'a CausalContext>,
     /// The largest stamp of the unreadable entries. They may have any path.
     unread: Stamp,
     /// Whether the writer has written something that the document has not seen.
@@ -227,7 +227,7 @@ impl<'a> Tx<'a> {
     }
 
     /// Returns whether the dot is the edit's own, or among the dots that the edit may see.
-    fn observes(&self, dot: LocalDot) -> bool {
+    pub(crate) fn observes(&self, dot: LocalDot) -> bool {
         let is_own = dot.replica() == self.me && dot.seq() >= self.first;
         self.observed.is_none_or(|observed| is_own || observed.contains(self.ids.dot(dot)))
     }

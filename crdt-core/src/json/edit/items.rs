@@ -167,7 +167,6 @@ pub(in crate::json) fn arrange<V: Reset>(
     old: &[Value],
     new: &[Value],
 ) -> Vec<bool> {
-    list.drop_leftovers();
     let [old, new] =
         [old, new].map(|values| values.iter().map(|value| Item::new(value, "id", false)).collect::<Vec<_>>());
     let sources = sources(&old, &new);

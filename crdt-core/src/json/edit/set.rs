@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::diff::changes;
+use super::typed::{STALE_COUNTER, require};
 use crate::clock::Stamp;
 use crate::json::node::child::Child;
 use crate::json::node::register::Atom;
@@ -23,7 +24,8 @@ impl JsonEditor<'_> {
     ///   three. Otherwise it is replaced, so that a concurrent edit does not land on another item.
     /// - If two replicas add an equal item, or one with an equal `id`, the list has it once.
     /// - In a text, the words that differ are replaced. A counter gets the number, and concurrent additions count on top.
-    /// - [Conflicts](crate::json::Json::conflicts) here and below are removed.
+    /// - [Conflicts](crate::json::Json::conflicts) here and below are removed. An edit that arrives before the value
+    ///   that it edits is one of them. So use a node, merge whole documents, or deliver deltas in causal order.
     ///
     /// ```
     /// use crdt_core::json::Value;
@@ -40,7 +42,8 @@ impl JsonEditor<'_> {
     ///
     /// # Errors
     /// If the value exceeds a [limit](crate::json::Json#limits) or does not fit the declared [kinds](crate::json::Kinds). If it would change
-    /// a [stock](Kind::Stock): other parts may be written then, so return the error from [`try_update`](crate::Doc::try_update).
+    /// a [stock](Kind::Stock), or a counter that has changed since it was [observed](crate::Doc::update_observed):
+    /// other parts may be written then, so return the error from [`try_update`](crate::Doc::try_update).
     pub fn set(&self, value: impl Into<Value>) -> Result<(), Error> {
         let value = value.into();
         self.check(&value)?;
@@ -93,7 +96,10 @@ impl JsonEditor<'_> {
         match (value, integer, wanted) {
             _ if kind == Some(Kind::Stock) => return self.assign_units(integer),
             (_, Some(units), Some(Kind::Stock)) => self.assign_stock(units)?,
-            (_, Some(number), Some(Kind::Counter)) => self.assign_count(number),
+            (_, Some(number), Some(Kind::Counter)) => {
+                require(!self.count.open().is_stale() || self.count() == number, STALE_COUNTER)?;
+                self.assign_count(number);
+            }
             (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
                 self.settle(Atom::Text);
                 self.note_values();

@@ -43,6 +43,10 @@ use crate::view::Reset;
 /// | `GCounter`, `GSet`, `Max`, `Min` | as above | a step back is an error |
 /// | `BoundedCounter` | integer | another number is an error; use `add` and `sub` |
 ///
+/// The differences are those to the present content. To save a form that was filled earlier, write it to a
+/// [`Fork`](crate::Fork) of that time. [Leftovers](crate::OrMap::leftovers) of maps and lists stay, unless the value creates
+/// their record again, because they can be edits that arrived before their record.
+///
 /// In a `Json`, the fields of a tagged or untagged enum merge one by one. Two concurrent variants can then give a mixture that
 /// is neither. So [declare](crate::json::Kinds) such a place as a [whole value](crate::json::Kind::Value).
 ///
@@ -104,6 +108,8 @@ impl TextEditor<'_> {
     }
 }
 
+pub(super) const STALE_COUNTER: &str = "the counter has changed since `observe`; use a `Fork`";
+
 /// A key, an element or the value of a register.
 trait Plain: Serialize + DeserializeOwned + Clone + 'static {}
 
@@ -143,11 +149,13 @@ set_from! {
     [V: Plain + Ord] MaxEditor<'_, V>: |most| most.get(), |value| require(most.raise(value.to_serde()?), "a `Max` cannot fall")?;
     [V: Plain + Ord] MinEditor<'_, V>: |least| least.get(), |value| require(least.lower(value.to_serde()?), "a `Min` cannot rise")?;
     [] PnCounterEditor<'_>: |count| count.value(), |value| {
+        require(!count.is_stale(), STALE_COUNTER)?;
         let (new, old) = (value.to_serde::<i128>()?, count.value());
         let amount = u64::try_from(new.abs_diff(old)).map_err(|_| Error::mismatch("the difference has more than 64 bits"))?;
         if new < old { count.sub(amount) } else { count.add(amount) }
     };
     [] GCounterEditor<'_>: |count| count.value(), |value| {
+        require(!count.is_stale(), STALE_COUNTER)?;
         let old = u64::try_from(count.value()).unwrap_or(u64::MAX);
         count.add(value.to_serde::<u64>()?.checked_sub(old).ok_or_else(|| Error::mismatch("a `GCounter` cannot fall"))?)
     };
@@ -212,9 +220,13 @@ where
         for key in missing(self.keys(), new)? {
             self.remove(&key);
         }
-        self.drop_leftovers();
         for (text, value) in new {
-            self.entry(&key_of::<K>(text)?).set_value(value).map_err(|error| error.below(text))?;
+            let key: K = key_of(text)?;
+            // The new required field would reveal the edits of a removed record.
+            if V::HAS_REQUIRED {
+                self.drop_leftover(&key);
+            }
+            self.entry(&key).set_value(value).map_err(|error| error.below(text))?;
         }
         Ok(())
     }
@@ -341,7 +353,7 @@ fn set_values<V: Plain>(register: &MvRegisterEditor<'_, V>, value: &Value) -> Re
     Ok(())
 }
 
-fn require(condition: bool, cause: &str) -> Result<(), Error> {
+pub(super) fn require(condition: bool, cause: &str) -> Result<(), Error> {
     if condition { Ok(()) } else { Err(Error::mismatch(cause)) }
 }
 

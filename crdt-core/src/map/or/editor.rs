@@ -19,6 +19,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
     /// Returns the editor for the value of a key, even if the key is not in the map.
     ///
     /// This call writes nothing. The key is in the map as soon as its value has content.
+    #[doc(alias("get_mut", "insert"))]
     pub fn entry<Q>(&self, key: &Q) -> V::Editor<'a>
     where
         K: Borrow<Q>,
@@ -53,8 +54,11 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         // Reads of an absent key must leave no trace in the scratch.
         let fresh = V::Scratch::default();
         let scratch = self.scratch.get(key).unwrap_or(&fresh);
-        let value = !V::reads_empty(&V::edit(self.base_value(key), scratch, self.tx));
-        value || self.unknown(key).any(|dot| !self.tx.is_superseded(dot))
+        if !V::reads_empty(&V::edit(self.base_value(key), scratch, self.tx)) {
+            return true;
+        }
+        let Some(base) = self.base else { return false };
+        base.values.head(key).is_some_and(|slot| base.unknown.shows(slot, V::HAS_REQUIRED, Some(self.tx)))
     }
 
     /// Returns the number of keys, with the changes so far. It looks at every key.
@@ -71,6 +75,15 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         let mut any = false;
         self.for_each_key(|_| any = true);
         !any
+    }
+
+    /// Iterates over the editors of the values, like [`iter`](Self::iter).
+    #[doc(alias = "values_mut")]
+    pub fn values(&self) -> impl Iterator<Item = V::Editor<'a>> + '_
+    where
+        K: Clone,
+    {
+        self.iter().map(|(_, value)| value)
     }
 
     /// Returns a copy of the keys, with the changes so far. You can edit the map while you iterate over it.
@@ -109,6 +122,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
     /// });
     /// assert!(sold.is_ok() && shop.stock["pen"].value() == 3 && shop.cart.is_empty());
     /// ```
+    #[doc(alias("iter_mut"))]
     pub fn iter(&self) -> impl Iterator<Item = (K, V::Editor<'a>)> + '_
     where
         K: Clone,
@@ -154,6 +168,7 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
     ///
     /// Concurrent writes by other replicas under the key stay. If the key is absent, nothing changes and
     /// nothing is sent.
+    #[doc(alias("drain", "take"))]
     pub fn remove<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -168,7 +183,7 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
         was_in
     }
 
-    /// Removes every key.
+    /// Removes every key, and [drops the leftovers](Self::drop_leftovers).
     pub fn clear(&self)
     where
         K: Clone,
@@ -178,7 +193,8 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
         self.drop_leftovers();
     }
 
-    /// Removes the [leftovers](OrMap::leftovers) that this replica has seen.
+    /// Removes the [leftovers](OrMap::leftovers) that this replica has seen. If deltas arrive out of order, they include
+    /// the edits of records that have not arrived yet.
     ///
     /// It removes none if the document was loaded with records that a new required field hides: see `codec::HiddenRecords`.
     pub fn drop_leftovers(&self)
@@ -186,13 +202,19 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
         K: Clone,
         V: Reset,
     {
-        if self.tx.keeps_leftovers {
-            return;
-        }
         for (key, _) in self.base.into_iter().flat_map(OrMap::leftovers) {
-            if !self.contains_key(key) {
-                V::reset(&self.entry(key));
-            }
+            self.drop_leftover(key);
+        }
+    }
+
+    /// Does the same for one key.
+    pub(crate) fn drop_leftover(&self, key: &K)
+    where
+        K: Clone,
+        V: Reset,
+    {
+        if !self.tx.keeps_leftovers && !self.contains_key(key) {
+            self.remove(key);
         }
     }
 
