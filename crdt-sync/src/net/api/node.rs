@@ -26,6 +26,9 @@ use crate::proto::{Machine, Now, Token, Typed, Written};
 /// port and the store file then become free a moment later. To use them again, or to send all data before the
 /// process ends, await [`shutdown`](Node::shutdown) first.
 ///
+/// The store gets all writes even without that call, for example if `main` returns early. The end of the runtime waits for
+/// the disk, for about [`drain_timeout`](crate::NetConfig::drain_timeout). A signal or `process::exit` is a crash.
+///
 /// Reads and writes are synchronous, wait for no peer, and work offline. A write is visible to every later
 /// read on this node. It is safe when other nodes have it, see [`replicated`](Node::replicated).
 ///

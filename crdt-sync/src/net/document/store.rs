@@ -89,11 +89,12 @@ impl StoreHandle {
         spawn_blocking(work).await.ok().flatten()
     }
 
-    /// Closes the store. This can write, too.
-    pub(in crate::net) async fn close(self: &Arc<Self>) {
-        let this = self.clone();
-        let close = move || drop(this.store.lock().map(|mut store| store.take()));
-        let _ = spawn_blocking(close).await;
+    /// Uses the store for the last time, and closes it. A concurrent call blocks until then.
+    pub(in crate::net) fn close(&self, last: impl FnOnce(&mut dyn Store)) {
+        let Ok(mut slot) = self.store.lock() else { return };
+        if let Some(mut store) = slot.take() {
+            last(&mut *store);
+        }
     }
 }
 

@@ -104,9 +104,12 @@ pub(super) async fn commit(
         result
     };
     hub.store.set_writing(is_root, is_lasting);
-    let result = store.with(write).await.unwrap_or_else(|| Err(panicked(&store.place)));
+    let result = store.with(write).await;
+    // An ending runtime cancels the commit. That is no fault of the store, and `close` repeats the batch.
+    let is_cancelled = result.is_none() && *hub.ended().borrow();
+    let result = result.unwrap_or_else(|| Err(panicked(&store.place)));
     hub.store.set_writing(is_root, false);
-    if is_lasting {
+    if is_lasting && !is_cancelled {
         note(hub, result.clone().err());
     }
     result

@@ -46,7 +46,7 @@ pub(in crate::net) async fn shrink(hub: &Hub) {
     }
 }
 
-fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
+pub(super) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
     let tombstones = &hub.tombstones;
     tombstones.saving.fetch_add(1, Ordering::SeqCst);
     let mut batch = std::mem::take(&mut *tombstones.unsaved());

@@ -3,8 +3,10 @@
 //! - `commit`: one commit, and the health of the store
 //! - `deletions`: tombstones, and the removal of deleted documents
 //! - `named`: named documents, many in one transaction
+//! - `close`: the last commits, also without a runtime
 //! - `root`: the document without a name, and the roster
 
+mod close;
 mod commit;
 pub(in crate::net) mod deletions;
 pub(in crate::net) mod named;

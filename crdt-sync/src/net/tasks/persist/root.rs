@@ -7,9 +7,10 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::close::{CLOSING, CloseGuard, close};
 use super::commit::{PAUSES, commit, next_batch};
 use super::{deletions, named};
 use crate::net::document::registry::DocumentGuard;
@@ -20,9 +21,6 @@ use crate::net::replicated::SharedMachine;
 use crate::net::tasks::count_conflicts;
 use crate::proto::{Machine, Now};
 use crate::store::{Store, StoreError, inherit};
-
-/// How long closing a store may take after the time limit of a shutdown.
-const CLOSING: Duration = Duration::from_secs(1);
 
 /// The longest time for which updates gather. It limits the value that the store returns.
 const LONGEST: Duration = Duration::from_secs(3600);
@@ -68,15 +66,26 @@ pub(in crate::net) async fn recover(
 /// Writes new data until the node ends, then closes the store.
 ///
 /// A disk that does not respond does not delay the shutdown. Its store is closed when the disk responds.
-pub(in crate::net) async fn keep(hub: Arc<Hub>) {
-    tokio::select! {
-        () = write_until_end(&hub) => {}
-        () = overdue(&hub) => tracing::warn!("store does not respond, not closed"),
+pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
+    // The runtime can end before the first poll.
+    let mut guard = CloseGuard(Some(hub.clone()));
+    async move {
+        let is_cancelled = tokio::select! {
+            closed = write_until_end(&hub) => closed.is_err_and(|error| error.is_cancelled()),
+            () = overdue(&hub) => {
+                tracing::warn!("store does not respond, not closed");
+                false
+            }
+        };
+        if !is_cancelled {
+            guard.0 = None;
+        }
+        drop(guard);
+        hub.store.opened(false);
     }
-    hub.store.opened(false);
 }
 
-async fn write_until_end(hub: &Arc<Hub>) {
+async fn write_until_end(hub: &Arc<Hub>) -> Result<(), JoinError> {
     let root = async {
         if hub.store_handle.is_given {
             write_root(hub).await;
@@ -85,7 +94,8 @@ async fn write_until_end(hub: &Arc<Hub>) {
     tokio::join!(root, named::keep(hub));
     count_conflicts::save_all(hub).await;
     deletions::shrink(hub).await;
-    hub.store_handle.close().await;
+    let hub = hub.clone();
+    spawn_blocking(move || close(&hub)).await
 }
 
 /// Returns when a node that stops has no time left for its store.

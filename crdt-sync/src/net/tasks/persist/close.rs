@@ -1,0 +1,106 @@
+//! The last commits of a host. They need no runtime, because `main` may have returned.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use super::deletions;
+use crate::net::document::loaded::Loaded;
+use crate::net::document::store::is_volatile;
+use crate::net::hub::Hub;
+use crate::proto::{Batch, Machine};
+use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
+
+/// How long closing a store may take after the time limit of a shutdown.
+pub(super) const CLOSING: Duration = Duration::from_secs(1);
+
+/// Calls [`close`] if the runtime cancels the task of the store.
+pub(super) struct CloseGuard(pub(super) Option<Arc<Hub>>);
+
+impl Drop for CloseGuard {
+    fn drop(&mut self) {
+        let Some(hub) = self.0.take().filter(|hub| hub.store_handle.is_given) else { return };
+        let limit = hub.net.drain_timeout.saturating_add(CLOSING);
+        let (done, wait) = mpsc::sync_channel(1);
+        // The runtime starts no more threads, and a blocked disk must not block this one.
+        let closing = thread::Builder::new().spawn(move || {
+            close(&hub);
+            drop(hub);
+            done.send(())
+        });
+        if closing.is_err() || wait.recv_timeout(limit).is_err() {
+            tracing::warn!("store does not respond, not closed");
+        }
+    }
+}
+
+/// Writes the remaining data of all documents, and closes the store. It blocks.
+pub(super) fn close(hub: &Hub) {
+    hub.store_handle.close(|store| {
+        if hub.store_handle.is_given
+            && let Err(error) = write_root(hub, store).and_then(|()| write_named(hub, store))
+        {
+            tracing::error!(node = %hub.name, %error, "last writes not stored");
+        }
+    });
+}
+
+fn write_root(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
+    prepare(hub, &hub.root, store);
+    while let Some((batch, _)) = next_batch(hub, &hub.root) {
+        store.commit(&batch)?;
+        confirm(hub, &hub.root);
+    }
+    Ok(())
+}
+
+fn write_named(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
+    deletions::commit(hub, store)?;
+    let mut documents = hub.documents.loaded();
+    documents.retain(|it| !is_volatile(&it.name) && !it.is_draft.load(Ordering::Acquire) && !it.is_deleted());
+    for document in &documents {
+        prepare(hub, document, store);
+    }
+    loop {
+        let mut batches = Vec::new();
+        documents.retain(|document| {
+            let Some((batch, state)) = next_batch(hub, document) else { return false };
+            let info = DocumentInfo::new(state, document.is_struct);
+            batches.push(NamedBatch::new(document.name.clone(), info, batch));
+            true
+        });
+        if batches.is_empty() {
+            return Ok(());
+        }
+        store.commit_documents(&batches)?;
+        for document in &documents {
+            confirm(hub, document);
+        }
+    }
+}
+
+/// Lets an engine repeat a batch whose task was cancelled (I20), and lists a start that has got its first rights.
+fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
+    let engine: &mut Machine = &mut *document.engine.write();
+    engine.persist_failed(hub.now());
+    if engine.needs_listing()
+        && let Err(error) = inherit(engine, store, (&document.name, document.is_struct), hub.now())
+    {
+        tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
+    }
+}
+
+/// Returns the next batch, and the state hash if the store then has everything, or 0.
+fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
+    let engine: &mut Machine = &mut *document.engine.write();
+    let is_roster_only = document.is_root() && !hub.has_root;
+    let mut batch = if is_roster_only { engine.poll_roster() } else { engine.poll_persist() }?;
+    while engine.extend_persist(&mut batch) {}
+    Some((batch, engine.hash_in_flight().unwrap_or(0)))
+}
+
+fn confirm(hub: &Hub, document: &Loaded) {
+    Machine::persisted(&mut *document.engine.write(), hub.now());
+    document.progressed();
+}
