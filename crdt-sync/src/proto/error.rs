@@ -202,6 +202,12 @@ pub enum PeerError {
         /// Whether it is the store of this host.
         is_ours: bool,
     },
+    /// The peer's type for the document does not fit that of this node, for example because a field has moved.
+    #[error("the peer has another type for the document: {reason}; no data was exchanged")]
+    OtherType {
+        /// The difference, with the name of the field.
+        reason: String,
+    },
 }
 
 impl PeerError {
@@ -217,15 +223,14 @@ impl PeerError {
             Self::Unexpected { .. } | Self::Name { .. } | Self::Flood { .. } | Self::ReadOnly => Fault::Peer,
             Self::Version { .. } | Self::Cluster { .. } | Self::LimitMismatch { .. } => Fault::Configuration,
             Self::OwnReflection | Self::Retired { .. } | Self::RetiredStore { .. } => Fault::Configuration,
-            Self::OutdatedStore { .. } => Fault::Configuration,
+            Self::OutdatedStore { .. } | Self::OtherType { .. } => Fault::Configuration,
             Self::HelloTimeout | Self::TooManyPeers { .. } => Fault::Circumstance,
             Self::UnknownPeer { .. } => Fault::Driver,
         }
     }
 }
 
-/// A hint for a mistake that is easily overlooked. The handshake compares clusters and limits, but not
-/// document types.
+/// A hint for a mistake that is easily overlooked. The handshake does not compare the types of keys and values.
 const TYPES: &str = " (do both nodes hold documents of one type?)";
 
 /// Names the data that cannot be decoded.

@@ -245,7 +245,8 @@ async fn a_node_of_the_first_release_gets_only_the_frames_that_it_knows() {
 
     let mut old = Member::dial(&ca.issue("old").unwrap(), a.local_addr()).await;
     let (mut speech, mut hello) = Speech::begin();
-    hello[FEATURES] = TAKES_GROUPS;
+    let continued = hello[FEATURES..].iter().take_while(|byte| **byte >= 0x80).count();
+    hello.splice(FEATURES..=FEATURES + continued, [TAKES_GROUPS]);
     old.send(&framed(&hello)).await;
     old.receive.read_exact(&mut [0]).await.unwrap();
     let answer = old.frame().await;

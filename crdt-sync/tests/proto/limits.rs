@@ -135,7 +135,8 @@ fn a_peer_that_insists_on_equal_limits_is_told_its_own() {
     let (taken, old, new) = hellos(&mut lab);
     assert_eq!(taken, Ok(()));
     // The cluster, the nonce and the name are between the features and the limits.
-    let limits = FEATURES + 1 + 4 + 16 + 1;
+    let continued = old[FEATURES..].iter().take_while(|byte| **byte >= 0x80).count();
+    let limits = FEATURES + continued + 1 + 4 + 16 + 1;
     assert_eq!(old[limits..limits + 12], new[limits..limits + 12]);
 }
 

@@ -62,6 +62,8 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_quiet: AtomicBool,
     /// Whether the document exists only for its handles, until its first change.
     pub(in crate::net) is_draft: AtomicBool,
+    /// Whether it was loaded for a peer, with the type that the host assumes for all documents.
+    pub(in crate::net) is_type_assumed: AtomicBool,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
     /// Whether the last commit has succeeded, if the engine was busy then and does not know it yet.
@@ -131,6 +133,7 @@ impl Loaded {
             compared: AtomicU64::new(0),
             is_quiet: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
+            is_type_assumed: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
             late_result: Mutex::default(),
             blocks_in_place: AtomicBool::new(false),

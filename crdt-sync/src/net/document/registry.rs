@@ -369,6 +369,10 @@ impl Documents {
         self.table().kept_type = kept_type;
     }
 
+    pub(in crate::net) fn assumes_type(&self) -> bool {
+        self.table().kept_type.is_some()
+    }
+
     /// Notes that a document has another type than the assumed one. Returns whether that is news.
     pub(in crate::net) fn note_foreign(&self, key: Key) -> bool {
         let mut table = self.table();

@@ -59,7 +59,13 @@ impl Loaded {
     ) {
         self.sinks().insert(peer, sink);
         self.attached.fetch_add(1, Ordering::Relaxed);
-        self.input(hub, connect);
+        let is_assumed = self.is_type_assumed.load(Ordering::Relaxed) && !self.has_handles();
+        self.input(hub, |engine, now| {
+            connect(engine, now);
+            if is_assumed {
+                engine.skip_type_check(peer);
+            }
+        });
     }
 
     /// Checks the copy of a peer that gets no tombstones. Call it under the lock of the engine, after each input of the peer,

@@ -45,7 +45,7 @@ pub(in crate::net) fn open<'a>(
         }
         unload_untyped(hub, name).await?;
         let is_draft = as_draft && !hub.documents.contains(&hub.key_of(name));
-        let _in_use = load(hub, name, make, is_draft).await?;
+        let _in_use = load(hub, name, (make, false), is_draft).await?;
         let document = opened(hub, name).ok_or(OpenError::Host(NodeError::Stopped))?;
         drop(loading);
         Ok(document)
@@ -131,7 +131,8 @@ pub(super) async fn load_any(
     is_struct: bool,
 ) -> Result<DocumentGuard, OpenError> {
     let key = hub.key_of(name);
-    let attempt = || load(hub, name, hub.documents.maker(&key, is_struct), false);
+    let attempt =
+        || load(hub, name, (hub.documents.maker(&key, is_struct), hub.documents.assumes_type()), false);
     match attempt().await {
         Err(OpenError::Recover { .. }) if hub.documents.note_foreign(key) => attempt().await,
         loaded => loaded,
@@ -139,7 +140,12 @@ pub(super) async fn load_any(
 }
 
 /// Loads a document that is not in memory. It is empty if the store does not have it.
-async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<DocumentGuard, OpenError> {
+async fn load(
+    hub: &Arc<Hub>,
+    name: &str,
+    (make, is_assumed): (Make, bool),
+    is_draft: bool,
+) -> Result<DocumentGuard, OpenError> {
     let key = hub.key_of(name);
     let config = hub.read(|engine| named_config(engine.config()));
     let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
@@ -154,6 +160,7 @@ async fn load(hub: &Arc<Hub>, name: &str, make: Make, is_draft: bool) -> Result<
     *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
     entry.loaded.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
+    entry.loaded.is_type_assumed.store(is_assumed, Ordering::Relaxed);
     entry.loaded.is_draft.store(is_draft, Ordering::Release);
     let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);

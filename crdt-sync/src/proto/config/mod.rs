@@ -234,7 +234,8 @@ pub struct Config {
     pub max_members: usize,
 
     /// Whether a start refuses a stored document that this node last edited with another type, or with other numbers for
-    /// the fields. Turn it off for one start if that earlier type was the mistake. Default on.
+    /// the fields, and whether the node refuses a peer with such a type. Turn it off for one start if that earlier type was
+    /// the mistake. Default on.
     pub check_type: bool,
 
     /// Events kept until the application polls them, at least 1. Beyond that, the oldest are dropped, and an

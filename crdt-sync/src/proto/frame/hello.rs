@@ -26,6 +26,7 @@
 //! - 262144: started from an empty or copied store, and may still lack data
 //! - 524288: accepts groups of changes from the receiver
 //! - 1048576: has frozen this named document, and requests no state transfer
+//! - 2097152: has the hash of its type in the bits 32 to 63, and exchanges the frame *shape* if the peer has another hash
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -76,6 +77,8 @@ pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_TREES: u64 = 32768;
+/// The node compares its type with that of a peer with another [`TYPE_HASH`].
+const CHECKS_SHAPE: u64 = 2_097_152;
 const TYPE_HASH: u64 = u64::MAX << 32;
 
 /// All features that this version knows.
@@ -97,11 +100,27 @@ const KNOWN: u64 = MOVES_RIGHTS
     | CHECKS_GROUPS
     | IS_FROZEN
     | TAKES_TREES
+    | CHECKS_SHAPE
     | TYPE_HASH;
 
 /// Returns the features of a node that accepts version 6 for this type.
 pub(crate) fn tree_features(shape: &Shape) -> u64 {
     TAKES_TREES | SipHasher24::new().hash(&shape.to_bytes()) & TYPE_HASH
+}
+
+/// Returns the features of a node that compares this type with those of its peers.
+pub(crate) fn shape_features(shape: &Shape) -> u64 {
+    CHECKS_SHAPE | tree_features(shape) & TYPE_HASH
+}
+
+/// Returns whether two nodes with these features exchange their shapes before any data.
+pub(crate) fn needs_shapes(ours: u64, theirs: u64) -> bool {
+    ours & theirs & CHECKS_SHAPE != 0 && (ours ^ theirs) & TYPE_HASH != 0
+}
+
+/// Returns whether a node with the features `ours` reads the updates in the log of a node with `theirs`.
+pub(crate) fn reads_format(ours: u64, theirs: u64) -> bool {
+    theirs & TAKES_TREES == 0 || (ours ^ theirs) & (TAKES_TREES | TYPE_HASH) == 0
 }
 
 /// The content of a compatible peer's hello.

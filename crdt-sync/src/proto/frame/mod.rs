@@ -38,6 +38,7 @@
 //! | 29 | stem | a frame of updates without the bytes that an earlier one had, see [`stems`] |
 //! | 30 | changes | changes of a checked guest, see [`changes`] |
 //! | 31 | answers | the verdicts of its host |
+//! | 32 | shape | the [`Shape`] of the sender's type, to the end of the frame; only directly after the hello |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -59,6 +60,7 @@ mod updates;
 use std::collections::BTreeSet;
 
 use crdt_core::clock::CausalContext;
+use crdt_core::codec::Shape;
 use crdt_core::{ReplicaId, Span};
 
 pub(super) use self::digest::Digest;
@@ -66,7 +68,7 @@ pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
     IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES, READ_ONLY,
-    TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, tree_features,
+    TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, needs_shapes, reads_format, shape_features, tree_features,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
@@ -119,6 +121,7 @@ pub(super) enum Kind {
     Stem = 29,
     Changes = 30,
     Answers = 31,
+    Shape = 32,
 }
 
 impl Kind {
@@ -155,6 +158,7 @@ impl Kind {
             Self::Stem => "stem",
             Self::Changes => "changes",
             Self::Answers => "answers",
+            Self::Shape => "shape",
         }
     }
 
@@ -190,12 +194,13 @@ impl Kind {
             29 => Self::Stem,
             30 => Self::Changes,
             31 => Self::Answers,
+            32 => Self::Shape,
             other => return Err(FrameError::Kind(other)),
         })
     }
 }
 
-/// Any frame except the hello, and the frames with updates, changes or answers.
+/// Any frame except the hello, the shape, and the frames with updates, changes or answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame<'a> {
     /// The sender has applied these updates.
@@ -287,6 +292,13 @@ pub(super) fn open_joined(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError>
         return Err(FrameError::Version(version).into());
     }
     Ok((kind?, reader))
+}
+
+/// Returns the frame *shape*.
+pub(super) fn shape(shape: &Shape) -> Vec<u8> {
+    let mut to = start(Kind::Shape);
+    to.raw(&shape.to_bytes());
+    to.finish()
 }
 
 fn start(kind: Kind) -> Writer {
@@ -422,6 +434,7 @@ impl<'a> Frame<'a> {
             | Kind::Stem
             | Kind::Digest
             | Kind::Changes
+            | Kind::Shape
             | Kind::Answers => {
                 return Err(PeerError::Unexpected { frame: kind.name() });
             }

@@ -1,13 +1,13 @@
 //! Early data: new updates that travel before the hellos of a substream, so that their copy takes one round trip.
 //!
-//! The fields are the features for the document's format, a hash of the version vector before the updates, and a frame
+//! The fields are the features for the document's type, a hash of the version vector before the updates, and a frame
 //! *updates*. The sender assumes nothing about their fate. So a receiver may ignore them, and the hellos then bring the
 //! updates as usual, or report the fault.
 
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::frame::{self, Kind, UpdatesWriter, tree_features};
+use crate::proto::frame::{self, Kind, UpdatesWriter, needs_shapes, reads_format, tree_features};
 use crate::proto::peer::Phase;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -38,7 +38,7 @@ impl Machine {
             return None;
         }
         let mut to = Writer::default();
-        to.number(self.format_features());
+        to.number(self.format_features() | self.shape_features());
         to.raw(&vector::hash(&self.state.applied().difference(&numbers)).to_le_bytes());
         to.raw(&frame.finish());
         Some(to.finish())
@@ -51,7 +51,8 @@ impl Machine {
         let (format, before) = (from.number().ok()?, u64::from_le_bytes(from.array().ok()?));
         let (kind, body) = frame::open(from.rest(), &self.config).ok()?;
         let fits = kind == Kind::Updates
-            && [0, self.format_features()].contains(&format)
+            && reads_format(self.format_features(), format)
+            && !needs_shapes(self.peers.get(&id)?.shape_features, format)
             && before == self.state.hash();
         let peer = self.peers.get_mut(&id)?;
         if !fits || !peer.is_member() || !matches!(peer.phase, Phase::Greeting { .. }) {

@@ -64,12 +64,13 @@ impl Machine {
     /// Returns whether the frame brought new data.
     fn process_frame(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
         let phase = self.peers.get(&id).map(|peer| peer.phase);
-        let (kind, body) = match phase {
+        let (kind, mut body) = match phase {
             None | Some(Phase::Failed) => return Err(PeerError::UnknownPeer { peer: id }),
             Some(_) => frame::open(bytes, &self.config)?,
         };
         match (kind, phase) {
             (Kind::Hello, _) => self.handle_hello(id, bytes, now).map(|()| true),
+            (Kind::Shape, _) if CAN_BE_MEMBER => self.handle_shape(id, body.rest(), now).map(|()| true),
             (_, Some(Phase::Greeting { .. })) => Err(PeerError::Unexpected { frame: kind.name() }),
             (Kind::Part, _) => self.handle_part(id, Frame::decode(kind, body)?, now),
             _ => self.process_whole(id, (kind, body), now),

@@ -12,7 +12,7 @@ use crate::proto::event::Event;
 use crate::proto::frame::Frame;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE, IS_UNTYPED,
-    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, needs_shapes,
 };
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -41,7 +41,9 @@ impl Machine {
         let mut relay = Relay::new(now.mono, &self.config);
         relay.keeps_order = self.state.doc().needs_order();
         let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
-        self.peers.insert(peer, Peer::new((name, role), limits, deadline, self.state.log().start(), relay));
+        let mut new = Peer::new((name, role), limits, deadline, self.state.log().start(), relay);
+        new.shape_features = self.shape_features();
+        self.peers.insert(peer, new);
     }
 
     /// Lets the timers of a connected peer follow the measurements of its link.
@@ -100,7 +102,7 @@ impl Machine {
 
     pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
-        if peer.is_live() {
+        if peer.is_live() || CAN_BE_MEMBER && peer.unchecked_hello.is_some() {
             return Err(PeerError::Unexpected { frame: "hello" });
         }
         let hello = match Hello::decode(frame, &peer.name, &peer.told_limits, &self.config) {
@@ -115,11 +117,23 @@ impl Machine {
         if hello.nonce == self.nonce {
             return Err(PeerError::OwnReflection);
         }
+        peer.set_limits(hello.accepts, self.config.max_update_bytes);
+        if CAN_BE_MEMBER && needs_shapes(peer.shape_features, hello.features) {
+            peer.waiting.shape = true;
+            peer.unchecked_hello = Some(Box::new(hello));
+        } else {
+            self.accept_hello(id, &hello, now);
+        }
+        Ok(())
+    }
+
+    /// Makes a peer live.
+    pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.limits_each_link = hello.features & LIMITS_EACH_LINK != 0;
         peer.vector_follows = hello.features & VECTOR_FOLLOWS != 0;
         peer.takes_buckets = hello.features & TAKES_BUCKETS != 0;
         peer.waiting.buckets = peer.takes_buckets && peer.vector_follows;
-        peer.set_limits(hello.accepts, self.config.max_update_bytes);
         if peer.limits_each_link {
             peer.waiting.limits = peer.told_limits != self.config.accepts();
             if CAN_BE_MEMBER {
@@ -169,7 +183,6 @@ impl Machine {
             self.compare_states(id, hello.fingerprint, hello.partial);
         }
         self.exchange.changed(&self.config, now.mono, &mut self.rng);
-        Ok(())
     }
 
     /// Stores the limits of a peer of the first release, which accepts only limits equal to its own. If this

@@ -21,6 +21,7 @@ mod query;
 mod rights;
 mod roster;
 mod saved;
+mod shapes;
 mod shortage;
 mod stability;
 mod stock;

@@ -55,6 +55,7 @@ impl Machine {
         match peer.phase {
             Phase::Failed => return None,
             _ if std::mem::take(&mut peer.waiting.hello) => return self.hello(id),
+            _ if CAN_BE_MEMBER && std::mem::take(&mut peer.waiting.shape) => return self.shape_frame(id),
             Phase::Greeting { .. } if peer.reports_early() => return self.report(id),
             Phase::Greeting { .. } => return None,
             Phase::Live if self.awaits_listing => return None,
@@ -98,7 +99,8 @@ impl Machine {
         let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
         let frozen = if peer.is_substream && self.state.is_frozen() { IS_FROZEN } else { 0 };
         let hello = Hello {
-            features: self.features()
+            features: peer.shape_features
+                | self.features()
                 | self.format_features()
                 | self.member_features(id)
                 | self.roster_features()
@@ -272,7 +274,7 @@ impl Machine {
 
     pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
         self.now = now.mono;
-        let peer = self.peers.get_mut(&peer).filter(|peer| peer.is_live())?;
+        let peer = self.peers.get_mut(&peer).filter(|peer| peer.is_live() && !peer.waiting.shape)?;
         let answer = peer.waiting.digest.take()?;
         peer.owes_answer |= peer.is_substream && !answer;
         let digest = Digest {

@@ -18,7 +18,7 @@ use crdt_core::{Dot, ReplicaId, Span};
 use super::activity::Activity;
 use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
-use super::frame::{AbortReason, Parts, Stems};
+use super::frame::{AbortReason, Hello, Parts, Stems};
 use super::log::{Log, Position, Update};
 use super::peer::checked::CheckedLink;
 use super::peer::known_updates::Holdings;
@@ -47,6 +47,10 @@ pub(super) struct Peer {
     /// Whether its hello said that it may have lost data.
     pub(super) is_unsure: bool,
     pub(super) phase: Phase,
+    /// The features with which this node offers to compare the types, or 0.
+    pub(super) shape_features: u64,
+    /// Its hello, until its shape has passed the check.
+    pub(super) unchecked_hello: Option<Box<Hello>>,
     /// Whether its hello was valid.
     pub(super) greeted: bool,
     /// Whether it asks before it waits for this node's store, and accepts such requests.
@@ -177,6 +181,7 @@ pub(super) enum Phase {
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     pub(super) hello: bool,
+    pub(super) shape: bool,
     /// Whether to request the vector that did not fit into the peer's hello.
     pub(super) buckets: bool,
     /// The same request of the peer.
@@ -277,6 +282,8 @@ impl Peer {
             checked: None,
             is_unsure: false,
             phase: Phase::Greeting { deadline },
+            shape_features: 0,
+            unchecked_hello: None,
             greeted: false,
             asks_to_save: false,
             takes_groups: false,
@@ -523,7 +530,7 @@ impl Peer {
     pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration) -> bool {
         match self.phase {
             Phase::Failed => false,
-            Phase::Greeting { .. } => self.waiting.hello || self.reports_early(),
+            Phase::Greeting { .. } => self.waiting.hello || self.waiting.shape || self.reports_early(),
             Phase::Live => {
                 let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
                 let waits = self.waiting.is_something() || self.parts.is_sending();
@@ -547,6 +554,7 @@ impl Waiting {
     fn is_something(&self) -> bool {
         let Self {
             hello,
+            shape,
             buckets,
             rest,
             ask,
@@ -569,7 +577,7 @@ impl Waiting {
             answers,
         } = self;
         let is_flagged =
-            hello | buckets | ask | ask_all | limits | applied | durable | offer | writer | answers;
+            hello | shape | buckets | ask | ask_all | limits | applied | durable | offer | writer | answers;
         let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
         let has_message = digest.is_some() | request.is_some() | abort.is_some() | !changes.is_empty();
         is_flagged | has_answer | has_message | !(save.is_empty() && prune.is_empty() && wants.is_empty())

@@ -1,0 +1,45 @@
+//! The comparison of two nodes' types. Until it has passed, the peer gets no data and is on no roster.
+
+use crdt_core::codec::{DecodeError, Shape};
+
+use super::{Content, Machine};
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::error::{FrameError, PeerError};
+use crate::proto::frame::{self, Kind};
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+
+impl Machine {
+    /// Accepts any type from a peer that was just connected, because the host has only guessed the type.
+    #[cfg(feature = "quic")]
+    pub(crate) fn skip_type_check(&mut self, id: PeerId) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.shape_features = 0;
+        }
+    }
+
+    /// Returns the features of a hello that offer the comparison.
+    pub(super) fn shape_features(&self) -> u64 {
+        let checks = CAN_BE_MEMBER && self.config.check_type && self.content == Content::Readable;
+        if checks { frame::shape_features(&self.state.doc().shape()) } else { 0 }
+    }
+
+    /// Returns the frame with this node's shape. One that is too long for the peer becomes the shape that fits all types.
+    pub(super) fn shape_frame(&self, id: PeerId) -> Option<Vec<u8>> {
+        let whole = frame::shape(&self.state.doc().shape());
+        let fits = whole.len() <= self.peers.get(&id)?.accepts.frame_bytes();
+        Some(if fits { whole } else { frame::shape(&Shape::default()) })
+    }
+
+    pub(super) fn handle_shape(&mut self, id: PeerId, theirs: &[u8], now: Now) -> Result<(), PeerError> {
+        let hello = self.peers.get_mut(&id).and_then(|peer| peer.unchecked_hello.take());
+        let hello = hello.ok_or(PeerError::Unexpected { frame: Kind::Shape.name() })?;
+        self.state.doc().shape().check(theirs).map_err(|error| match error {
+            // The peer sees only the beginning of the text, so the field must come early.
+            DecodeError::OtherType { reason } => PeerError::OtherType { reason },
+            _ => FrameError::Value.into(),
+        })?;
+        self.accept_hello(id, &hello, now);
+        Ok(())
+    }
+}
