@@ -536,6 +536,9 @@ impl<T: Replicated> Node<T> {
     /// shutdown. The stock of a [`Json`](crdt_core::Json) document always goes to a linked member, and the next start gets
     /// its share again.
     ///
+    /// If a node without a store returns `true`, the others free removed keys without waiting for it. After a crash, they
+    /// wait until it returns or is [retired](Node::retire).
+    ///
     /// From now on writes are refused, and reads continue. The store is closed, unless its disk hangs. The
     /// port becomes free when the last handle is gone and QUIC has stopped waiting for peers that do not
     /// answer, after about three seconds.

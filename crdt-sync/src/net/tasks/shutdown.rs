@@ -22,6 +22,9 @@ use crate::proto::{Key, Machine};
 /// The minimum time for a shutdown if peers or the store do not answer.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 
+/// The longest wait for the peers to confirm a departure.
+const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
+
 /// Stops the host and all its documents.
 #[inline(never)]
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
@@ -55,6 +58,10 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         if report.only_here > 0 || !flushed {
             name_silent(hub).await;
         }
+        if !hub.store_handle.is_given && report.is_complete && report.only_here + report.stock_documents == 0
+        {
+            within(limit.saturating_sub(begun.elapsed()).min(MAX_DEPARTURE_TIME), depart(hub)).await;
+        }
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
@@ -63,6 +70,16 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         within(limit, async { tokio::join!(hub.endpoint.wait_idle(), hub.store.closed()) }).await;
         report
     })
+}
+
+/// Tells the peers that they need not wait for this host, which has no store and has delivered all data.
+async fn depart(hub: &Hub) {
+    if hub.loaded().iter().any(|document| document.read(Machine::holds_rights)) {
+        return;
+    }
+    while !hub.input(|engine, _| engine.depart()) {
+        sleep(POLL).await;
+    }
 }
 
 /// Logs the members that have no link, or do not answer on it.

@@ -51,6 +51,8 @@ pub(crate) struct ClusterView {
     pub(crate) members: BTreeMap<String, Member>,
     /// The configured peers that count as members.
     pub(crate) unreached: Vec<String>,
+    /// The members without a store that have stopped in order, sorted. Agreements need no answer from them.
+    pub(crate) departed: Vec<String>,
     pub(super) dialling: Dialling,
     /// A hash of the names on the roster.
     pub(super) roster: u64,
@@ -103,6 +105,7 @@ impl ClusterView {
                 dialling.unlinked.drain(..).filter(|name| !names.contains(name) && !retired.contains(name));
             dialling.unreached.extend(unlisted);
         }
+        let departed = site.root(Machine::departed);
         let (mut survey, doubts_peers) = site.certainty(|ours| {
             let survey = Self {
                 own: ours.name.clone(),
@@ -112,6 +115,7 @@ impl ClusterView {
                 roster: names.iter().chain([&ours.name]).map(|name| hash(name)).fold(0, u64::wrapping_add),
                 members: names.into_iter().map(|name| (name, Member::default())).collect(),
                 unreached: Vec::new(),
+                departed,
                 dialling,
                 is_sparse: ours.few_links || ours.has_fixed_peers,
                 is_in_doubt: ours.is_in_doubt(),
@@ -168,7 +172,14 @@ impl ClusterView {
             (name.clone(), member.link.is_some(), member.is_device(), member.is_relayed)
         };
         let members: Vec<_> = self.members.iter().map(traits).collect();
-        (members, self.cleared(), self.unreached.clone(), self.is_in_doubt, self.placement.clone())
+        (
+            members,
+            self.departed.clone(),
+            self.cleared(),
+            self.unreached.clone(),
+            self.is_in_doubt,
+            self.placement.clone(),
+        )
     }
 
     /// Returns the other members that are no devices, and can be keepers of a name with this beginning.
@@ -189,7 +200,12 @@ impl ClusterView {
         // The hosts of a backup that never joined this cluster cannot answer. Their units are stranded.
         let knows_all = !self.is_in_doubt && self.unreached.is_empty();
         let gone = needs.restored.into_iter().filter(|other| knows_all && !self.members.contains_key(other));
-        let away: Vec<String> = away.map(|(other, _)| other.clone()).chain(gone).collect();
+        let mut away: Vec<String> = away.map(|(other, _)| other.clone()).chain(gone).collect();
+        for other in needs.departed {
+            if !away.contains(&other) {
+                away.push(other);
+            }
+        }
         if away != needs.excused {
             site.input(name, |engine, now| engine.excuse(away, now));
         }
@@ -201,6 +217,7 @@ impl ClusterView {
         let with_devices = site.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
         let keepers = self.keepers(site, name, (!with_devices).then_some(&[]));
         let keepers = keepers.filter(|(_, member)| is_possible(member)).map(|(other, _)| other);
+        let keepers = keepers.filter(|other| self.departed.binary_search(other).is_err());
         let keepers = keepers.chain(&self.unreached).cloned().collect();
         site.input(name, |engine, now| engine.set_keepers(keepers, now));
     }

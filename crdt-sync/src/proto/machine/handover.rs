@@ -29,6 +29,8 @@ pub(crate) struct Needs {
     pub(crate) excused: Vec<String>,
     /// The names on the roster, if the document was restored as new.
     pub(crate) restored: Vec<String>,
+    /// The names on the roster that have departed from the cluster.
+    pub(crate) departed: Vec<String>,
 }
 
 impl Machine {
@@ -80,9 +82,10 @@ impl Machine {
     }
 
     /// Returns the facts from which the host decides whom the agreements of this document need.
-    pub(crate) fn needs(&self) -> Needs {
+    pub(crate) fn needs(&self, departed: &[String]) -> Needs {
         let (excused, restored) = (self.roster.excused.clone(), self.roster.restored().cloned().collect());
-        Needs { keepers: self.needs_keepers(), excused, restored }
+        let departed = departed.iter().filter(|name| self.roster.has(name)).cloned().collect();
+        Needs { keepers: self.needs_keepers(), excused, restored, departed }
     }
 
     /// Lets agreements leave out members that have no copy, and that admit no guest before they have one again.

@@ -92,9 +92,28 @@ impl Machine {
         self.roster.note_lag(name, lag);
     }
 
-    /// Returns the other members on the roster that are not retired.
+    /// Returns the other members on the roster that are not retired, sorted. It includes the departed ones.
     pub(crate) fn others(&self) -> Vec<String> {
-        self.roster.others().map(str::to_owned).collect()
+        let mut names = self.departed();
+        names.extend(self.roster.others().map(str::to_owned));
+        names.sort_unstable();
+        names
+    }
+
+    /// Returns the members without a store that have stopped in order, sorted.
+    pub(crate) fn departed(&self) -> Vec<String> {
+        self.roster.departed().cloned().collect()
+    }
+
+    /// Tells the members that this node stops, and keeps no data and no rights. Returns whether the linked ones know it.
+    #[cfg(feature = "quic")]
+    pub(crate) fn depart(&mut self) -> bool {
+        self.roster.set_departed(&self.config.name, true, &self.config);
+        let mut is_known = true;
+        for (id, peer) in self.peers.iter() {
+            is_known &= !peer.is_live() || !self.roster.is_supported(*id) || self.roster.agrees(*id);
+        }
+        is_known
     }
 
     /// Returns all retired members.

@@ -6,6 +6,7 @@
 
 mod addresses;
 pub(in crate::proto) mod clones;
+mod departures;
 pub(in crate::proto) mod lags;
 mod renames;
 mod sets;
@@ -18,6 +19,7 @@ use crdt_core::ReplicaId;
 use siphasher::sip::SipHasher24;
 
 use self::addresses::Addresses;
+use self::departures::DEPARTED;
 use self::lags::StoredLag;
 use self::sets::{read_ids, read_names, write_ids, write_names};
 use super::roster::clones::Clones;
@@ -142,7 +144,7 @@ impl Roster {
         CAN_BE_MEMBER && !self.own.is_empty()
     }
 
-    /// Returns the members that are neither retired nor excused, except this node.
+    /// Returns the members that are not retired, departed or excused, except this node.
     pub(in crate::proto) fn others(&self) -> impl Iterator<Item = &str> {
         self.ids_of_others().map(|(name, _)| name)
     }
@@ -151,7 +153,7 @@ impl Roster {
     pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
         let here = self.rows.iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
         let here = here.filter(|(name, _)| *name != RESTORED && !self.excused.contains(name));
-        here.map(|(name, row)| (name.as_str(), &row.ids))
+        here.filter(|(_, row)| !row.has_departed()).map(|(name, row)| (name.as_str(), &row.ids))
     }
 
     /// Returns the names that may belong to the cluster of a backup, and not to this one.
@@ -362,6 +364,10 @@ impl Roster {
                 let all: BTreeSet<ReplicaId> = row.ids.union(&old.ids).copied().collect();
                 row.ids = if all.len() <= MAX_IDS { all } else { old.ids.clone() };
             }
+            if is_own && row.has_departed() && !old.has_departed() {
+                // An earlier start has departed.
+                row.version += DEPARTED;
+            }
             if row == *old {
                 return;
             }
@@ -422,6 +428,7 @@ impl Roster {
         }
         self.excused.retain(|excused| excused != name);
         self.join(name, Row::default(), None, config);
+        self.set_departed(name, false, config);
         if is_supported {
             // This member may be retired before the nodes have compared their rosters. Its heir needs the ids.
             let has_rights = self.rows.get(&self.own).is_some_and(|row| !row.ids.is_empty());
@@ -565,9 +572,10 @@ impl Row {
 
     /// Returns whether the ids of both lines belong to the member, and fit into one line.
     fn adds_to(&self, other: &Self) -> bool {
-        let (older, newer) = if self.version < other.version { (self, other) } else { (other, self) };
+        let (older, newer) =
+            if self.ids_version() < other.ids_version() { (self, other) } else { (other, self) };
         // Version 0.1.2 marks moved ids only by an empty line.
-        let has_moved = newer.ids.is_empty() || newer.version - older.version >= MOVED;
+        let has_moved = newer.ids.is_empty() || newer.ids_version() - older.ids_version() >= MOVED;
         self.ids.len() + other.ids.len() <= MAX_IDS && (!has_moved || !self.ids.is_disjoint(&other.ids))
     }
 

@@ -1,0 +1,39 @@
+//! Members without a store that have stopped in order. They can bring no data back, so agreements leave them out.
+//!
+//! One bit in the version of a line marks the departure, and a return raises the version past it. So nodes of 0.1.3 store and
+//! forward the mark, and compute the same hash.
+
+use super::{MAX_VERSION, Roster, Row};
+use crate::proto::config::Config;
+
+/// The version of a line rises by this much when its member departs, and again when it returns.
+pub(super) const DEPARTED: u64 = 1 << 32;
+
+impl Roster {
+    /// Notes that a member has departed, or has returned.
+    pub(in crate::proto) fn set_departed(&mut self, name: &str, has_departed: bool, config: &Config) {
+        let Some(row) = self.rows.get(name).filter(|row| row.has_departed() != has_departed) else { return };
+        let version = row.version + DEPARTED;
+        // A departure must leave room for the return.
+        if !has_departed || version + DEPARTED < MAX_VERSION {
+            self.join(name, Row { version, ..row.clone() }, None, config);
+        }
+    }
+
+    /// Returns the other members that have departed, and are not retired.
+    pub(in crate::proto) fn departed(&self) -> impl Iterator<Item = &String> {
+        let rows = self.rows.iter().filter(|(_, row)| row.has_departed() && row.retired_rights.is_none());
+        rows.map(|(name, _)| name).filter(|name| **name != self.own)
+    }
+}
+
+impl Row {
+    pub(super) fn has_departed(&self) -> bool {
+        self.version & DEPARTED != 0
+    }
+
+    /// Returns the version without departures and returns.
+    pub(super) fn ids_version(&self) -> u64 {
+        self.version % DEPARTED
+    }
+}
