@@ -330,6 +330,9 @@ pub enum UpdateError {
         /// The units that this node lacks.
         units: u64,
     },
+    /// A [`Fork`](crdt_core::Fork) has added units to a stock. No node could sell them.
+    #[error("a fork cannot add stock, use `update`; nothing was written")]
+    StockInFork,
 }
 
 /// The reason why a fallible write failed. The document has not changed.

@@ -153,6 +153,11 @@ pub enum Event {
         /// The number of dropped events since the last report.
         events: u64,
     },
+    /// Nodes have run one [migration](super::Engine::migrate) on different data. This node has removed the losing copy.
+    MigrationRepaired {
+        /// The removal.
+        update: Dot,
+    },
 }
 
 /// The role of a node in a state transfer.

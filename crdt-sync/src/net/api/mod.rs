@@ -16,6 +16,7 @@
 //! - `absence`: the members that are away
 //! - `prefixes`: the waits for all documents below a prefix
 //! - `undo`: undo and redo
+//! - `imports`: imports, forks and migrations
 //! - `pipe`: links to guests
 //! - `presence`: the presence of guests
 
@@ -27,6 +28,7 @@ pub(super) mod deletion;
 pub(super) mod feed;
 pub(super) mod host;
 pub(super) mod host_builder;
+pub(super) mod imports;
 pub(super) mod keepers;
 pub(super) mod node;
 pub(super) mod pipe;

@@ -161,12 +161,14 @@ impl<T: Replicated> Node<T> {
         Ok(self.write(|engine, now| engine.try_update(now, None, edit))??)
     }
 
-    /// Edits the document as it was when `observed` was taken. The closure neither sees nor removes later
-    /// changes.
+    /// Edits the document without the entries that were added after `observed` was taken. The closure neither sees nor
+    /// removes them.
     ///
-    /// Use this for an edit from a stale screen. Call [`Doc::observe`] in the [`read`](Node::read) that fills
-    /// the screen, and keep the result with the form or the session. It is plain data and has the same
-    /// meaning on every node.
+    /// Use this to remove by key or id from a stale screen. Call [`Doc::observe`] in the [`read`](Node::read) that fills
+    /// the screen. The result is plain data and has the same meaning on every node.
+    ///
+    /// Replaced and removed entries do not return, so indices and whole values can differ from the screen. For these,
+    /// [`commit`](Node::commit) a fork.
     ///
     /// # Errors
     /// As [`update`](Node::update).
@@ -178,8 +180,7 @@ impl<T: Replicated> Node<T> {
         self.write(|engine, now| engine.update(now, Some(observed), edit))?.map_err(NodeError::Update)
     }
 
-    /// Edits the document as it was when `observed` was taken, like
-    /// [`update_observed`](Node::update_observed), if the closure succeeds.
+    /// Edits the document like [`update_observed`](Node::update_observed), if the closure succeeds.
     ///
     /// # Errors
     /// As [`try_update`](Node::try_update).
@@ -198,19 +199,6 @@ impl<T: Replicated> Node<T> {
     /// As [`update`](Node::update).
     pub fn initialize(&self, content: Delta<T>) -> Result<Written<()>, NodeError> {
         self.write(|engine, now| engine.initialize(now, content))?.map_err(NodeError::Update)
-    }
-
-    /// Merges data that came by another way than a peer, such as a saved file: `node.import(doc.to_delta())`. Its new part
-    /// becomes an update of this node, so all nodes get it. A second import of the same data writes nothing.
-    ///
-    /// Removals in the cluster stay valid for all writes that the cluster had seen. But a write that it never saw can bring
-    /// back a key of an [`LwwMap`](crdt_core::LwwMap) whose tombstone is gone.
-    ///
-    /// # Errors
-    /// As [`update`](Node::update), but the delta may exceed [`max_update_bytes`](crate::Config::max_update_bytes).
-    #[doc(alias("merge", "load"))]
-    pub fn import(&self, delta: Delta<T>) -> Result<Written<()>, NodeError> {
-        self.write(|engine, now| engine.import(now, delta))?.map_err(NodeError::Update)
     }
 
     /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.

@@ -280,6 +280,9 @@ impl Loaded {
                     "a modified page gave two hosts different contents; both were removed"
                 );
             }
+            Event::MigrationRepaired { .. } => {
+                tracing::warn!(document, "migration ran with different data, one copy removed");
+            }
             Event::NearLimit { limit, used, allowed } => {
                 tracing::warn!(document, limit, used, allowed, "80 % of a limit in use");
             }

@@ -9,6 +9,8 @@ mod typed;
 #[cfg(feature = "quic")]
 pub(super) mod untyped;
 
+use std::any::Any;
+
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, EncodeError, HiddenRecords, Limits, Shape, Unreadable};
 use crdt_core::guest::Ledger;
@@ -30,7 +32,7 @@ use super::rights::CounterPath;
 /// the next one replaces it.
 ///
 /// The document has no information about update ids, peers or time.
-pub(crate) trait Document {
+pub(crate) trait Document: Any {
     fn shape(&self) -> Shape;
 
     /// Returns the shape without new required fields that still hide records.

@@ -154,9 +154,8 @@ impl<T: Wire> Parts<T> {
         self.staged = if self.doc.is_new() { content } else { Delta::default() };
     }
 
-    /// Stages the part of a delta that is new here.
-    pub(crate) fn stage_news(&mut self, delta: Delta<T>) {
-        self.staged = self.doc.news_in(delta);
+    pub(crate) fn stage_delta(&mut self, delta: Delta<T>) {
+        self.staged = delta;
     }
 
     /// Stages the result of an edit, or an empty delta if `edit` or `accepts` returns false. Each is called at most once.

@@ -10,8 +10,8 @@ use std::fmt;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
-use crdt_core::codec::Wire;
-use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered};
+use crdt_core::codec::{InitialError, Wire};
+use crdt_core::{Delta, Doc, Dot, Fork, Journal, Observed, Offered};
 
 pub use self::retire::GoneForGood;
 use super::config::Config;
@@ -606,5 +606,28 @@ impl<T: Wire> Engine<T> {
     /// As [`update`](Self::update).
     pub fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
         self.machine.import(now, delta)
+    }
+
+    /// Writes the edits of a [`Fork`] of this document as one update.
+    ///
+    /// # Errors
+    ///
+    /// As [`import`](Self::import), and [`UpdateError::StockInFork`].
+    pub fn commit(&mut self, now: Now, fork: Fork<T>) -> Result<Written<()>, UpdateError> {
+        self.machine.commit_fork(now, fork)
+    }
+
+    /// Runs a [migration](Delta::migration), and from now on removes the losing runs of this name.
+    ///
+    /// # Errors
+    ///
+    /// As [`Delta::migration`] and [`import`](Self::import).
+    pub fn migrate<E: From<InitialError>>(
+        &mut self,
+        now: Now,
+        name: &str,
+        write: impl Fn(&T, T::Editor<'_>) -> Result<(), E>,
+    ) -> Result<Written<()>, TryUpdateError<E>> {
+        self.machine.migrate(now, name, write)
     }
 }

@@ -41,6 +41,7 @@ impl Machine {
         if CAN_BE_MEMBER {
             self.void_forks(now);
             self.repair_repeats(now);
+            self.repair_migrations(now);
         }
         self.seek_transfer(now);
         taken
@@ -255,6 +256,12 @@ impl Machine {
         self.brought.clear();
         let doc = self.state.doc();
         doc.staged_dots(&mut self.brought);
+        if CAN_BE_MEMBER
+            && let Some(repair) = &mut self.migrations
+            && (group.is_some() || self.brought.iter().any(|dot| doc.last_seen(dot.replica) == 0))
+        {
+            repair.checked = None;
+        }
         let numbers = group?;
         self.brought.retain(|dot| !doc.is_live(*dot));
         Some(numbers.difference(self.state.applied()))

@@ -10,6 +10,7 @@ mod guest_changes;
 mod guests;
 pub(super) mod handover;
 mod idempotency;
+mod imports;
 mod input;
 mod lineage;
 mod links;
@@ -42,6 +43,7 @@ use rand::{Rng, SeedableRng};
 
 use self::guest_changes::CheckedGuests;
 pub(crate) use self::guest_changes::Donor;
+use self::imports::MigrationRepair;
 pub(crate) use self::lineage::Lineage;
 use self::offering::Offering;
 use self::warnings::Unreported;
@@ -102,6 +104,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     guests: CheckedGuests,
     /// The numbers of repeated requests and of conflicts at the last repair of such requests.
     repaired: Option<(u64, u64)>,
+    migrations: Option<Box<MigrationRepair>>,
     /// Set for a guest that can offer changes.
     offering: Option<Box<Offering>>,
     unreported: Unreported,
@@ -232,6 +235,7 @@ impl<D> Machine<D> {
             stability: Stability { due, ..Stability::default() },
             guests: CheckedGuests::default(),
             repaired: None,
+            migrations: None,
             offering: None,
             unreported: Unreported::default(),
             report_at: None,

@@ -30,7 +30,8 @@ pub(super) struct Offering {
 
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn copy_without(&mut self, other: &Self, dots: &CausalContext, now: Now) {
-        self.state.doc_mut().stage_news(other.doc().to_delta().without(dots));
+        let news = self.doc().news_in(other.doc().to_delta().without(dots));
+        self.state.doc_mut().stage_delta(news);
         let this = self.any_mut();
         this.state.observe(now, &this.config);
         this.state.merge_part();

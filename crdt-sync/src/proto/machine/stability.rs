@@ -74,6 +74,10 @@ impl Machine {
             self.void_forks(now);
             self.repaired = None;
             self.repair_repeats(now);
+            if let Some(repair) = &mut self.migrations {
+                repair.checked = None;
+            }
+            self.repair_migrations(now);
         }
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {

@@ -73,15 +73,6 @@ impl<T: Wire> Machine<Typed<T>> {
         Ok(self.initialize(now, content)?)
     }
 
-    pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
-        self.any_mut().begin_write(now)?;
-        self.state.doc_mut().stage_news(delta);
-        let this = self.any_mut();
-        this.state.observe(now, &this.config);
-        let update = this.finish_edit(Vec::new(), true, now)?;
-        Ok(Written::new((), self.any().token(), update))
-    }
-
     pub(crate) fn take_journal(&mut self) -> Option<Journal<T>> {
         let journal = &mut self.state.doc_mut().journal;
         journal.replace(Box::default()).map(|journal| *journal)

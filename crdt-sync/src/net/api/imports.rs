@@ -1,0 +1,56 @@
+//! Imports, forks and migrations on a node.
+
+use crdt_core::codec::InitialError;
+use crdt_core::{Delta, Fork};
+
+use super::node::Node;
+use crate::net::error::{NodeError, TryError};
+use crate::net::replicated::Replicated;
+use crate::proto::Written;
+
+/// Changes that were written outside the node.
+impl<T: Replicated> Node<T> {
+    /// Merges data that came by another way than a peer, such as a saved file: `node.import(doc.to_delta())`. Its new part
+    /// becomes an update of this node, so all nodes get it. A second import of the same data writes nothing.
+    ///
+    /// Removals in the cluster stay valid for all writes that the cluster had seen. But a write that it never saw can bring
+    /// back a key of an [`LwwMap`](crdt_core::LwwMap) whose tombstone is gone.
+    ///
+    /// A new entry of a counter makes its writer a guest of the document. Removed keys then keep their memory, unless you set
+    /// [`free_beside_guests`](crate::Config::free_beside_guests).
+    ///
+    /// # Errors
+    /// As [`update`](Node::update), but the delta may exceed [`max_update_bytes`](crate::Config::max_update_bytes).
+    #[doc(alias("merge", "load"))]
+    pub fn import(&self, delta: Delta<T>) -> Result<Written<()>, NodeError> {
+        self.write(|engine, now| engine.import(now, delta))?.map_err(NodeError::Update)
+    }
+
+    /// Writes the edits of a form or a draft as one update. Create the [`Fork`] with `node.read(Fork::of)` when the form opens.
+    ///
+    /// The edits merge like those of another device, so the changes of others since then stay. As in an
+    /// [`import`](Node::import), a write can bring back a removed key of an [`LwwMap`](crdt_core::LwwMap).
+    ///
+    /// # Errors
+    /// As [`import`](Node::import), and [`StockInFork`](crate::UpdateError::StockInFork).
+    #[doc(alias("fork", "draft", "save"))]
+    pub fn commit(&self, fork: Fork<T>) -> Result<Written<()>, NodeError> {
+        self.write(|engine, now| engine.commit_fork(now, fork))?.map_err(NodeError::Update)
+    }
+
+    /// Fills new fields from old data. The result counts once, however many nodes run a migration of this name.
+    ///
+    /// `write` gets the present document and an empty editor. [`Delta::migration`] has its rules. Call this method after each
+    /// start or [`open`](crate::Host::open), also if the migration has run. If another node has migrated different data, this
+    /// node then removes the losing copy when the two meet.
+    ///
+    /// # Errors
+    /// As [`Delta::migration`] and [`import`](Node::import). Nothing was written.
+    pub fn migrate<E: From<InitialError>>(
+        &self,
+        name: &str,
+        write: impl Fn(&T, T::Editor<'_>) -> Result<(), E>,
+    ) -> Result<Written<()>, TryError<E>> {
+        Ok(self.write(|engine, now| engine.migrate(now, name, write))??)
+    }
+}

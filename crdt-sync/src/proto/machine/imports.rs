@@ -1,0 +1,104 @@
+//! Changes that were written outside this node: imports, forks and migrations.
+
+use std::any::Any;
+
+use crdt_core::codec::{InitialError, Migrations, Wire};
+use crdt_core::{Delta, Fork};
+
+use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::document::{Document, Typed};
+use crate::proto::error::{TryUpdateError, UpdateError};
+use crate::proto::event::Event;
+use crate::proto::time::Now;
+use crate::proto::token::Written;
+
+/// The migrations whose losing runs this node removes.
+pub(super) struct MigrationRepair {
+    names: Migrations,
+    /// A pointer, so that only a program with migrations compiles the function.
+    stage: fn(&mut dyn Any, &Migrations) -> bool,
+    /// The state's `claims` at the last repair. `None` if an update may have brought a run since.
+    pub(super) checked: Option<u64>,
+}
+
+impl<T: Wire> Machine<Typed<T>> {
+    pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
+        let news = self.doc().news_in(delta);
+        let has_counts = CAN_BE_MEMBER && news.has_counts();
+        let written = self.write_delta(now, news)?;
+        if has_counts {
+            // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
+            self.roster.admit_guests();
+        }
+        if CAN_BE_MEMBER && let Some(repair) = &mut self.migrations {
+            repair.checked = None;
+            self.any_mut().repair_migrations(now);
+        }
+        Ok(written)
+    }
+
+    /// No writer continues the counts of a fork, so tombstones need not stay.
+    pub(crate) fn commit_fork(&mut self, now: Now, fork: Fork<T>) -> Result<Written<()>, UpdateError> {
+        if Fork::adds_stock(&fork) {
+            return Err(UpdateError::StockInFork);
+        }
+        self.write_delta(now, self.doc().news_in(fork.into_delta()))
+    }
+
+    pub(crate) fn migrate<E: From<InitialError>>(
+        &mut self,
+        now: Now,
+        name: &str,
+        write: impl Fn(&T, T::Editor<'_>) -> Result<(), E>,
+    ) -> Result<Written<()>, TryUpdateError<E>> {
+        let doc = self.doc();
+        let delta = Delta::migration(doc, name, |new| write(doc, new)).map_err(TryUpdateError::Closure)?;
+        let repair = self.migrations.get_or_insert_with(|| {
+            Box::new(MigrationRepair {
+                names: Migrations::default(),
+                stage: stage_repair::<T>,
+                checked: None,
+            })
+        });
+        repair.names.insert(name);
+        Ok(self.write_delta(now, delta)?)
+    }
+
+    fn write_delta(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
+        self.any_mut().begin_write(now)?;
+        self.state.doc_mut().stage_delta(delta);
+        let this = self.any_mut();
+        this.state.observe(now, &this.config);
+        let update = this.finish_edit(Vec::new(), true, now)?;
+        Ok(Written::new((), self.any().token(), update))
+    }
+}
+
+impl Machine {
+    /// Removes the losing runs of migrations, if a run may have arrived.
+    pub(super) fn repair_migrations(&mut self, now: Now) {
+        let claims = Some(self.state.claims());
+        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked != claims);
+        // A part of a state can have a part of the winner.
+        if !is_due || self.state.is_partial() || !self.may_repair() {
+            return;
+        }
+        let Some(repair) = &mut self.migrations else { return };
+        repair.checked = claims;
+        let doc: &mut dyn Document = self.state.doc_mut();
+        if (repair.stage)(doc, &repair.names)
+            && self.begin_write(now).is_ok()
+            && let Ok(Some(update)) = self.finish_edit(Vec::new(), true, now)
+        {
+            self.tell(Event::MigrationRepaired { update });
+        }
+    }
+}
+
+fn stage_repair<T: Wire>(document: &mut dyn Any, names: &Migrations) -> bool {
+    let Some(document) = document.downcast_mut::<Typed<T>>() else { return false };
+    let removal = names.repair(document.doc());
+    document.stage_delta(removal);
+    !document.has_nothing_staged()
+}
