@@ -23,9 +23,23 @@
 //! # }
 //! ```
 //!
-//! # The parts
-//! - [`Node`] is the interface for applications: reads, writes, tokens to wait for, events, status.
-//! - [`Host`] opens any number of documents on one port, each as a `Node`.
+//! # Ten names
+//! Most programs need only these. In the repository, `docs/rust/guide.md` builds an application with them.
+//!
+//! | name | purpose |
+//! |---|---|
+//! | [`Node`] | one document: [`read`](Node::read), [`update`](Node::update), [`commit`](Node::commit), [`migrate`](Node::migrate) |
+//! | [`Builder`] | starts a node with its address, peers and store |
+//! | [`Identity`] | the name of a node, and its proof of membership |
+//! | [`store::RedbStore`](crate::store) | keeps a node in one file |
+//! | [`Written`] | the result of a write |
+//! | [`Token`] | names writes, to wait for the disk or for another node |
+//! | [`Watch`] | reports the changed keys and texts |
+//! | [`Host`] | many documents on one port, each as a `Node` |
+//! | [`Pipe`] | a link over TCP or your own transport |
+//! | [`NodeError`] | the reason why a call failed |
+//!
+//! # The modules
 //! - [`proto`] is the protocol without any I/O. Its state machine takes frames, datagrams and the time as
 //!   arguments, and returns the data to send. The driver behind `Node` makes no protocol decisions.
 //! - [`store`] keeps the data that a node must not lose.

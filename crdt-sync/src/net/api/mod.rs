@@ -18,6 +18,7 @@
 //! - `undo`: undo and redo
 //! - `imports`: imports, forks and migrations
 //! - `pipe`: links to guests
+//! - `stream`: such a link over a stream of bytes
 //! - `presence`: the presence of guests
 
 pub(super) mod absence;
@@ -36,6 +37,7 @@ pub(super) mod placement;
 pub(super) mod prefixes;
 pub(super) mod presence;
 pub(super) mod retire;
+pub(super) mod stream;
 pub(super) mod subscription;
 pub(super) mod undo;
 pub(super) mod watch;

@@ -29,7 +29,7 @@ const SMALL_MESSAGES: u32 = 8;
 const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 
 /// A link to a replica outside the cluster, such as a browser. The application carries its messages, usually over
-/// a WebSocket.
+/// a WebSocket. For a stream of bytes to another node, call [`run`](Pipe::run).
 ///
 /// The transport must deliver messages whole, in order and once. The application authenticates the replica and
 /// encrypts the transport. Send the messages of [`next`](Pipe::next), and pass received ones to
@@ -67,7 +67,7 @@ const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 /// # }
 /// ```
 pub struct Pipe {
-    hub: Arc<Hub>,
+    pub(super) hub: Arc<Hub>,
     document: DocumentGuard,
     peer: PeerId,
     end: Arc<End>,
@@ -274,7 +274,7 @@ impl Pipe {
         if is_deleted { Err(PipeError::Deleted) } else { Ok(()) }
     }
 
-    fn check(&self) -> Result<(), PipeError> {
+    pub(super) fn check(&self) -> Result<(), PipeError> {
         self.check_present()?;
         let refused = self.end.lock().refused.clone();
         if let Some(error) = refused {

@@ -12,7 +12,8 @@ use crate::proto::event::Event;
 use crate::proto::frame::Frame;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE, IS_UNTYPED,
-    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, needs_shapes,
+    KEEPS_ROSTER, LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    needs_shapes,
 };
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -112,6 +113,10 @@ impl Machine {
                 self.remember_limits(name, limits);
                 return Err(error);
             }
+            // The application chooses the name of a guest, for example that of its user.
+            Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
+                Hello::decode(frame, &announced, &peer.told_limits, &self.config)?
+            }
             hello => hello?,
         };
         if hello.nonce == self.nonce {
@@ -148,6 +153,7 @@ impl Machine {
         peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
         peer.is_unsure = hello.features & IS_UNSURE != 0;
         peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
+        peer.is_attached_node = CAN_BE_MEMBER && !peer.is_member() && hello.features & KEEPS_ROSTER != 0;
         peer.partial = hello.partial;
         peer.takes_groups = hello.features & TAKES_GROUPS != 0;
         peer.takes_trees = self.state.doc().is_compact() && hello.takes_trees(&self.state.doc().shape());

@@ -162,15 +162,19 @@ impl Machine {
         self.trim();
     }
 
-    /// Starts an exchange with a random peer. Guests start it themselves.
+    /// Starts an exchange with a random peer. Guests start it themselves, unless they are nodes.
     fn choose_partner(&mut self) {
         let (now, every) = (self.now, self.config.exchange_every);
         let is_busy =
             |peer: &Peer| peer.activity.as_ref().is_some_and(|link| now < link.sent.progressed() + every);
         let is_put_off =
             |peer: &Peer| peer.is_substream && now < peer.relay.since + FIRST_EXCHANGE && is_busy(peer);
-        let is_partner =
-            |peer: &Peer| peer.is_live() && peer.is_member() && !peer.owes_answer && !is_put_off(peer);
+        let is_partner = |peer: &Peer| {
+            peer.is_live()
+                && (peer.is_member() || peer.is_attached_node)
+                && !peer.owes_answer
+                && !is_put_off(peer)
+        };
         let live = self.peers.values().filter(|peer| is_partner(peer)).count() as u64;
         if live == 0 {
             return;

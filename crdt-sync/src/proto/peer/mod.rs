@@ -44,6 +44,8 @@ pub(super) struct Peer {
     pub(super) checks_groups: bool,
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
+    /// Whether it is a guest here and a member elsewhere. It may treat this node as a guest too.
+    pub(super) is_attached_node: bool,
     /// Whether its hello said that it may have lost data.
     pub(super) is_unsure: bool,
     pub(super) phase: Phase,
@@ -280,6 +282,7 @@ impl Peer {
             checks_changes: false,
             checks_groups: false,
             checked: None,
+            is_attached_node: false,
             is_unsure: false,
             phase: Phase::Greeting { deadline },
             shape_features: 0,

@@ -1,0 +1,138 @@
+//! A pipe over a stream of bytes.
+//!
+//! Each message follows its length, in four little-endian bytes. An empty message keeps the link alive. If the top bit of
+//! the length is set, the message is the last one, and has the reason as text.
+
+use std::io::{self, ErrorKind};
+use std::pin::{Pin, pin};
+
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split};
+use tokio::time::timeout;
+
+use super::pipe::{Pipe, PipeError};
+use crate::net::env::Boxed;
+
+const LAST: u32 = 1 << 31;
+
+trait Stream: AsyncRead + AsyncWrite + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Send> Stream for S {}
+
+impl Pipe {
+    /// Carries this link over a stream, such as TCP, TLS or a Unix socket, until one side ends it.
+    ///
+    /// The node at the other end [attaches](crate::Node::attach) this one, and calls `run` too. After a break, a new link sends
+    /// the missing updates. The program authenticates the peer, encrypts the stream and connects again.
+    ///
+    /// Each node is a guest of the other. So no stock rights move, [`replicated`](crate::Node::replicated) and
+    /// [`shutdown`](crate::Node::shutdown) do not wait for the peer, and removed keys keep their memory.
+    ///
+    /// ```no_run
+    /// # async fn link(laptop: crdt_sync::Node<crdt_core::GCounter>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let stream = tokio::net::TcpStream::connect("127.0.0.1:7000").await?;
+    /// laptop.attach("server")?.run(stream).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The result is `Ok` if the peer closes the stream between two messages. Otherwise it is the error of the stream, or:
+    ///
+    /// | kind | cause |
+    /// |---|---|
+    /// | `Other`, with a [`PipeError`] inside | This node has refused the peer, or has stopped. |
+    /// | `ConnectionAborted` | The peer has done so. The text has its reason. |
+    /// | `TimedOut` | No byte has arrived for [`idle_timeout`](crate::NetConfig::idle_timeout). Use the same value at both ends. |
+    /// | `InvalidData` | A message exceeds [`max_message_bytes`](Pipe::max_message_bytes). |
+    #[doc(alias("tcp", "link", "transport"))]
+    pub async fn run(self, stream: impl AsyncRead + AsyncWrite + Send) -> io::Result<()> {
+        self.exchange(pin!(stream)).await
+    }
+
+    /// Reads and writes concurrently, because both sides can have full buffers.
+    #[inline(never)]
+    fn exchange<'a>(&'a self, stream: Pin<&'a mut dyn Stream>) -> Boxed<'a, io::Result<()>> {
+        self.hub.boxed(async move {
+            let (from, to) = split(stream);
+            let mut send = pin!(self.send_all(to));
+            let received = tokio::select! {
+                biased;
+                received = self.receive_all(BufReader::new(from)) => received,
+                sent = &mut send => return sent,
+            };
+            if self.check().is_err() {
+                // Tells the peer the reason.
+                let _ = timeout(self.hub.net.keep_alive, send).await;
+            }
+            received
+        })
+    }
+
+    async fn send_all(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+        let error: PipeError = loop {
+            match timeout(self.hub.net.keep_alive, self.next()).await.unwrap_or(Ok(Vec::new())) {
+                Ok(message) => write_message(&mut to, 0, &message).await?,
+                Err(error) => break error,
+            }
+        };
+        let _ = write_message(&mut to, LAST, error.to_string().as_bytes()).await;
+        Err(io::Error::other(error))
+    }
+
+    async fn receive_all(&self, mut from: BufReader<impl AsyncRead + Unpin>) -> io::Result<()> {
+        while !self.fill(&mut from).await?.is_empty() {
+            let head = self.read_exact(&mut from, 4).await?;
+            let head = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
+            let (len, allowed) = ((head & !LAST) as usize, self.max_message_bytes());
+            if len > allowed {
+                let text =
+                    format!("a message of the peer has {len} bytes, but `max_frame` allows only {allowed}");
+                return Err(io::Error::new(ErrorKind::InvalidData, text));
+            }
+            let message = self.read_exact(&mut from, len).await?;
+            if head & LAST != 0 {
+                let text = format!(
+                    "the peer ended the link: {:?}",
+                    String::from_utf8_lossy(&message[..len.min(1024)])
+                );
+                return Err(io::Error::new(ErrorKind::ConnectionAborted, text));
+            }
+            if message.is_empty() { self.check() } else { self.take(&message).await }
+                .map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// Allocates only for bytes that have arrived.
+    async fn read_exact(
+        &self,
+        from: &mut BufReader<impl AsyncRead + Unpin>,
+        len: usize,
+    ) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        while bytes.len() < len {
+            let arrived = self.fill(from).await?;
+            if arrived.is_empty() {
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, "the stream ended inside a message"));
+            }
+            let taken = arrived.len().min(len - bytes.len());
+            bytes.extend_from_slice(&arrived[..taken]);
+            from.consume(taken);
+        }
+        Ok(bytes)
+    }
+
+    /// Returns the next bytes, or none at the end of the stream.
+    async fn fill<'a>(&self, from: &'a mut BufReader<impl AsyncRead + Unpin>) -> io::Result<&'a [u8]> {
+        let arrived = timeout(self.hub.net.idle_timeout, from.fill_buf()).await;
+        arrived
+            .map_err(|_| io::Error::new(ErrorKind::TimedOut, "the peer sent nothing within `idle_timeout`"))?
+    }
+}
+
+async fn write_message(to: &mut (impl AsyncWrite + Unpin), flag: u32, message: &[u8]) -> io::Result<()> {
+    let head = u32::try_from(message.len()).map_err(io::Error::other)? | flag;
+    // With two writes, TCP would delay the second one.
+    to.write_all(&[&head.to_le_bytes(), message].concat()).await?;
+    to.flush().await
+}
