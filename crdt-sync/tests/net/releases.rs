@@ -1,0 +1,182 @@
+//! Nodes with other types, outside writers, forks, migrations, and nodes that are replaced.
+
+use std::time::Duration;
+
+use crdt_core::codec::InitialError;
+use crdt_core::{BoundedCounter, Crdt, Doc, Fork, OrMap, OrSet, PnCounter, Replica};
+use crdt_sync::certs::Ca;
+use crdt_sync::store::FaultyStore;
+use crdt_sync::{Blocker, Builder, Config, Node, NodeError, Notice, Replicated, UpdateError};
+use tokio::time::{sleep, timeout};
+
+use crate::net::support::{LIMIT, eager, loopback, pace, until};
+
+#[derive(Crdt)]
+struct Shop {
+    admins: OrSet<u64>,
+    banned: OrSet<u64>,
+    cart: OrMap<u64, PnCounter>,
+    stock: BoundedCounter,
+}
+
+#[derive(Crdt)]
+struct Moved {
+    owners: OrSet<u64>,
+    admins: OrSet<u64>,
+}
+
+fn builder<T: Replicated>(ca: &Ca, name: &str) -> Builder<T> {
+    Node::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager())
+}
+
+async fn shop(ca: &Ca, name: &str, peers: &[&Node<Shop>]) -> Node<Shop> {
+    builder(ca, name).peers(peers.iter().map(|peer| peer.local_addr())).start().await.unwrap()
+}
+
+fn count(node: &Node<Shop>, key: u64) -> i128 {
+    node.read(|shop| shop.cart.get(&key).map_or(0, PnCounter::value)).unwrap()
+}
+
+fn blockers(node: &Node<Shop>) -> Vec<Blocker> {
+    node.status().unwrap().engine.blockers
+}
+
+#[tokio::test]
+async fn a_peer_with_a_moved_field_is_refused_unless_the_check_is_off() {
+    let ca = Ca::generate("test").unwrap();
+    let old = shop(&ca, "a", &[]).await;
+    let token = old.update(|shop| shop.banned.insert(7)).unwrap().token;
+    let new = builder::<Moved>(&ca, "b").peers([old.local_addr()]).start().await.unwrap();
+    let errors = || new.status().unwrap().peers.into_iter().filter_map(|peer| peer.last_error);
+    until("the error names the field", || errors().any(|error| error.to_string().contains("`admins`"))).await;
+    assert_eq!(new.read(Doc::live_len), Ok(0));
+    assert!(!new.readiness().is_ready());
+    assert_eq!(blockers(&old), [], "a refused node is no member");
+
+    let (here, there) = tokio::io::duplex(64);
+    let ends = tokio::join!(old.attach("b").unwrap().run(here), new.attach("a").unwrap().run(there));
+    assert!([ends.0, ends.1].into_iter().all(|end| end.unwrap_err().to_string().contains("`admins`")));
+
+    let mut config = Config::new("test");
+    config.check_type = false;
+    let unchecked =
+        builder::<Moved>(&ca, "c").config(config).peers([old.local_addr()]).start().await.unwrap();
+    unchecked.wait_for(&token, LIMIT).await.unwrap();
+    assert!(unchecked.read(|moved| moved.admins.contains(&7)).unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_field_stops_only_its_named_document() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let a = shop(&ca, "a", &[]).await;
+    let b = shop(&ca, "b", &[&a]).await;
+    let old = b.host().open::<Shop>("site").await.unwrap();
+    let mut notices = old.subscribe();
+    assert_eq!(b.asked(LIMIT).await, Ok(true));
+    let new = a.host().open::<Moved>("site").await.unwrap();
+    new.update(|moved| moved.admins.insert(7)).unwrap();
+    let refusal = async {
+        loop {
+            if let Notice::Refused { error, .. } = notices.next().await.unwrap() {
+                return error.to_string();
+            }
+        }
+    };
+    assert!(timeout(LIMIT, refusal).await.unwrap().contains("`admins`"));
+    b.wait_for(&a.update(|shop| shop.admins.insert(1)).unwrap().token, LIMIT).await.unwrap();
+    assert_eq!(old.read(Doc::live_len), Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_count_stays_removed_when_its_outside_writer_adds_more() {
+    let node = shop(&Ca::generate("test").unwrap(), "a", &[]).await;
+    let (mut me, mut phone) = (Replica::random(), Doc::<Shop>::new());
+    node.import(phone.update(&mut me, |shop| shop.admins.insert(1))).unwrap();
+    assert_eq!(blockers(&node), []);
+    node.import(phone.update(&mut me, |shop| shop.cart.entry(&1).add(5))).unwrap();
+    node.update(|shop| shop.cart.clear()).unwrap();
+    sleep(LIMIT).await;
+    node.import(phone.update(&mut me, |shop| shop.cart.entry(&1).add(1))).unwrap();
+    assert_eq!(count(&node, 1), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fork_needs_no_tombstone_and_adds_no_stock() {
+    let node = shop(&Ca::generate("test").unwrap(), "a", &[]).await;
+    for added in [5, 1] {
+        let mut draft = node.read(Fork::of).unwrap();
+        node.update(|shop| shop.cart.clear()).unwrap();
+        sleep(LIMIT).await;
+        assert_eq!(node.read(Doc::live_len), Ok(0));
+        draft.update(|shop| shop.cart.entry(&1).add(added));
+        node.commit(draft).unwrap();
+    }
+    let mut draft = node.read(Fork::of).unwrap();
+    draft.update(|shop| (shop.cart.entry(&1).add(10), shop.stock.add(3)));
+    assert_eq!(node.commit(draft).unwrap_err(), NodeError::Update(UpdateError::StockInFork));
+    assert_eq!(count(&node, 1), 1);
+}
+
+#[tokio::test]
+async fn a_migration_of_different_data_counts_once_on_three_nodes() {
+    let (ca, mut nodes) = (Ca::generate("test").unwrap(), Vec::new());
+    for (name, admins) in [("a", 1), ("b", 2), ("c", 1)] {
+        let node = shop(&ca, name, &[]).await;
+        node.update(|shop| shop.admins.extend(0..admins)).unwrap();
+        let migrate = || {
+            node.migrate("credit", |old, new| {
+                old.admins.sorted().into_iter().for_each(|admin| new.cart.entry(admin).add(100));
+                Ok::<_, InitialError>(())
+            })
+        };
+        assert!(migrate().unwrap().update.is_some() && migrate().unwrap().update.is_none());
+        let token = node.update(|shop| shop.cart.entry(&0).add(1)).unwrap().token;
+        nodes.push((node, token));
+    }
+    for (node, _) in &nodes[1..] {
+        node.add_peer(nodes[0].0.local_addr()).unwrap();
+    }
+    for (node, _) in &nodes {
+        for (_, token) in &nodes {
+            node.wait_for(token, LIMIT).await.unwrap();
+        }
+        assert_eq!([0, 1].map(|admin| count(node, admin)), [103, 100]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_keys_are_freed_after_a_node_without_a_store_has_stopped() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let stays = shop(&ca, "b", &[]).await;
+    let goes = shop(&ca, "a", &[&stays]).await;
+    let named = stays.host().open::<Shop>("named").await.unwrap();
+    for (here, there) in [(&stays, &goes), (&named, &goes.host().open("named").await.unwrap())] {
+        here.wait_for(&there.update(|shop| shop.cart.entry(&1).add(1)).unwrap().token, LIMIT).await.unwrap();
+    }
+    assert!(goes.shutdown().await);
+    for node in [&stays, &named] {
+        node.update(|shop| shop.cart.clear()).unwrap();
+    }
+    until("both are freed", || [&stays, &named].iter().all(|node| node.read(Doc::live_len) == Ok(0))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_wait_for_a_node_that_has_returned_or_has_a_store() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let a = shop(&ca, "a", &[]).await;
+    let away = || vec![Blocker::Away { name: "b".to_owned() }];
+    for (has_store, is_orderly, expected) in
+        [(false, true, vec![]), (false, false, away()), (false, true, vec![]), (true, true, away())]
+    {
+        let b = builder::<Shop>(&ca, "b").peers([a.local_addr()]);
+        let b = if has_store { b.store(FaultyStore::default()) } else { b }.start().await.unwrap();
+        a.wait_for(&b.update(|shop| shop.admins.insert(1)).unwrap().token, LIMIT).await.unwrap();
+        assert!(!is_orderly || b.shutdown().await);
+        drop(b);
+        sleep(Duration::from_millis(100)).await;
+        assert_eq!(blockers(&a), expected, "{has_store} {is_orderly}");
+    }
+}
