@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crdt_core::codec::Limits;
-use crdt_core::{Anchor, Delta, Doc, Observed, Replica, Side, Text};
+use crdt_core::{Anchor, Delta, Doc, Replica, Side, Text};
 
 type Failed = Box<dyn Error>;
 
@@ -15,8 +15,7 @@ struct Person {
     me: Replica,
     note: Doc<Text>,
     file: PathBuf,
-    /// The content of the file. The note can have changed since the program wrote it.
-    shown: (String, Observed),
+    /// The place where this person types.
     caret: Anchor,
 }
 
@@ -26,14 +25,13 @@ impl Person {
         let note = Doc::<Text>::default();
         let caret = note.anchor(0, Side::After);
         fs::write(&file, "")?;
-        Ok(Self { me: Replica::random(), shown: (String::new(), note.observe()), note, file, caret })
+        Ok(Self { me: Replica::random(), note, file, caret })
     }
 
     /// Turns the user's changes of the file into an edit of the note. Returns the bytes for the other person.
     fn read_file(&mut self) -> Result<Option<Vec<u8>>, Failed> {
         let typed: Vec<char> = fs::read_to_string(&self.file)?.chars().collect();
-        let (text, screen) = &self.shown;
-        let old: Vec<char> = text.chars().collect();
+        let old: Vec<char> = self.note.to_string().chars().collect();
         if old == typed {
             return Ok(None);
         }
@@ -41,8 +39,8 @@ impl Person {
         let rest = old[start..].iter().rev().zip(typed[start..].iter().rev());
         let end = rest.take_while(|(old, new)| old == new).count();
         let new: String = typed[start..typed.len() - end].iter().collect();
-        // Indices refer to the file, not to the note, which can have changed since.
-        let delta = self.note.update_observed(&mut self.me, screen, |note| {
+        // The indices fit, because each merge writes the file again. Otherwise this edit would need a `Fork`.
+        let delta = self.note.update(&mut self.me, |note| {
             note.replace(start..old.len() - end, &new);
             self.caret = note.anchor(start + new.chars().count(), Side::After);
         });
@@ -56,9 +54,8 @@ impl Person {
         self.write_file()
     }
 
-    fn write_file(&mut self) -> Result<(), Failed> {
-        self.shown = (self.note.to_string(), self.note.observe());
-        Ok(fs::write(&self.file, &self.shown.0)?)
+    fn write_file(&self) -> Result<(), Failed> {
+        Ok(fs::write(&self.file, self.note.to_string())?)
     }
 
     /// The note with a mark where this person types.

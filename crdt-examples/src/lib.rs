@@ -10,6 +10,7 @@ pub mod shop;
 pub use faults::writer as scribe;
 
 /// The pages under `docs/` for Rust programmers, and two READMEs: their code blocks are documentation tests.
+/// The example `tasks` tests the four pages of the guide, so that their types compile once.
 #[cfg(doctest)]
 mod pages {
     macro_rules! pages {
@@ -23,7 +24,6 @@ mod pages {
         Money: "concepts/money.md",
         Promises: "concepts/promises.md",
         Stock: "concepts/stock.md",
-        WithoutANetwork: "rust/without-a-network.md",
         Nodes: "rust/nodes.md",
         Changes: "rust/changes.md",
         ManyDocuments: "rust/many-documents.md",

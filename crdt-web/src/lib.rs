@@ -7,6 +7,19 @@
 //! Its guide is `docs/browser/guide.md`. Use this
 //! crate directly for documents that are Rust structs. [`Client`] has no I/O and works on all targets. On
 //! `wasm32-unknown-unknown`, the macro `replica!` exports it to JavaScript.
+//!
+//! | name | purpose |
+//! |---|---|
+//! | `replica!` | exports a struct to JavaScript |
+//! | [`Client`] | the replica of a page |
+//! | [`Change`] | a write for the page's storage |
+//! | [`OpenError`] | the reason why a replica did not open |
+//! | `server::serve` | links a WebSocket to a node, with the feature `server` |
+//! | `server::serve_checked` | the same for pages that nobody trusts |
+//! | `server::serve_many` | the same for several documents on one socket |
+//! | `server::Guest` | an admitted page, with its document and access |
+//! | `server::Admitted` | such a page with the checks for its changes |
+//! | `server::Refusal` | the answer to a page that is not admitted |
 
 mod client;
 #[cfg(target_arch = "wasm32")]

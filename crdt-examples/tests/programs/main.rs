@@ -4,5 +4,7 @@ mod cli;
 mod demo;
 mod faults;
 mod released;
+#[path = "../../examples/tasks.rs"]
+mod tasks;
 mod units;
 mod use_cases;

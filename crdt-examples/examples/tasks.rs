@@ -1,0 +1,426 @@
+//! A task list on two devices, through two releases. These are the code blocks of `docs/rust/guide.md` and its next pages.
+//!
+//! `cargo run -p crdt-examples --example tasks`
+
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use crdt_core::codec::{InitialError, Limits};
+use crdt_core::{Crdt, Delta, Digest, Doc, Fork, Journal, Replica, SetFrom, UndoLog, json};
+use crdt_core::{EwFlag, Json, List, LwwRegister, OrMap, PnCounter, Text};
+use crdt_sync::store::RedbStore;
+use crdt_sync::{Identity, Node, Replicated};
+use serde::{Deserialize, Serialize};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+#[derive(Crdt, Serialize)]
+struct Board {
+    #[crdt(tag = 1)]
+    tasks: OrMap<u32, Task>,
+    #[crdt(tag = 2)]
+    agenda: List<LwwRegister<String>>,
+    #[crdt(tag = 3)]
+    notes: Text, // merges by character
+}
+
+#[derive(Crdt, Serialize)]
+struct Task {
+    #[crdt(tag = 1, required)]
+    title: LwwRegister<String>, // the last write wins
+    #[crdt(tag = 2)]
+    done: EwFlag, // enabling wins
+    #[crdt(tag = 3)]
+    minutes: PnCounter, // all additions count
+    #[crdt(tag = 4)]
+    details: LwwRegister<String>,
+}
+
+fn first_edits() -> Doc<Board> {
+    let (mut ann, mut laptop) = (Replica::random(), Doc::<Board>::new());
+    let (mut bob, mut phone) = (Replica::random(), Doc::<Board>::new());
+    let delta = laptop.update(&mut ann, |board| {
+        board.tasks.entry(&1).title.set("Roof".into());
+        board.tasks.entry(&2).title.set("Door".into());
+    });
+    phone.merge(delta);
+
+    let _ = laptop.update(&mut ann, |board| board.tasks.remove(&2));
+    let _ = phone.update(&mut bob, |board| board.tasks.entry(&2).done.enable());
+    Doc::sync(&mut laptop, &mut phone);
+    assert_eq!(phone.tasks.len(), 1);
+    laptop
+}
+
+fn save(board: &Doc<Board>, path: &Path) -> Result {
+    let new = path.with_extension("new");
+    let mut file = fs::File::create(&new)?;
+    file.write_all(&board.encode_named()?)?;
+    file.sync_all()?;
+    Ok(fs::rename(new, path)?)
+}
+
+fn load(path: &Path) -> Result<Doc<Board>> {
+    Ok(Doc::decode(&fs::read(path)?, &Limits::default())?)
+}
+
+fn share_a_file(path: &Path) -> Result {
+    save(&first_edits(), path)?;
+    let (mut laptop, mut phone) = (load(path)?, load(path)?);
+    let _ = laptop.update(&mut Replica::random(), |board| board.notes.push_str("Buy nails."));
+    let _ = phone.update(&mut Replica::random(), |board| board.tasks.entry(&1).done.enable());
+    save(&phone, path)?;
+
+    laptop.merge_from(&load(path)?);
+    assert!(laptop.notes == "Buy nails." && laptop.tasks[&1].done.is_enabled());
+    save(&laptop, path)
+}
+
+async fn start<T: Replicated>(name: &str, secret: &str, folder: &Path) -> Result<Node<T>> {
+    let builder = Node::builder()
+        .listen("127.0.0.1:0".parse()?)
+        .identity(Identity::from_secret("tasks", name, secret)?)
+        .store(RedbStore::open(folder.join(name))?);
+    Ok(builder.start().await?)
+}
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+async fn meet(laptop: &Node<impl Replicated>, phone: &Node<impl Replicated>) -> Result {
+    phone.heal();
+    laptop.wait_for(&phone.token()?, LIMIT).await?;
+    phone.wait_for(&laptop.token()?, LIMIT).await?;
+    Ok(())
+}
+
+async fn work_offline(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    phone.cut(None);
+    laptop.update(|board| board.tasks.entry(&1).minutes.add(60))?;
+    let written = phone.update(|board| board.tasks.entry(&1).minutes.add(40))?;
+    phone.durable(&written.token, LIMIT).await?; // survives a crash from here on
+
+    meet(laptop, phone).await?;
+    assert_eq!(laptop.read(|board| board.tasks[&1].minutes.value())?, 100);
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result {
+    let folder = std::env::temp_dir().join(format!("tasks-{}", std::process::id()));
+    fs::create_dir(&folder)?;
+    share_a_file(&folder.join("board"))?;
+
+    let secret = Identity::new_secret();
+    let laptop = start::<Board>("laptop", &secret, &folder).await?;
+    let phone = start::<Board>("phone", &secret, &folder).await?;
+    phone.add_peer(laptop.local_addr())?;
+    laptop.import(load(&folder.join("board"))?.to_delta())?;
+    meet(&laptop, &phone).await?;
+    work_offline(&laptop, &phone).await?;
+
+    save_a_form(&laptop, &phone).await?;
+    remove_a_row(&laptop, &phone).await?;
+    choose_a_variant()?;
+    type_together(&laptop, &phone).await?;
+    undo(&laptop, &phone).await?;
+    restore_a_version(&laptop, &phone).await?;
+    link_over_tcp(&laptop, &phone).await?;
+    send_messages()?;
+    upgrade(laptop, phone, &secret, &folder).await?;
+    simulate()?;
+    println!("All devices agree.");
+    Ok(fs::remove_dir_all(folder)?)
+}
+
+#[derive(Serialize, Deserialize)]
+struct TaskForm {
+    title: String,
+    minutes: i64,
+}
+
+async fn save_a_form(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    let mut draft = laptop.read(Fork::of)?;
+    let mut form: TaskForm = json::to_serde(&draft.tasks[&1])?;
+
+    phone.update(|board| board.tasks.entry(&1).minutes.add(1))?;
+    meet(laptop, phone).await?;
+
+    form.title = "Fix the roof".into();
+    draft.try_update(|board| board.tasks.entry(&1).set_from(&form))?;
+    laptop.commit(draft)?;
+    let saved: TaskForm = laptop.read(|board| json::to_serde(&board.tasks[&1]))??;
+    assert_eq!((saved.title.as_str(), saved.minutes), ("Fix the roof", 101));
+    Ok(())
+}
+
+async fn remove_a_row(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    laptop.try_update(|board| board.agenda.set_from(&["a", "b", "c", "d"]))?;
+    meet(laptop, phone).await?;
+    let mut screen = laptop.read(Fork::of)?;
+
+    phone.update(|board| board.agenda.remove(0))?;
+    meet(laptop, phone).await?;
+
+    screen.update(|board| board.agenda.remove(1));
+    laptop.commit(screen)?;
+    let rows: Vec<String> = laptop.read(|board| json::to_serde(&board.agenda))??;
+    assert_eq!(rows, ["c", "d"]);
+    Ok(())
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Reminder {
+    Days { before: u32 },
+    Hours { before: u32 },
+}
+
+fn choose_a_variant() -> Result {
+    let kinds: json::Kinds = serde_json::from_str(r#"{"/reminder": "whole"}"#)?;
+    let choose = |settings: &mut Doc<Json>, reminder: &Reminder| {
+        let value = serde_json::json!({ "reminder": reminder });
+        settings.try_update(&mut Replica::random(), |settings| settings.with_kinds(&kinds).set_from(&value))
+    };
+    let (mut laptop, mut phone) = (Doc::<Json>::new(), Doc::<Json>::new());
+    phone.merge(choose(&mut laptop, &Reminder::Days { before: 1 })?.1);
+
+    let choices = [Reminder::Days { before: 7 }, Reminder::Hours { before: 1 }];
+    let _ = choose(&mut laptop, &choices[0])?;
+    laptop.merge(choose(&mut phone, &choices[1])?.1);
+    let merged: Reminder = laptop.pointer("/reminder").ok_or("no reminder")?.to_serde()?;
+    assert!(choices.contains(&merged)); // never seven hours
+    Ok(())
+}
+
+struct Widget {
+    buffer: Vec<char>,
+    copy: Doc<Board>,
+    me: Replica,
+}
+
+impl Widget {
+    fn insert(&mut self, node: &Node<Board>, at: usize, typed: &str) -> Result {
+        self.buffer.splice(at..at, typed.chars());
+        node.import(self.copy.update(&mut self.me, |board| board.notes.insert(at, typed)))?;
+        Ok(())
+    }
+
+    /// Call it at the start, and after each report of a watch.
+    fn refresh(&mut self, node: &Node<Board>) -> Result {
+        let news = node.read(|board| board.difference(&self.copy))?;
+        let mut journal = Journal::default();
+        journal.merge(&mut self.copy, news);
+        let splices = journal.changes(&self.copy).text(&self.copy.notes, |_, entry| match entry {
+            BoardEntry::Notes(entry) => Some(entry),
+            _ => None,
+        });
+        for splice in splices {
+            self.buffer.splice(splice.at..splice.at + splice.removed, splice.inserted.chars());
+        }
+        Ok(())
+    }
+}
+
+async fn type_together(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    let mut widget = Widget { buffer: Vec::new(), copy: Doc::new(), me: Replica::random() };
+    widget.refresh(laptop)?; // "Buy nails."
+
+    phone.update(|board| board.notes.replace(0..3, "Order"))?;
+    meet(laptop, phone).await?;
+
+    widget.insert(laptop, 4, "long ")?;
+    widget.refresh(laptop)?;
+    assert_eq!(String::from_iter(widget.buffer), "Order long nails.");
+    Ok(())
+}
+
+async fn undo(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    let mut log = UndoLog::new();
+    phone.cut(None);
+    laptop.update_undoable(&mut log, |board| board.tasks.entry(&1).minutes.add(500))?;
+    phone.update(|board| board.tasks.entry(&1).minutes.add(9))?;
+    meet(laptop, phone).await?;
+
+    laptop.undo(&mut log)?;
+    assert_eq!(laptop.read(|board| board.tasks[&1].minutes.value())?, 110);
+    Ok(())
+}
+
+async fn restore_a_version(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    let saved = laptop.read(Doc::encode_named)??;
+    laptop.update(|board| board.tasks.entry(&1).title.set("Sell the house".into()))?;
+
+    // View the version, and compare it with the present.
+    let old = Doc::<Board>::decode(&saved, &Limits::TRUSTED)?;
+    let mut present = laptop.read(Fork::of)?;
+    let mut journal = Journal::default();
+    journal.note(&old, &present.difference(&old));
+    let changed = journal.changes(&present).keys(|_, entry| match entry {
+        BoardEntry::Tasks((id, _)) => Some(*id),
+        _ => None,
+    });
+    assert_eq!(changed, [1]);
+
+    // Restore it. An edit that the user has not seen stays.
+    phone.update(|board| board.tasks.entry(&3).title.set("Paint".into()))?;
+    meet(laptop, phone).await?;
+    present.try_update(|board| board.set_from(&*old))?;
+    laptop.commit(present)?;
+    let task: TaskForm = laptop.read(|board| json::to_serde(&board.tasks[&1]))??;
+    assert!(task.title == "Fix the roof" && laptop.read(|board| board.tasks.contains_key(&3))?);
+    Ok(())
+}
+
+#[derive(Crdt)]
+struct BoardV2 {
+    #[crdt(tag = 1)]
+    tasks: OrMap<u32, TaskV2>,
+    // Never use the tags 2 and 3 again.
+}
+
+#[derive(Crdt)]
+struct TaskV2 {
+    #[crdt(tag = 1, required)]
+    title: LwwRegister<String>,
+    #[crdt(tag = 2)]
+    done: EwFlag,
+    // Never use the tag 3 again.
+    #[crdt(tag = 4)]
+    old_details: LwwRegister<String>,
+    #[crdt(tag = 5)]
+    details: Text,
+    #[crdt(tag = 6)]
+    votes: PnCounter,
+}
+
+fn migrate(node: &Node<BoardV2>) -> Result {
+    let ids: Vec<u32> = node.read(|board| board.tasks.keys().copied().collect())?;
+    for id in ids {
+        node.migrate(&format!("details/{id}"), |old, new| {
+            if let Some(details) = old.tasks.get(&id).and_then(|task| task.old_details.get()) {
+                new.tasks.entry(&id).details.push_str(details);
+            }
+            Ok::<_, InitialError>(())
+        })?;
+    }
+    Ok(())
+}
+
+async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: &Path) -> Result {
+    laptop.update(|board| board.tasks.entry(&1).details.set("Ten tiles.".into()))?;
+    meet(&laptop, &phone).await?;
+
+    // The laptop upgrades first. The old phone follows its removal of a task with votes.
+    laptop.shutdown().await;
+    let laptop = start::<BoardV2>("laptop", secret, folder).await?;
+    phone.add_peer(laptop.local_addr())?;
+    laptop.update(|board| board.tasks.entry(&3).votes.add(1))?;
+    laptop.update(|board| board.tasks.remove(&3))?;
+    meet(&laptop, &phone).await?;
+    assert_eq!(phone.read(|board| board.tasks.len())?, 1);
+
+    // Both devices migrate offline, and one edits the result.
+    laptop.cut(None);
+    phone.shutdown().await;
+    let phone = start::<BoardV2>("phone", secret, folder).await?;
+    migrate(&laptop)?;
+    migrate(&phone)?;
+    phone.update(|board| board.tasks.entry(&1).details.push_str(" Red."))?;
+
+    laptop.heal();
+    laptop.add_peer(phone.local_addr())?;
+    meet(&laptop, &phone).await?;
+    assert_eq!(laptop.read(|board| board.tasks[&1].details.to_string())?, "Ten tiles. Red.");
+    tokio::join!(laptop.shutdown(), phone.shutdown());
+    Ok(())
+}
+
+fn simulate() -> Result {
+    use crdt_sync::sim::{Plan, SimConfig, SimRng, explore, rand::RngExt};
+
+    fn write(board: BoardEditor<'_>, random: &mut SimRng) {
+        let id = random.random_range(0..3);
+        if !board.tasks.contains_key(&id) {
+            board.tasks.entry(&id).title.set("New".into());
+        } else if random.random_bool(0.5) {
+            board.tasks.entry(&id).minutes.add(5);
+        } else {
+            board.tasks.remove(&id);
+        }
+    }
+    let has_titles = |board: &Board| match board.tasks.iter().find(|(_, task)| task.title.get().is_none()) {
+        Some((id, _)) => Err(format!("task {id} has no title")),
+        None => Ok(()),
+    };
+    explore::<Board, _>(&SimConfig::hostile(3), &Plan::default(), 0..5, write, has_titles)?;
+    Ok(())
+}
+
+async fn link_over_tcp(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
+    use tokio::net::{TcpListener, TcpStream};
+
+    phone.cut(None); // no QUIC
+    let here = laptop.update(|board| board.tasks.entry(&3).minutes.add(2))?;
+    let there = phone.update(|board| board.tasks.entry(&3).minutes.add(3))?;
+
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    let (server, client) = (laptop.clone(), phone.clone());
+    let accepting = tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let Ok(pipe) = server.attach("phone") else { return };
+            tokio::spawn(pipe.run(stream));
+        }
+    });
+    let dialling = tokio::spawn(async move {
+        loop {
+            if let Ok(stream) = TcpStream::connect(address).await {
+                let Ok(pipe) = client.attach("laptop") else { return };
+                if let Err(error) = pipe.run(stream).await {
+                    eprintln!("the link has ended: {error}");
+                }
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
+
+    laptop.wait_for(&there.token, LIMIT).await?;
+    phone.wait_for(&here.token, LIMIT).await?;
+    assert_eq!(phone.read(|board| board.tasks[&3].minutes.value())?, 5);
+    accepting.abort();
+    dialling.abort();
+    Ok(())
+}
+
+fn send_messages() -> Result {
+    let limits = Limits::default();
+    let (mut ann, mut laptop) = (Replica::random(), Doc::<Board>::new());
+    let (mut bob, mut phone) = (Replica::random(), Doc::<Board>::new());
+    let message = laptop.update(&mut ann, |board| board.tasks.entry(&1).title.set("Roof".into())).encode()?;
+    let _lost = phone.update(&mut bob, |board| board.tasks.entry(&2).title.set("Door".into()));
+    phone.merge(Delta::decode(&message, &limits)?);
+
+    let question = laptop.digest().encode();
+    let answer = phone.delta_since(&Digest::decode(&question, &limits)?).encode()?;
+    laptop.merge(Delta::decode(&answer, &limits)?);
+    assert_eq!((laptop.tasks.len(), phone.tasks.len()), (2, 2));
+    Ok(())
+}
+
+#[test]
+fn each_step_of_the_guide_gives_the_right_values() -> Result {
+    main()
+}
+
+#[test]
+fn this_program_is_the_code_of_the_guide() -> Result {
+    let mut blocks = Vec::new();
+    for page in ["guide", "editing", "next-release", "transports"] {
+        let text = fs::read_to_string(format!("{}/../docs/rust/{page}.md", env!("CARGO_MANIFEST_DIR")))?;
+        blocks.extend(text.split("```").filter_map(|part| part.strip_prefix("rust\n")).map(str::to_owned));
+    }
+    assert!(include_str!("tasks.rs").contains(&format!("tasks`\n\n{}\n#[test]", blocks.join("\n"))));
+    Ok(())
+}
