@@ -4,9 +4,10 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
+use crate::clock::CausalContext;
 use crate::codec::{EncodeError, Wire};
 use crate::doc::{Delta, Doc};
-use crate::dot::ReplicaId;
+use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 
 impl<T: Wire> Delta<T> {
@@ -57,14 +58,24 @@ impl<T: Wire> Delta<T> {
     #[doc(hidden)]
     #[must_use]
     pub fn as_initial(&self) -> Option<(ReplicaId, Vec<u8>)> {
-        let (dots, nobody) = (self.context(), ReplicaId::from_u128(0));
-        let (id, _) = dots.iter().next().filter(|_| dots.replicas() == 1)?;
-        let dead = self.dead.get(id).map(|seqs| (nobody, seqs.clone())).into_iter().collect();
-        let mut draft = Self::new(self.entries.to_vec(), dead);
-        draft.entries.iter_mut().for_each(|(dot, _)| dot.replica = nobody);
-        let bytes = draft.encode().ok()?;
-        (SipHasher24::new().hash(&bytes).as_bytes() == *id.as_bytes()).then_some((id, bytes))
+        check_hash(self.context(), &self.dead, &|dead, rename| self.renamed(dead, rename).encode())
     }
+}
+
+type EncodeRenamed<'a> =
+    &'a dyn Fn(CausalContext, &dyn Fn(Dot) -> Option<Dot>) -> Result<Vec<u8>, EncodeError>;
+
+/// The part of [`Delta::as_initial`] that is compiled once.
+fn check_hash(
+    dots: CausalContext,
+    dead: &CausalContext,
+    encode: EncodeRenamed<'_>,
+) -> Option<(ReplicaId, Vec<u8>)> {
+    let (id, _) = dots.iter().next().filter(|_| dots.replicas() == 1)?;
+    let nobody = ReplicaId::from_u128(0);
+    let dead = dead.get(id).map(|seqs| (nobody, seqs.clone())).into_iter().collect();
+    let bytes = encode(dead, &|dot| Some(Dot { replica: nobody, ..dot })).ok()?;
+    (SipHasher24::new().hash(&bytes).as_bytes() == *id.as_bytes()).then_some((id, bytes))
 }
 
 /// The reason why content cannot be [initial content](Delta::initial) or a [migration](Delta::migration).

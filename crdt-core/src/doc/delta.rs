@@ -53,6 +53,19 @@ impl<T: Crdt> Delta<T> {
         Self { entries: entries.into(), dead, singles: OnceBox::new() }
     }
 
+    /// Returns a copy in which `rename` has replaced or dropped the dot of each entry.
+    #[cfg(feature = "codec")]
+    #[inline(never)]
+    pub(crate) fn renamed(&self, dead: CausalContext, rename: &dyn Fn(Dot) -> Option<Dot>) -> Self {
+        let mut entries = Vec::new();
+        for (dot, entry) in self.entries.iter() {
+            if let Some(dot) = rename(*dot) {
+                entries.push((dot, entry.clone()));
+            }
+        }
+        Self::new(entries, dead)
+    }
+
     /// Returns whether merging the delta changes nothing in any state.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -157,9 +157,9 @@ impl Ledger {
         let sizes = Sizes {
             added: bytes_of(&delta),
             freed: &|is_own| {
-                let mut own = removed.entries.to_vec();
-                own.retain(|(dot, _)| is_own(dot.replica));
-                bytes_of(&Delta::<T>::new(own, CausalContext::default()))
+                bytes_of(
+                    &removed.renamed(CausalContext::default(), &|dot| is_own(dot.replica).then_some(dot)),
+                )
             },
             held: &|seen| {
                 let mut data = doc.entries_of(seen);

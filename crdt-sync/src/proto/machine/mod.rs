@@ -202,13 +202,19 @@ impl Machine<Nothing> {
     }
 }
 
+/// Returns a generator and the nonce of a start.
+#[inline(never)]
+fn seeded(seed: [u8; 32]) -> (ChaCha12Rng, [u8; 16]) {
+    let (mut rng, mut nonce) = (ChaCha12Rng::from_seed(seed), [0; 16]);
+    rng.fill_bytes(&mut nonce);
+    (rng, nonce)
+}
+
 impl<D> Machine<D> {
     fn of(doc: D, mut config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
         config.validate()?;
         config.max_update_bytes = config.update_bytes();
-        let mut rng = ChaCha12Rng::from_seed(seed);
-        let mut nonce = [0; 16];
-        rng.fill_bytes(&mut nonce);
+        let (mut rng, nonce) = seeded(seed);
         let [a, b, c, d, ..] = nonce;
         let (members, roster) = (Members::new(&config, [a, b, c, d]), Roster::new(&config));
         let due = roster.is_kept().then(|| now.mono.saturating_add(PAUSE));
