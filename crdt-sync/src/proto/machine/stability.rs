@@ -113,6 +113,11 @@ impl Machine {
             self.stability.missing = missing.into_iter().collect::<Option<_>>().unwrap_or_default();
             return PAUSE;
         }
+        self.advance_round(now)
+    }
+
+    /// Begins or continues an agreement with all members linked. Returns when to look again.
+    fn advance_round(&mut self, now: Now) -> Duration {
         let roster = self.roster.hash();
         self.stability.round.take_if(|round| round.roster != roster);
         if self.stability.round.is_none() {
