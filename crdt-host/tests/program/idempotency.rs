@@ -92,7 +92,7 @@ fn requests_that_run_on_both_sides_of_a_partition_count_once() {
     far.change("POST /admin/heal", "");
 
     assert_eq!(merged(near, "spelled"), (json!({ "paid": 100 }), vec![]));
-    assert_eq!(merged(near, "reused"), (json!({ "paid": 107 }), vec![json!("reused")]));
+    assert_eq!(merged(near, "reused"), (json!({ "paid": 100 }), vec![json!("reused")]));
     assert_eq!(merged(near, "noted"), (json!({ "note": "once" }), vec![]));
     assert_eq!(merged(near, "order").0, json!({ "status": "shipped" }));
     for (name, seats, conflicts) in
