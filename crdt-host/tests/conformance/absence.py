@@ -3,9 +3,11 @@
 import re
 
 from cases import ALONE, case, equal, failure, op
-from rig import Proxy, lose_answer, lose_request, status, until
+from rig import Proxy, freeze, lose_answer, lose_request, status, until
 
 BUSY = status(503, {"error": "later", "reason": "busy"})
+ISOLATED = status(409, {"error": "sold out", "isolated": True})
+SALE = [op("add", "n", -1)]
 UNREACHABLE = status(503, {"error": "the host does not run", "reason": "unreachable"})
 
 
@@ -19,7 +21,7 @@ def attempts(*proxies):
 
 @case()
 def after_away_each_other_host_is_asked_once(rig):
-    proxies = [Proxy(rig.tokyo, PUT=[fault]) for fault in (away("lima"), away("lima"), UNREACHABLE)]
+    proxies = [Proxy(rig.tokyo, PUT=[fault]) for fault in [away("lima", "oslo")] * 2 + [UNREACHABLE]]
     error = failure(rig.visitor(*proxies, rig.closed_url()).put, "away/once", 1)
     equal([error.error, error.unsure, "lima" in error.text, attempts(*proxies)], ["Unavailable", False, True, [1] * 3])
     assert rig.visitor(Proxy(rig.lima, PUT=[away("oslo", "tokyo")] * 9), rig.tokyo).create("away/once", 1)
@@ -42,6 +44,32 @@ def a_silent_host_stays_behind_a_busy_one(rig):
 
 
 @case()
+def the_host_that_is_silent_longest_goes_last(rig):
+    proxies = [Proxy(rig.tokyo, PUT=[lose_request] * count, GET=[status(503)] * 9) for count in (9, 2)]
+    rig.visitor(*proxies).put("away/longest", 1)
+    equal(attempts(*proxies), [2, 3])
+
+
+@case()
+def after_away_no_write_goes_to_a_frozen_host(rig):
+    frozen = Proxy(rig.lima, GET=[freeze], POST=[freeze])
+    error = failure(rig.visitor(Proxy(rig.tokyo, POST=[away("lima")]), frozen).change, "away/frozen", SALE)
+    equal([error.unsure, attempts(frozen)], [False, [0]])
+
+
+def the_refusal_of_an_isolated_host_holds_if_no_other_answers(rig):
+    others = [Proxy(rig.tokyo, POST=[BUSY]), Proxy(rig.oslo, GET=[freeze]), Proxy(rig.oslo, GET=[status(504)])]
+    error = failure(rig.visitor(Proxy(rig.lima, POST=[ISOLATED]), *others).change, "away/isolated", SALE)
+    equal([error.error, error.status, attempts(*others)], ["Refused", 409, [1, 0, 0]])
+
+
+def the_refusal_of_an_isolated_host_does_not_hide_a_lost_answer(rig):
+    db = rig.visitor(Proxy(rig.lima, POST=[ISOLATED] * 9), Proxy(rig.tokyo, POST=[lose_request] * 9))
+    error = failure(db.change, "away/hidden", SALE)
+    equal([error.error, error.unsure], ["Unavailable", True])
+
+
+@case()
 def a_load_balancer_gets_more_attempts_if_its_host_is_cut_off(rig):
     assert rig.visitor(Proxy(rig.tokyo, PUT=[away("oslo", "tokyo")] * 7)).create("away/balanced", 1)
     for faults in ([away("oslo", "tokyo")] * 8, [away("lima")]):
@@ -59,7 +87,7 @@ def a_redirect_to_an_absent_holder_is_followed_once(rig):
 def a_written_change_is_unconfirmed_unless_its_repeat_succeeds(rig):
     written = status(503, {"error": "no expiry", "reason": "written"})
     equal(failure(rig.visitor(Proxy(rig.tokyo, PUT=[written])).put, "away/written", 1).error, "Unconfirmed")
-    alone = status(202, {"waiting": "no copy", "reason": "away", "members": ["oslo"], "retry": True})
+    alone = status(202, {"waiting": "no copy", "reason": "away", "members": ["oslo", "tokyo"], "retry": True})
     assert rig.visitor(Proxy(rig.lima, PUT=[alone]), rig.tokyo).create("away/written", 1, copies=1)
     for fault in (away("lima"), status(413, {"error": "too large"})):
         db = rig.visitor(Proxy(rig.lima, PUT=[alone]), Proxy(rig.tokyo, PUT=[fault]))
@@ -99,6 +127,7 @@ def a_token_goes_only_if_all_hosts_lack_its_data(rig):
 
 def a_long_cut_ends_impossible_calls_and_no_others(rig):
     first, cut = Proxy(rig.tokyo), Proxy(rig.lima)
+    rig.visitor(rig.tokyo).put("long/stock", {"n": 0}, kinds={"/n": "stock"}, copies=2)
     rig.lima.ask("POST", "/admin/cut")
     writer, db = rig.visitor(cut), rig.visitor(first, rig.oslo)
     writer.put("long/lost", 1)
@@ -119,10 +148,22 @@ def a_long_cut_ends_impossible_calls_and_no_others(rig):
     near = rig.visitor(cut, rig.tokyo, cookie=db.cookie)
     equal(near.get("long/cart"), 3)
     assert near.change("long/paid", [op("add", "n", 5)], upsert=True, copies=1)
+    db.put("long/new", {"n": 5, "isolated": True})
+    db.change("long/stock", [op("add", "n", 30)])
+    assert near.other().change("long/new", SALE) and near.other().change("long/stock", SALE)
+    equal([near.other().get("long/new")["n"], near.other().get("long/never")], [4, None])
+    if rig.language != "php":
+        equal(list(near.other().get_many(["long/new", "long/never"])), ["long/new"])
+    near.other().delete("long/new")
+    equal(rig.tokyo.get("long/new", ""), None)
     rig.lima.ask("POST", "/admin/heal")
     rig.wait_for_links()
     equal([rig.lima.get("long/cart"), rig.oslo.get("long/paid")], [3, {"n": 5}])
 
 
-# The last case kills a host.
-ALONE.insert(-1, case([])(a_long_cut_ends_impossible_calls_and_no_others))
+# Other cases would delay the brief probes of these. The last case kills a host.
+ALONE[-1:-1] = [
+    case([])(the_refusal_of_an_isolated_host_holds_if_no_other_answers),
+    case([])(the_refusal_of_an_isolated_host_does_not_hide_a_lost_answer),
+    case([])(a_long_cut_ends_impossible_calls_and_no_others),
+]

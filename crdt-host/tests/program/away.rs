@@ -31,6 +31,16 @@ fn a_request_that_needs_an_absent_member_names_it() {
     let away = json!([503, "away", ["lima"]]);
     until("lima is away", || advice(tokyo.ask_with("GET /documents/lost", ALL, "")) == away);
 
+    until("lima is isolated", || lima.ask("GET /documents/never", "").1["isolated"] == true);
+    for (host, line, condition, status, isolated) in [
+        (&lima, "DELETE /documents/never", "If-Match: *\r\n", 412, json!(true)),
+        (&lima, "DELETE /documents/lost", "If-Match: \"old\"\r\n", 412, json!(null)),
+        (&tokyo, "GET /documents/never", "", 404, json!(null)),
+    ] {
+        let answer = host.ask_with(line, condition, "");
+        assert_eq!((answer.0, &answer.1["isolated"]), (status, &isolated), "{line}");
+    }
+
     until("the expiry", || tokyo.get("/documents/cart").is_null());
     assert_eq!(tokyo.ask_with("GET /documents/cart", &cart, "").0, 404);
     let query = r#"{"prefix": "", "selector": {}}"#;

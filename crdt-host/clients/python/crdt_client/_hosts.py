@@ -2,19 +2,21 @@
 
 import contextlib
 import json
+import math
 import os
 import random
 import selectors
 import ssl
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, HTTPSConnection, IncompleteRead
 from typing import Any, Literal
 from urllib.parse import SplitResult, unquote, urlsplit
 
 CONNECT_SECONDS = 2
+CHECK_SECONDS = 0.7  # for a sign of life from a host that may be away
 ATTEMPT_SECONDS = 12  # a host waits up to ten seconds for other hosts
 BYTE_SECONDS = 0.001  # a transfer below 1 kB/s counts as dead
 ANSWER_SECONDS = 1  # a host ends its waits this long before the client does
@@ -59,6 +61,7 @@ class Request:
     streams: bool = False
     unsure: bool = False  # whether an attempt may have written the change
     written: "Answer | None" = None  # the last answer that has reported the change as written, but not confirmed
+    fallback: "Answer | None" = None  # the refusal of an isolated host, which holds unless another host knows more
     is_given_up: bool = False  # whether the time is over, or no host can serve it
     keeps_session: bool = False  # whether a host has refused it for another reason than a session token
 
@@ -100,7 +103,7 @@ class Miss:
 @dataclass
 class Failure:
     probe_at: float
-    is_silent: bool
+    silent_since: float  # infinite for a busy host
 
 
 class Hosts:
@@ -120,26 +123,45 @@ class Hosts:
         self.idle: dict[tuple[int, str, str], list[tuple[HTTPConnection, float]]] = {}
 
     def order(self) -> list[str]:
-        """Returns busy hosts late, and silent ones last. A probe brings one back, so that no visitor waits for it."""
+        """Returns busy hosts late, and the longest silent one last. A probe in the background brings one back."""
         for url, failure in self.failed.copy().items():
             if failure.probe_at < time.monotonic():
                 failure.probe_at = time.monotonic() + FAILED_SECONDS
-                threading.Thread(target=self.probe, args=[url], daemon=True).start()
-        return sorted(self.urls, key=lambda url: (self.is_silent(url), url in self.failed))
+                self.probe(url)
+        return sorted(self.urls, key=lambda url: (url in self.failed, -self.silent_since(url)))
+
+    def silent_since(self, url: str) -> float:
+        failure = self.failed.get(url)
+        return failure.silent_since if failure else math.inf
 
     def is_silent(self, url: str) -> bool:
-        failure = self.failed.get(url)
-        return failure is not None and failure.is_silent
+        return self.silent_since(url) < math.inf
 
-    def probe(self, url: str) -> None:
-        with contextlib.suppress(OSError, HTTPException):
-            if self.exchange(url + "/ready", Request("GET", ""), time.monotonic() + CONNECT_SECONDS).status < 500:
-                self.note(url, None)
+    def probe(self, url: str) -> Callable[[], bool]:
+        """Starts a probe. The result waits briefly, and says whether the host has answered."""
+        begun, answered = time.monotonic(), threading.Event()
+
+        def ask() -> None:
+            with contextlib.suppress(OSError, HTTPException):
+                status = self.exchange(url + "/ready", Request("GET", ""), begun + CONNECT_SECONDS).status
+                if status < 500:
+                    self.note(url, None)
+                if status not in (502, 504):
+                    answered.set()
+
+        def has_answered() -> bool:
+            thread.join(begun + CHECK_SECONDS - time.monotonic())
+            return answered.is_set()
+
+        thread = threading.Thread(target=ask, daemon=True)
+        thread.start()
+        return has_answered
 
     def note(self, url: str, reason: str | None) -> None:
         """A host that lacks a member keeps its place, because it refuses at once."""
         if reason in ("busy", "silent"):
-            self.failed[url] = Failure(time.monotonic() + FAILED_SECONDS, reason == "silent")
+            since = min(self.silent_since(url), time.monotonic()) if reason == "silent" else math.inf
+            self.failed[url] = Failure(time.monotonic() + FAILED_SECONDS, since)
         else:
             self.failed.pop(url, None)
 
@@ -158,9 +180,16 @@ class Hosts:
         pause, miss, refusals = 0.05, Miss("busy", "the time is over"), 0
         while time.monotonic() < last_start:
             wait, away, is_busy = pause * random.uniform(1, 2), None, False
-            for base in self.order():
+            urls, probes = self.order(), dict[str, Callable[[], bool]]()
+            for index, base in enumerate(urls):
                 if time.monotonic() >= last_start or (away and self.is_silent(base)):
                     continue
+                # This host can be the one that is away, and a write to it would have an unknown result.
+                if away and (request.fallback or (request.writes and away.absent < 2)):
+                    probes = probes or {url: self.probe(url) for url in urls[index:]}
+                    if not probes[base]():
+                        self.note(base, "silent")
+                        continue
                 result, last_start = self.attempt(base, request, end), end - self.margin
                 if isinstance(result, Answer):
                     if result.status != 429:
@@ -173,6 +202,8 @@ class Hosts:
                     raise request.unavailable(result.cause)  # a repeat could delete the next document of the name
                 miss, away = result, result if result.reason == "away" else away
                 is_busy |= result.reason == "busy"
+            if request.fallback and not request.unsure:
+                return request.fallback
             if away and not is_busy:
                 miss, refusals = away, refusals + 1
                 # A single URL can be a load balancer, and a host that lacks several members can be cut off.
@@ -297,6 +328,9 @@ class Hosts:
 def miss_of(request: Request, answer: Answer) -> Miss | None:
     """Returns the reason for another attempt, if the answer has one."""
     reason, cause = answer.field("reason"), answer.cause
+    if answer.status >= 400 and answer.field("isolated"):
+        request.fallback, request.keeps_session = answer, True
+        return Miss("away", cause)
     if answer.is_unconfirmed:
         request.written, request.unsure = answer, True
         if not answer.field("retry"):

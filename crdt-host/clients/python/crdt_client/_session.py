@@ -106,7 +106,7 @@ class Session:
                 batch = Request("POST", "/batch", encode(reads), end=min(end, self._end(0.4)))
                 results = self._send(batch, allow=[422]).field("results")
             for name, result in zip(part, results or [{"status": 0}] * len(part), strict=True):
-                if result["status"] not in (200, 404):
+                if result["status"] != 200 and (result["status"] != 404 or result["body"].get("isolated")):
                     answer = self._send(Request("GET", address(name), end=end), name, allow=[404])
                     result = {"status": answer.status, "body": answer.body}
                 if result["status"] == 200:

@@ -3,6 +3,7 @@
 import { type Json, decode, isObject } from "./values.js";
 
 const PROBE_MS = 2_000;
+const CHECK_MS = 700; // for a sign of life from a host that may be away
 const ATTEMPT_MS = 12_000; // a host waits up to ten seconds for other hosts
 const BYTE_MS = 1; // a transfer below 1 kB/s counts as dead
 const ANSWER_MS = 1_000; // a host ends its waits this long before the client does
@@ -59,6 +60,8 @@ export interface Request {
   unsure?: boolean;
   /** The last answer that has reported the change as written, but not confirmed. */
   written?: Answer;
+  /** The refusal of an isolated host, which holds unless another host knows more. */
+  fallback?: Answer;
   /** Whether the time is over, or no host can serve it. */
   isGivenUp?: boolean;
   /** Whether a host has refused it for another reason than a session token. */
@@ -101,7 +104,7 @@ function describe(error: unknown): string {
 export class Hosts {
   readonly #urls: string[];
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
-  readonly #failed = new Map<string, { probeAt: number; isSilent: boolean }>();
+  readonly #failed = new Map<string, { probeAt: number; silentSince?: number }>();
   readonly #marginMs: number;
 
   constructor(
@@ -132,9 +135,16 @@ export class Hosts {
     while (performance.now() < lastStart) {
       let [wait, isBusy] = [pause * (1 + Math.random()), false];
       let away: Miss | undefined;
-      for (const base of this.#order()) {
+      let probes: Map<string, Promise<boolean>> | undefined;
+      const urls = this.#order();
+      for (const [index, base] of urls.entries()) {
         request.stream?.throwIfAborted();
-        if (performance.now() >= lastStart || (away && this.#failed.get(base)?.isSilent)) continue;
+        if (performance.now() >= lastStart || (away && this.#silentSince(base) < Infinity)) continue;
+        // This host can be the one that is away, and a write to it would have an unknown result.
+        if (away && (request.fallback || (request.writes && (away.absent ?? 0) < 2))) {
+          probes ??= new Map(urls.slice(index).map((url) => [url, this.#check(url)]));
+          if (!(await probes.get(base))) continue;
+        }
         const result = await this.#attempt(base, request, end);
         lastStart = end - this.#marginMs;
         if ("status" in result) {
@@ -149,6 +159,7 @@ export class Hosts {
         if (result.reason === "away") away = result;
         isBusy ||= result.reason === "busy";
       }
+      if (request.fallback && !request.unsure) return request.fallback;
       if (away && !isBusy) {
         cause = away.cause;
         // A single URL can be a load balancer, and a host that lacks several members can be cut off.
@@ -166,17 +177,39 @@ export class Hosts {
     throw unavailable(request, cause);
   }
 
-  /** Returns busy hosts late, and silent ones last. A probe brings one back, so that no visitor waits for it. */
+  /** Returns busy hosts late, and the longest silent one last. A probe in the background brings one back. */
   #order(): string[] {
     for (const [url, failure] of this.#failed) {
       if (failure.probeAt > performance.now()) continue;
       failure.probeAt = performance.now() + FAILED_MS;
-      this.#exchange(`${url}/ready`, { method: "GET", path: "" }, performance.now() + PROBE_MS)
-        .then(({ status }) => status < 500 && this.#failed.delete(url))
-        .catch(() => false);
+      void this.#probe(url);
     }
-    const rank = (url: string) => (this.#failed.get(url)?.isSilent ? 2 : Number(this.#failed.has(url)));
-    return [...this.#urls].sort((a, b) => rank(a) - rank(b));
+    const rank = (url: string) => Number(this.#failed.has(url));
+    return [...this.#urls].sort((a, b) => this.#silentSince(b) - this.#silentSince(a) || rank(a) - rank(b));
+  }
+
+  #silentSince(url: string): number {
+    return this.#failed.get(url)?.silentSince ?? Infinity;
+  }
+
+  #noteFailure(url: string, isSilent: boolean): void {
+    const silentSince = isSilent ? Math.min(this.#silentSince(url), performance.now()) : undefined;
+    this.#failed.set(url, { probeAt: performance.now() + FAILED_MS, silentSince });
+  }
+
+  /** Returns whether the host answers. */
+  async #probe(url: string): Promise<boolean> {
+    const end = performance.now() + PROBE_MS;
+    const answer = await this.#exchange(`${url}/ready`, { method: "GET", path: "" }, end).catch(() => undefined);
+    if (answer && answer.status < 500) this.#failed.delete(url);
+    return answer !== undefined && ![502, 504].includes(answer.status);
+  }
+
+  /** Waits briefly for a probe. Without its answer, the host counts as silent. */
+  async #check(url: string): Promise<boolean> {
+    const hasAnswered = await Promise.race([this.#probe(url), sleep(CHECK_MS).then(() => false)]);
+    if (!hasAnswered) this.#noteFailure(url, true);
+    return hasAnswered;
   }
 
   async #attempt(base: string, request: Request, callEnd: number): Promise<Answer | Miss> {
@@ -188,7 +221,7 @@ export class Hosts {
       if (url === base + request.path) {
         // A host that lacks a member keeps its place, because it refuses at once.
         if (miss.reason === "away") this.#failed.delete(base);
-        else this.#failed.set(base, { probeAt: performance.now() + FAILED_MS, isSilent: miss.reason === "silent" });
+        else this.#noteFailure(base, miss.reason === "silent");
       } else if (miss.reason === "silent") {
         miss.reason = isHolderAway ? "away" : "busy";
         request.keepsSession ||= isHolderAway;
@@ -279,6 +312,10 @@ async function readText(response: Response, onPart: (bytes: number) => void): Pr
 /** Returns the reason for another attempt, if the answer has one. */
 function missOf(request: Request, answer: Answer): Miss | undefined {
   const [reason, members, cause] = [field(answer, "reason"), field(answer, "members"), causeOf(answer)];
+  if (answer.status >= 400 && field(answer, "isolated")) {
+    [request.fallback, request.keepsSession] = [answer, true];
+    return { reason: "away", cause };
+  }
   if (isUnconfirmed(answer)) {
     [request.written, request.unsure] = [answer, true];
     if (!field(answer, "retry")) return undefined;

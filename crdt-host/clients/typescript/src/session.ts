@@ -110,7 +110,8 @@ export class Session {
       );
       for (const [index, name] of part.entries()) {
         let result = results?.[index];
-        if (result?.status !== 200 && result?.status !== 404) result = await this.#read(name, end);
+        const isIsolated = isObject(result?.body) && result.body.isolated;
+        if (result?.status !== 200 && (result?.status !== 404 || isIsolated)) result = await this.#read(name, end);
         if (result.status === 200) found.set(name, result.body as T);
       }
     }

@@ -14,6 +14,8 @@ pub(crate) struct Failure {
     pub(crate) problem: Problem,
     /// Only a 503 shows it.
     pub(crate) advice: Advice,
+    /// Whether the hosts that this one cannot reach may have the missing document or units.
+    pub(crate) isolated: bool,
 }
 
 /// The fields of an answer beside its text.
@@ -46,21 +48,27 @@ struct Body<'a> {
     error: &'a str,
     #[serde(flatten)]
     advice: Option<&'a Advice>,
+    #[serde(skip_serializing_if = "Not::not")]
+    isolated: bool,
 }
 
 impl Failure {
     pub(crate) fn new(problem: Problem, reason: Reason) -> Self {
-        Self { problem, advice: Advice { reason, ..Advice::default() } }
+        Self { problem, advice: Advice { reason, ..Advice::default() }, isolated: false }
     }
 
     pub(crate) fn written(text: impl Into<String>, retry: bool) -> Self {
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
-        Self { problem, advice: Advice { reason: Reason::Written, session: false, retry } }
+        Self { problem, advice: Advice { reason: Reason::Written, session: false, retry }, isolated: false }
     }
 
     pub(crate) fn body(&self) -> impl Serialize {
         let is_unavailable = self.problem.status == StatusCode::SERVICE_UNAVAILABLE;
-        Body { error: &self.problem.text, advice: is_unavailable.then_some(&self.advice) }
+        Body {
+            error: &self.problem.text,
+            advice: is_unavailable.then_some(&self.advice),
+            isolated: self.isolated,
+        }
     }
 }
 

@@ -220,6 +220,15 @@ impl Call {
         freed.map_err(|unmet| unmet.refusal(problem))
     }
 
+    /// Marks a refusal for a missing document, if only hosts out of reach can have it.
+    pub(crate) fn mark_if_missing(&self, mut failure: Failure) -> Failure {
+        let host = self.app.documents.host();
+        failure.isolated |= matches!(failure.problem.status.as_u16(), 404 | 409 | 412)
+            && !host.contains(&self.name)
+            && host.is_isolated(&self.name);
+        failure
+    }
+
     /// Returns the deadline of the document in Unix seconds, if it has one.
     pub(crate) fn deadline(&self) -> Option<u64> {
         Some(self.app.documents.host().expires_at(&self.name)?.duration_since(UNIX_EPOCH).ok()?.as_secs())

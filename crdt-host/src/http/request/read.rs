@@ -43,7 +43,7 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     };
     let token = After::now(app, name, node).await.encode(name);
     let Some(Found { body, digest, observed, items }) = found else {
-        return Ok(Reply { session: Some(token), ..Problem::absent().into() });
+        return Ok(Reply { session: Some(token), ..call.mark_if_missing(Problem::absent().into()).into() });
     };
     let reply = match conditions.is_known(Some(&digest)) {
         Ok(true) => Reply::of_json(StatusCode::NOT_MODIFIED, Vec::new()),

@@ -80,7 +80,7 @@ impl Pending {
         let (reply, update) = match applied {
             Ok(Some(applied)) => (acknowledge(&call, &applied, has_key, begun).await, applied.update),
             Ok(None) => (Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }), None),
-            Err(problem) => (problem.into(), None),
+            Err(failure) => (call.mark_if_missing(failure).into(), None),
         };
         let state = After::now(&call.app, &call.name, update.map(|(node, _)| node)).await;
         Reply { session: Some(state.encode(&call.name)), ..reply }

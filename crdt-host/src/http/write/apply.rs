@@ -210,7 +210,9 @@ impl Change<'_> {
                     let _ = timeout(end.limit(RIGHTS.1), node.subscribe().changed()).await;
                 }
                 Err(TryError::Closure(error)) => {
-                    return Err(heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc)))?.into());
+                    let isolated = error.cause == Cause::SoldOut && host.is_isolated(name);
+                    let problem = heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc)))?;
+                    return Err(Failure { isolated, ..problem.into() });
                 }
                 written => break (node, written.map_err(refusal)?),
             }

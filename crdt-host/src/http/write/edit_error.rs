@@ -19,6 +19,8 @@ pub(crate) struct EditError {
 pub(crate) enum Cause {
     /// The document lacks a place or a value that the request expects.
     Mismatch,
+    /// A stock has too few units.
+    SoldOut,
     /// The edit could undo a change that the client has not read.
     Stale,
     /// Other hosts have the stock rights. The edit can succeed when they arrive.
@@ -50,8 +52,8 @@ impl From<json::Error> for EditError {
             json::Error::Absent { .. }
             | json::Error::Kind { .. }
             | json::Error::Index { .. }
-            | json::Error::Stock { .. }
-            | json::Error::SoldOut { .. } => Cause::Mismatch,
+            | json::Error::Stock { .. } => Cause::Mismatch,
+            json::Error::SoldOut { .. } => Cause::SoldOut,
             json::Error::Rights { .. } => Cause::StockRights,
             json::Error::Declared { kind: Kind::Text | Kind::Counter | Kind::Stock | Kind::List } => {
                 Cause::Misfit

@@ -58,7 +58,7 @@ impl Change<'_> {
         let reach = Reach::new(json, &self.action, place.text());
         let (present, record) = (reach.copy(json), Record::new(json, place, read, at));
         self.edit(json, place).map_err(|error| match error.cause {
-            Cause::Mismatch if needs_all => EditError::stale(),
+            Cause::Mismatch | Cause::SoldOut if needs_all => EditError::stale(),
             _ => error,
         })?;
         let new = reach.copy(json);

@@ -30,6 +30,13 @@ impl Host {
         absence::may_report_missing(&mut &**self.hub())
     }
 
+    /// Returns whether this host reaches no other host that keeps a name, while one of them is away.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_isolated(&self, name: &str) -> bool {
+        absence::is_isolated(&mut &**self.hub(), name)
+    }
+
     /// Returns the members that block some calls now.
     #[doc(hidden)]
     #[must_use]

@@ -172,6 +172,16 @@ pub(crate) fn are_away(site: &mut impl HostContext, silent: &Silent) -> bool {
     silent.names.iter().all(|name| away.contains(name))
 }
 
+/// Returns whether this host reaches no other host that keeps a name, while one of them is away.
+pub(crate) fn is_isolated(site: &mut impl HostContext, name: &str) -> bool {
+    let view = ClusterView::of(site);
+    let away = away(site, &view);
+    let hosts = || view.keepers(site, name, Some(&[]));
+    !away.is_empty()
+        && hosts().all(|(_, member)| member.link.is_none() && !member.is_relayed)
+        && hosts().map(|(other, _)| other).chain(&view.unreached).any(|other| away.contains(other))
+}
+
 /// Checks that this many other members can store a change of a name.
 ///
 /// # Errors
