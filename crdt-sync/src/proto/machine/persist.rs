@@ -184,6 +184,7 @@ impl Machine {
         let is_urgent = || {
             blocks_peers
                 || self.is_converting()
+                || self.needs_listing() && self.has_open_deliveries()
                 || disk.is_awaited(self.state.held())
                 || self.may_peers_wait() && disk.lacks_others(log)
         };
