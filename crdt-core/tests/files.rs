@@ -26,15 +26,15 @@ fn damage<T: Wire>(doc: &Doc<T>) {
         if bit / 8 > file.len() - content.len() {
             assert_eq!(load(&bytes), Err(DecodeError::Checksum));
             assert_eq!(Delta::<T>::decode(&bytes, &Limits::default()), Err(DecodeError::Checksum));
-        } else if let Ok(loaded) = load(&bytes) {
-            assert_eq!(loaded, content, "bit {bit}");
+        } else {
+            assert!(load(&bytes).is_err(), "bit {bit}");
         }
     }
     assert!((0..file.len()).all(|len| load(&file[..len]).is_err()));
 }
 
 #[test]
-fn no_changed_bit_loads_as_another_document() {
+fn no_file_with_a_changed_bit_loads() {
     damage(&document::<OrSet<String>>(&json!(["tea", "milk"])));
     damage(&document::<Text>(&json!("Dear Ann")));
     damage(&document::<Json>(&json!({ "prices": [100, 101], "shop": "Corner" })));

@@ -288,13 +288,23 @@ pub(super) fn named<'a>(
         return Err(DecodeError::Malformed { rule: "a document has one shape" });
     }
     if let Some((covered, sum)) = stored.split_last_chunk()
-        && covered.ends_with(&CHECKSUM_HEAD)
+        && ends_with_checksum_head(covered)
         && *sum != checksum(covered, document)
     {
         return Err(DecodeError::Checksum);
     }
     shape().check(stored)?;
     Ok((stored, document))
+}
+
+/// A head with one changed byte counts too, so that its file does not pass as one without a checksum. The content of such a
+/// file is intact, so the module for browsers leaves this out.
+fn ends_with_checksum_head(shape: &[u8]) -> bool {
+    if cfg!(crdt_guest) {
+        return shape.ends_with(&CHECKSUM_HEAD);
+    }
+    let pairs = shape.iter().rev().zip(CHECKSUM_HEAD.iter().rev());
+    pairs.filter(|(found, expected)| found == expected).count() >= CHECKSUM_HEAD.len() - 1
 }
 
 fn checksum(shape: &[u8], document: &[u8]) -> [u8; CHECKSUM_LEN] {
