@@ -13,6 +13,7 @@ use super::{InitialError, Wire};
 use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
+use crate::undo::UndoLog;
 use crate::view::Crdt;
 
 const CONTENT_BITS: u32 = 48;
@@ -67,6 +68,7 @@ impl<T: Wire> Delta<T> {
     /// | Concurrent runs wrote the same. | They are one run, and all later edits count. |
     /// | Concurrent runs wrote different content. | Both show until the next call. It keeps the run with more entries, or else chooses by a hash. |
     /// | A user has edited the losing copy. | New values, increments and characters stay, but characters can move to an end of the text. Removals and moves are lost. An edited list item is like one that was removed concurrently. |
+    /// | A user undoes a removal in the losing copy. | The restored content is a new edit, and stays beside the winner. After the runs have met, [`Migrations::repair_log`] prevents this. |
     /// | The winner lacked some old data, or an old build writes later. | This data stays in the old fields only. |
     ///
     /// **Give each record its own name,** as above, if devices can migrate offline. A run then loses only if the devices
@@ -115,7 +117,19 @@ impl Migrations {
 
     /// Returns the removal of the losing runs of all names. It is empty if they have no live entries.
     pub fn repair<T: Crdt>(&self, doc: &Doc<T>) -> Delta<T> {
-        remove_losers(doc, &doc.replicas_where(|id| self.prefixes.contains(&prefix(id))))
+        remove_losers(doc, &self.all_runs(doc))
+    }
+
+    /// Drops the entries of losing runs from a log, so that they do not return beside the winner.
+    ///
+    /// Call it before an undo or a redo. A node does this itself.
+    pub fn repair_log<T: Crdt>(&self, doc: &Doc<T>, log: &mut UndoLog<T>) {
+        let runs = self.all_runs(doc);
+        log.forget_removed(&losers(&runs).filter_map(|run| Some((run, doc.seen_of(run)?.clone()))).collect());
+    }
+
+    fn all_runs<T: Crdt>(&self, doc: &Doc<T>) -> Vec<ReplicaId> {
+        doc.replicas_where(|id| self.prefixes.contains(&prefix(id)))
     }
 }
 
@@ -132,10 +146,13 @@ fn runs_of<T: Crdt>(doc: &Doc<T>, name: &str) -> Vec<ReplicaId> {
     doc.replicas_where(|id| prefix(id) == wanted)
 }
 
-/// Returns the removal of all runs but the last of each name. `runs` ascend.
+/// Returns all runs but the last of each name. `runs` ascend.
+fn losers(runs: &[ReplicaId]) -> impl Iterator<Item = ReplicaId> {
+    runs.windows(2).filter(|pair| prefix(pair[0]) == prefix(pair[1])).map(|pair| pair[0])
+}
+
 fn remove_losers<T: Crdt>(doc: &Doc<T>, runs: &[ReplicaId]) -> Delta<T> {
-    let losers = runs.windows(2).filter(|pair| prefix(pair[0]) == prefix(pair[1])).map(|pair| pair[0]);
-    let dead: CausalContext = losers
+    let dead: CausalContext = losers(runs)
         .filter(|loser| doc.has_entries_of(*loser))
         .filter_map(|loser| Some((loser, doc.seen_of(loser)?.clone())))
         .collect();

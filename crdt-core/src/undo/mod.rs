@@ -208,6 +208,16 @@ impl<T: Crdt> UndoLog<T> {
         &self.restored
     }
 
+    /// Keeps all steps from restoring these entries.
+    #[cfg(feature = "codec")]
+    pub(crate) fn forget_removed(&mut self, dots: &CausalContext) {
+        for stack in [&mut self.past, &mut self.future] {
+            if stack.steps.iter_mut().fold(false, |is_changed, step| step.forget_removed(dots) | is_changed) {
+                stack.drop_index();
+            }
+        }
+    }
+
     fn would_write(&self, stack: &Stack<T>, doc: &Doc<T>, me: ReplicaId) -> bool {
         // The deltas are dropped, so their dots and positions do not matter.
         let (mut me, waiting) = (Replica::with_clock(me, Stopped), Doc::default());

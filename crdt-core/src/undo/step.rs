@@ -174,6 +174,16 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
+    /// Drops these of the removed entries. Returns whether there were any.
+    #[cfg(feature = "codec")]
+    pub(super) fn forget_removed(&mut self, dots: &CausalContext) -> bool {
+        let has_any = self.removed.entries.iter().any(|(dot, _)| dots.contains(*dot));
+        if has_any {
+            self.removed = without(mem::take(&mut self.removed), dots);
+        }
+        has_any
+    }
+
     /// Gives list items their new ids. A later step can still use an old id, if a concurrent edit keeps that item.
     pub(super) fn rename(&mut self, items: &Renames) {
         for delta in [&mut self.added, &mut self.removed] {

@@ -3,7 +3,7 @@
 use std::any::Any;
 
 use crdt_core::codec::{InitialError, Migrations, Wire};
-use crdt_core::{Delta, Fork};
+use crdt_core::{Delta, Fork, UndoLog};
 
 use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
@@ -63,6 +63,13 @@ impl<T: Wire> Machine<Typed<T>> {
         });
         repair.names.insert(name);
         Ok(self.write_delta(now, delta)?)
+    }
+
+    /// Keeps an undo or a redo from restoring the losing run of a migration.
+    pub(super) fn repair_log(&self, log: &mut UndoLog<T>) {
+        if CAN_BE_MEMBER && let Some(repair) = &self.migrations {
+            repair.names.repair_log(self.doc(), log);
+        }
     }
 
     fn write_delta(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {

@@ -259,6 +259,7 @@ impl<T: Wire> Machine<Typed<T>> {
         now: Now,
         log: &mut UndoLog<T>,
     ) -> Result<Option<Written<()>>, UpdateError> {
+        self.repair_log(log);
         let mut update = None;
         let is_done = log.undo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
         Ok(is_done.then(|| Written::new((), self.any().token(), update)))
@@ -269,6 +270,7 @@ impl<T: Wire> Machine<Typed<T>> {
         now: Now,
         log: &mut UndoLog<T>,
     ) -> Result<Option<Written<()>>, UpdateError> {
+        self.repair_log(log);
         let mut update = None;
         let is_done = log.redo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
         Ok(is_done.then(|| Written::new((), self.any().token(), update)))
