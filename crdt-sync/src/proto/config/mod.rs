@@ -233,7 +233,7 @@ pub struct Config {
     /// missing longest. Default 10,000.
     pub max_members: usize,
 
-    /// Whether a start refuses a stored document that this node last edited with another type, or with other numbers for
+    /// Whether a start refuses a stored document that this node last used with another type, or with other numbers for
     /// the fields, and whether the node refuses a peer with such a type. Turn it off for one start if that earlier type was
     /// the mistake. Default on.
     pub check_type: bool,

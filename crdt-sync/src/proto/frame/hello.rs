@@ -113,9 +113,14 @@ pub(crate) fn shape_features(shape: &Shape) -> u64 {
     CHECKS_SHAPE | tree_features(shape) & TYPE_HASH
 }
 
+/// Returns whether two nodes with these features exchange data only if their types fit.
+pub(crate) fn compares_types(ours: u64, theirs: u64) -> bool {
+    ours & theirs & CHECKS_SHAPE != 0
+}
+
 /// Returns whether two nodes with these features exchange their shapes before any data.
 pub(crate) fn needs_shapes(ours: u64, theirs: u64) -> bool {
-    ours & theirs & CHECKS_SHAPE != 0 && (ours ^ theirs) & TYPE_HASH != 0
+    compares_types(ours, theirs) && (ours ^ theirs) & TYPE_HASH != 0
 }
 
 /// Returns whether a node with the features `ours` reads the updates in the log of a node with `theirs`.

@@ -68,7 +68,8 @@ pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
     IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES, READ_ONLY,
-    TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, needs_shapes, reads_format, shape_features, tree_features,
+    TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes, reads_format, shape_features,
+    tree_features,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;

@@ -7,7 +7,9 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::frame::{self, Kind, UpdatesWriter, needs_shapes, reads_format, tree_features};
+use crate::proto::frame::{
+    self, Kind, UpdatesWriter, compares_types, needs_shapes, reads_format, tree_features,
+};
 use crate::proto::peer::Phase;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -59,10 +61,12 @@ impl Machine {
             return None;
         }
         peer.sent_early_data = true;
+        peer.confirms_type = compares_types(peer.shape_features, format);
         peer.hurry(now.mono);
         // Agreements must include the writer, even if its hello never comes (I34).
         self.roster.greeted(id, &peer.name, false, &self.config);
         let taken = self.handle_updates(id, (kind, body), now);
+        self.keep_confirmed_shape(id);
         self.peers.get_mut(&id)?.waiting.applied = true;
         self.flush_store(&self.token(), now);
         taken.ok().map(drop)

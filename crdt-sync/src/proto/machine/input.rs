@@ -52,6 +52,9 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.owes_answer = false;
         if brought {
+            if CAN_BE_MEMBER {
+                self.keep_confirmed_shape(id);
+            }
             return Ok(());
         }
         self.counters.chatter_in += 1;

@@ -13,7 +13,7 @@ use crate::proto::frame::Frame;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE, IS_UNTYPED,
     KEEPS_ROSTER, LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
-    needs_shapes,
+    compares_types, needs_shapes,
 };
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
@@ -147,6 +147,9 @@ impl Machine {
         }
         peer.phase = Phase::Live;
         peer.greeted = true;
+        if CAN_BE_MEMBER {
+            peer.confirms_type = compares_types(peer.shape_features, hello.features);
+        }
         peer.takes_updates = hello.features & READ_ONLY == 0;
         peer.checks_changes = hello.features & CHECKS_CHANGES != 0 && self.offering.is_some();
         peer.checks_groups = hello.features & CHECKS_GROUPS != 0;

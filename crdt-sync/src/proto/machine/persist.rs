@@ -56,7 +56,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Checks the type of a loaded document against that of its last edit on this node.
+    /// Checks the type of a loaded document against the recorded one.
     pub(super) fn check_shape(&mut self) -> Result<(), RecoverError> {
         let (doc, stored) = (self.state.doc(), self.roster.shape());
         if stored.is_empty() || self.content == Content::Nothing {
@@ -78,8 +78,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Lets the store record the type of the document. Only an edit of the application does this. So a program that opens
-    /// a document with a wrong type, and only reads it, records nothing.
+    /// Lets the store record the type of the document. Only an edit, or a peer whose type fits, does this. So a program that
+    /// opens a document with a wrong type, and only reads it, records nothing.
     #[cold]
     pub(super) fn keep_shape(&mut self) {
         if self.disk.is_some() && self.roster.is_kept() {

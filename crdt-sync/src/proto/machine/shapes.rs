@@ -31,6 +31,17 @@ impl Machine {
         Some(if fits { whole } else { frame::shape(&Shape::default()) })
     }
 
+    /// Lets the store record the type once the document has data, if this peer's type fits it.
+    pub(super) fn keep_confirmed_shape(&mut self, id: PeerId) {
+        if let Some(peer) = self.peers.get_mut(&id)
+            && peer.confirms_type
+            && self.state.doc().live_len() > 0
+        {
+            peer.confirms_type = false;
+            self.keep_shape();
+        }
+    }
+
     pub(super) fn handle_shape(&mut self, id: PeerId, theirs: &[u8], now: Now) -> Result<(), PeerError> {
         let hello = self.peers.get_mut(&id).and_then(|peer| peer.unchecked_hello.take());
         let hello = hello.ok_or(PeerError::Unexpected { frame: Kind::Shape.name() })?;

@@ -51,6 +51,8 @@ pub(super) struct Peer {
     pub(super) phase: Phase,
     /// The features with which this node offers to compare the types, or 0.
     pub(super) shape_features: u64,
+    /// Whether its type fits, and the store has yet to record this node's type for that reason.
+    pub(super) confirms_type: bool,
     /// Its hello, until its shape has passed the check.
     pub(super) unchecked_hello: Option<Box<Hello>>,
     /// Whether its hello was valid.
@@ -286,6 +288,7 @@ impl Peer {
             is_unsure: false,
             phase: Phase::Greeting { deadline },
             shape_features: 0,
+            confirms_type: false,
             unchecked_hello: None,
             greeted: false,
             asks_to_save: false,

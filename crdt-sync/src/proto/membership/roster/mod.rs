@@ -113,7 +113,7 @@ pub(in crate::proto) struct Roster {
     /// Whether the store lacks a change. It may be writing an earlier one.
     is_unsaved: bool,
     is_saving: bool,
-    /// The shape of the document's type at its last write on this node. It is stored with the roster, because the first
+    /// The shape of the document's type at its last write or checked link. It is stored with the roster, because the first
     /// release refuses unknown data in a state.
     shape: Box<[u8]>,
     /// Whether the store lacks that shape. This does not make a batch urgent.

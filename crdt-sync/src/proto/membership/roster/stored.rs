@@ -85,7 +85,7 @@ impl Roster {
         self.is_saving = false;
     }
 
-    /// Returns the stored shape of the document's type. It is empty if this node has never written.
+    /// Returns the stored shape of the document's type. It is empty if none was recorded.
     pub(in crate::proto) fn shape(&self) -> &[u8] {
         &self.shape
     }
