@@ -40,7 +40,8 @@ impl<T: Replicated> Node<T> {
     pub fn status(&self) -> Result<NodeStatus, NodeError> {
         let (hub, loaded) = (self.hub(), self.loaded());
         let engine = loaded.ask(|engine| engine.status_at(hub.now().mono))?;
-        Ok(collect_status::collect_status(hub, engine, loaded.conflicts.counts()))
+        let status = collect_status::collect_status(hub, engine, loaded.conflicts.counts());
+        Ok(collect_status::with_refusals(status, loaded))
     }
 
     /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and people need

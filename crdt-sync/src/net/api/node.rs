@@ -462,7 +462,7 @@ impl<T: Replicated> Node<T> {
     ///
     /// A document that was just opened is empty until a peer answers. Use this method if an empty document and an
     /// unknown one differ for your application. There is no answer "not found": a peer with the document can
-    /// connect later.
+    /// connect later. If a peer refuses the document, [`status`](Node::status) has the cause in its `last_error`.
     ///
     /// # Errors
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.

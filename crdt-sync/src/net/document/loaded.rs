@@ -18,6 +18,7 @@ use crate::net::replicated::SharedMachine;
 use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
 use crate::net::status::totals::Totals;
+use crate::net::transport::link_error::LinkError;
 use crate::proto::Status;
 use crate::proto::{Document, Machine, ParkedWriter, PeerError, PeerId, Token, UpdateError};
 
@@ -64,6 +65,8 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_draft: AtomicBool,
     /// Whether it was loaded for a peer, with the type that the host assumes for all documents.
     pub(in crate::net) is_type_assumed: AtomicBool,
+    /// The last refusal of this named document and its time, by the name of the peer.
+    pub(in crate::net) refusals: Mutex<BTreeMap<String, (LinkError, Instant)>>,
     /// Whether the document waits for the store.
     pub(in crate::net) is_dirty: AtomicBool,
     /// Whether the last commit has succeeded, if the engine was busy then and does not know it yet.
@@ -134,6 +137,7 @@ impl Loaded {
             is_quiet: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
             is_type_assumed: AtomicBool::new(false),
+            refusals: Mutex::default(),
             is_dirty: AtomicBool::new(false),
             late_result: Mutex::default(),
             blocks_in_place: AtomicBool::new(false),

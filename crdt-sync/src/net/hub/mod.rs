@@ -321,6 +321,7 @@ impl Hub {
     /// Records that a document is not exchanged with a peer. The link and its other documents continue.
     pub(super) fn fault(&self, document: &Loaded, (name, address): (String, SocketAddr), error: LinkError) {
         tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
+        document.refusals.lock().insert(name.clone(), (error.clone(), env::instant()));
         document.notify(Notice::Refused { name, address, error });
     }
 

@@ -145,6 +145,8 @@ pub struct KnownPeer {
     /// The number of connections after the first one.
     pub reconnects: u64,
     /// The last error with this peer. The peer may work again since then.
+    ///
+    /// In the status of a named document, it can also be a refusal of only that document.
     pub last_error: Option<LinkError>,
     /// The time since the last error.
     pub since_error: Option<Duration>,

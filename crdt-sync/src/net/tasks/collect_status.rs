@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::net::document::loaded::Loaded;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::link::peer_table::{DialTarget, Failure, Met, Phase};
@@ -46,6 +47,19 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
         documents,
         engine,
     }
+}
+
+/// Makes the refusals of a named document the last errors of their peers, unless a link has a later one.
+pub(in crate::net) fn with_refusals(mut status: NodeStatus, document: &Loaded) -> NodeStatus {
+    let refusals = document.refusals.lock();
+    for peer in &mut status.peers {
+        if let Some((error, at)) = peer.name.as_ref().and_then(|name| refusals.get(name))
+            && peer.since_error.is_none_or(|since| at.elapsed() <= since)
+        {
+            (peer.last_error, peer.since_error) = (Some(error.clone()), Some(at.elapsed()));
+        }
+    }
+    status
 }
 
 impl Links {
