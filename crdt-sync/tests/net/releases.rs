@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crdt_core::codec::InitialError;
-use crdt_core::{BoundedCounter, Crdt, Doc, Fork, OrMap, OrSet, PnCounter, Replica};
+use crdt_core::{BoundedCounter, Crdt, Doc, Fork, OrMap, OrSet, PnCounter, Replica, Text, UndoLog};
 use crdt_sync::certs::Ca;
-use crdt_sync::store::FaultyStore;
+use crdt_sync::store::{FaultyStore, RedbStore};
 use crdt_sync::{Blocker, Builder, Config, Node, NodeError, Notice, Replicated, UpdateError};
 use tokio::time::{sleep, timeout};
 
@@ -86,6 +86,77 @@ async fn a_moved_field_stops_only_its_named_document() {
     assert!(timeout(LIMIT, refusal).await.unwrap().contains("`admins`"));
     b.wait_for(&a.update(|shop| shop.admins.insert(1)).unwrap().token, LIMIT).await.unwrap();
     assert_eq!(old.read(Doc::live_len), Ok(0));
+
+    let errors = || [old.status(), new.status()].map(|status| status.unwrap().peers.remove(0).last_error);
+    until("both have an error", || errors().iter().all(Option::is_some)).await;
+    assert!(errors().iter().flatten().all(|error| error.to_string().contains("`admins`")));
+    assert!(b.readiness().is_ready());
+}
+
+#[tokio::test]
+async fn a_store_that_has_only_received_refuses_a_moved_field() {
+    for writes_first in [true, false] {
+        let (ca, folder) = (Ca::generate("test").unwrap(), tempfile::tempdir().unwrap());
+        let store = || RedbStore::open(folder.path().join("b")).unwrap();
+        let a = shop(&ca, "a", &[]).await;
+        let b = builder::<Shop>(&ca, "b").store(store()).start().await.unwrap();
+        let named = (a.host().open("site").await.unwrap(), b.host().open("site").await.unwrap());
+        let write = || [&a, &named.0].map(|node| node.update(|shop| shop.banned.insert(7)).unwrap().token);
+        let tokens = writes_first.then(write);
+        b.add_peer(a.local_addr()).unwrap();
+        assert_eq!(b.asked(LIMIT).await, Ok(true));
+        for (node, token) in [&b, &named.1].into_iter().zip(tokens.unwrap_or_else(write)) {
+            node.wait_for(&token, LIMIT).await.unwrap();
+        }
+        assert!(b.shutdown().await);
+        a.shutdown().await;
+
+        let b = builder::<Shop>(&ca, "b").store(store()).start().await.unwrap();
+        assert!(b.host().open::<Moved>("site").await.unwrap_err().to_string().contains("`admins`"));
+        b.shutdown().await;
+        let error = builder::<Moved>(&ca, "b").store(store()).start().await.unwrap_err();
+        assert!(error.to_string().contains("`admins`"));
+    }
+}
+
+#[derive(Crdt)]
+struct Recipe {
+    #[crdt(required)]
+    authors: OrSet<u64>,
+    steps: Text,
+    jars: PnCounter,
+}
+
+#[tokio::test]
+async fn an_undo_does_not_restore_the_losing_run_of_a_migration() {
+    for removes_record in [false, true] {
+        let (ca, mut log) = (Ca::generate("test").unwrap(), UndoLog::new());
+        let start = |name| builder::<OrMap<u64, Recipe>>(&ca, name).start();
+        let (loser, winner) = (start("a").await.unwrap(), start("b").await.unwrap());
+        loser.update(|book| book.entry(&1).authors.insert(7)).unwrap();
+        for (node, steps) in [(&loser, "Fry."), (&winner, "Boil well.")] {
+            let run = node.migrate("steps", |_, new| {
+                new.entry(&1).steps.push_str(steps);
+                new.entry(&1).jars.add(10);
+                Ok::<_, InitialError>(())
+            });
+            run.unwrap();
+        }
+        loser.update(|book| book.entry(&1).jars.add(1)).unwrap();
+        let removal = loser.update_undoable(&mut log, |book| {
+            if removes_record {
+                book.clear();
+            } else {
+                book.entry(&1).steps.remove(0..3);
+            }
+        });
+        removal.unwrap();
+        loser.add_peer(winner.local_addr()).unwrap();
+        loser.wait_for(&winner.token().unwrap(), LIMIT).await.unwrap();
+        loser.undo(&mut log).unwrap();
+        let shown = loser.read(|book| (book[&1].steps.to_string(), book[&1].jars.value()));
+        assert_eq!(shown, Ok(("Boil well.".to_owned(), 11)));
+    }
 }
 
 #[tokio::test(start_paused = true)]
