@@ -81,7 +81,7 @@ impl<T: Crdt> Fork<T> {
         Ok(result)
     }
 
-    /// Returns all edits as one delta. Merge it into the document, and send it to the other replicas.
+    /// Returns all edits as one delta. Merge it into the document that was copied, and send it to the other replicas.
     #[doc(alias("commit", "save"))]
     pub fn into_delta(self) -> Delta<T> {
         self.edits

@@ -28,7 +28,7 @@ struct Board {
 
 #[derive(Crdt, Serialize)]
 struct Task {
-    #[crdt(tag = 1, required)]
+    #[crdt(tag = 1)]
     title: LwwRegister<String>, // the last write wins
     #[crdt(tag = 2)]
     done: EwFlag, // enabling wins
@@ -36,19 +36,26 @@ struct Task {
     minutes: PnCounter, // all additions count
     #[crdt(tag = 4)]
     details: LwwRegister<String>,
+    #[crdt(tag = 5, required)]
+    author: LwwRegister<String>, // written once
+}
+
+fn create(task: &TaskEditor<'_>, author: &str, title: &str) {
+    task.author.set(author.into());
+    task.title.set(title.into());
 }
 
 fn first_edits() -> Doc<Board> {
     let (mut ann, mut laptop) = (Replica::random(), Doc::<Board>::new());
     let (mut bob, mut phone) = (Replica::random(), Doc::<Board>::new());
     let delta = laptop.update(&mut ann, |board| {
-        board.tasks.entry(&1).title.set("Roof".into());
-        board.tasks.entry(&2).title.set("Door".into());
+        create(&board.tasks.entry(&1), "Ann", "Roof");
+        create(&board.tasks.entry(&2), "Ann", "Door");
     });
     phone.merge(delta);
 
     let _ = laptop.update(&mut ann, |board| board.tasks.remove(&2));
-    let _ = phone.update(&mut bob, |board| board.tasks.entry(&2).done.enable());
+    let _ = phone.update(&mut bob, |board| board.tasks.entry(&2).title.set("Gate".into()));
     Doc::sync(&mut laptop, &mut phone);
     assert_eq!(phone.tasks.len(), 1);
     laptop
@@ -264,7 +271,7 @@ async fn restore_a_version(laptop: &Node<Board>, phone: &Node<Board>) -> Result 
     assert_eq!(changed, [1]);
 
     // Restore it. An edit that the user has not seen stays.
-    phone.update(|board| board.tasks.entry(&3).title.set("Paint".into()))?;
+    phone.update(|board| create(&board.tasks.entry(&3), "Bob", "Paint"))?;
     meet(laptop, phone).await?;
     present.try_update(|board| board.set_from(&*old))?;
     laptop.commit(present)?;
@@ -273,37 +280,43 @@ async fn restore_a_version(laptop: &Node<Board>, phone: &Node<Board>) -> Result 
     Ok(())
 }
 
-#[derive(Crdt)]
+#[derive(Crdt, Serialize)]
 struct BoardV2 {
     #[crdt(tag = 1)]
     tasks: OrMap<u32, TaskV2>,
     // Never use the tags 2 and 3 again.
 }
 
-#[derive(Crdt)]
+#[derive(Crdt, Serialize)]
 struct TaskV2 {
-    #[crdt(tag = 1, required)]
+    #[crdt(tag = 1)]
     title: LwwRegister<String>,
     #[crdt(tag = 2)]
     done: EwFlag,
     // Never use the tag 3 again.
     #[crdt(tag = 4)]
     old_details: LwwRegister<String>,
-    #[crdt(tag = 5)]
-    details: Text,
+    #[crdt(tag = 5, required)]
+    author: LwwRegister<String>,
     #[crdt(tag = 6)]
+    details: Text,
+    #[crdt(tag = 7)]
     votes: PnCounter,
+}
+
+fn copy_details(id: u32, old: &BoardV2, new: &BoardV2Editor<'_>) -> std::result::Result<(), InitialError> {
+    // A task from the new release can have a text already.
+    let task = old.tasks.get(&id).filter(|task| task.details.is_empty());
+    if let Some(details) = task.and_then(|task| task.old_details.get()) {
+        new.tasks.entry(&id).details.push_str(details);
+    }
+    Ok(())
 }
 
 fn migrate(node: &Node<BoardV2>) -> Result {
     let ids: Vec<u32> = node.read(|board| board.tasks.keys().copied().collect())?;
     for id in ids {
-        node.migrate(&format!("details/{id}"), |old, new| {
-            if let Some(details) = old.tasks.get(&id).and_then(|task| task.old_details.get()) {
-                new.tasks.entry(&id).details.push_str(details);
-            }
-            Ok::<_, InitialError>(())
-        })?;
+        node.migrate(&format!("details/{id}"), |old, new| copy_details(id, old, &new))?;
     }
     Ok(())
 }
@@ -311,15 +324,25 @@ fn migrate(node: &Node<BoardV2>) -> Result {
 async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: &Path) -> Result {
     laptop.update(|board| board.tasks.entry(&1).details.set("Ten tiles.".into()))?;
     meet(&laptop, &phone).await?;
+    let version = laptop.read(Doc::encode_named)??;
 
     // The laptop upgrades first. The old phone follows its removal of a task with votes.
     laptop.shutdown().await;
     let laptop = start::<BoardV2>("laptop", secret, folder).await?;
     phone.add_peer(laptop.local_addr())?;
     laptop.update(|board| board.tasks.entry(&3).votes.add(1))?;
-    laptop.update(|board| board.tasks.remove(&3))?;
+    let mut log = UndoLog::new();
+    laptop.update_undoable(&mut log, |board| board.tasks.remove(&3))?;
+    assert!(!log.undoes_all()); // warn the user: the task would return without its minutes
     meet(&laptop, &phone).await?;
     assert_eq!(phone.read(|board| board.tasks.len())?, 1);
+
+    // Each release writes the details of a new task.
+    phone.update(|board| create(&board.tasks.entry(&4), "Bob", "Fence"))?;
+    phone.update(|board| board.tasks.entry(&4).details.set("Oak.".into()))?;
+    meet(&laptop, &phone).await?;
+    laptop.update(|board| board.tasks.entry(&4).details.push_str("Pine."))?;
+    meet(&laptop, &phone).await?;
 
     // Both devices migrate offline, and one edits the result.
     laptop.cut(None);
@@ -333,7 +356,23 @@ async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: 
     laptop.add_peer(phone.local_addr())?;
     meet(&laptop, &phone).await?;
     assert_eq!(laptop.read(|board| board.tasks[&1].details.to_string())?, "Ten tiles. Red.");
+    assert_eq!(laptop.read(|board| board.tasks[&4].details.to_string())?, "Pine.");
+
+    restore(&laptop, &version)?;
+    assert_eq!(laptop.read(|board| board.tasks[&1].details.to_string())?, "Ten tiles.");
     tokio::join!(laptop.shutdown(), phone.shutdown());
+    Ok(())
+}
+
+fn restore(node: &Node<BoardV2>, version: &[u8]) -> Result {
+    let mut old = Doc::<BoardV2>::decode(version, &Limits::TRUSTED)?;
+    let ids: Vec<u32> = old.tasks.keys().copied().collect();
+    for id in ids {
+        old.merge(Delta::migration(&old, &format!("details/{id}"), |new| copy_details(id, &old, &new))?);
+    }
+    let mut present = node.read(Fork::of)?;
+    present.try_update(|board| board.set_from(&*old))?;
+    node.commit(present)?;
     Ok(())
 }
 
@@ -343,7 +382,7 @@ fn simulate() -> Result {
     fn write(board: BoardEditor<'_>, random: &mut SimRng) {
         let id = random.random_range(0..3);
         if !board.tasks.contains_key(&id) {
-            board.tasks.entry(&id).title.set("New".into());
+            create(&board.tasks.entry(&id), "Ann", "New");
         } else if random.random_bool(0.5) {
             board.tasks.entry(&id).minutes.add(5);
         } else {
@@ -398,8 +437,8 @@ fn send_messages() -> Result {
     let limits = Limits::default();
     let (mut ann, mut laptop) = (Replica::random(), Doc::<Board>::new());
     let (mut bob, mut phone) = (Replica::random(), Doc::<Board>::new());
-    let message = laptop.update(&mut ann, |board| board.tasks.entry(&1).title.set("Roof".into())).encode()?;
-    let _lost = phone.update(&mut bob, |board| board.tasks.entry(&2).title.set("Door".into()));
+    let message = laptop.update(&mut ann, |board| create(&board.tasks.entry(&1), "Ann", "Roof")).encode()?;
+    let _lost = phone.update(&mut bob, |board| create(&board.tasks.entry(&2), "Bob", "Door"));
     phone.merge(Delta::decode(&message, &limits)?);
 
     let question = laptop.digest().encode();

@@ -81,6 +81,10 @@ impl PnCounterEditor<'_> {
     }
 
     /// Adds a positive `amount`, or subtracts a negative one. Zero changes and sends nothing.
+    ///
+    /// A counter has no `set`, because concurrent changes add up. Add the difference, or use an
+    /// [`LwwRegister`](crate::LwwRegister).
+    #[doc(alias = "set")]
     pub fn add_signed(&self, amount: i64) {
         if amount < 0 { self.sub(amount.unsigned_abs()) } else { self.add(amount.unsigned_abs()) }
     }

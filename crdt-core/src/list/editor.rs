@@ -128,7 +128,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.id(at).is_some_and(Dot::is_name)
     }
 
-    /// Appends an item at the end, and gives its editor.
+    /// Appends an item at the end, and gives its editor. It takes no value: write `list.push().set(value)`.
     pub fn push(&self) -> V::Editor<'a> {
         self.insert(self.len())
     }

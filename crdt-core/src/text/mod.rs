@@ -124,6 +124,9 @@ impl Text {
     }
 
     /// Returns the characters in their order.
+    ///
+    /// For the methods of `str`, such as `contains` and `lines`, call `to_string` first.
+    #[doc(alias("contains", "lines"))]
     pub fn chars(&self) -> impl Iterator<Item = char> + '_ {
         self.chars_at(0)
     }

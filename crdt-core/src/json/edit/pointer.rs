@@ -26,6 +26,9 @@ impl Json {
     ///
     /// In a list, the step `id=7` selects the first item whose field `id` is 7 or `"7"`. Any other field is possible too.
     /// Use [`value_at`](Json::value_at) for a part of a value that is [replaced as a whole](crate::json::Kinds).
+    ///
+    /// In place of `json["a"]`, write `json.pointer("/a")`.
+    #[doc(alias = "index")]
     #[must_use]
     pub fn pointer(&self, pointer: &str) -> Option<&Self> {
         path::steps(pointer).ok()?.iter().try_fold(self, |json, step| json.step(step))

@@ -31,6 +31,8 @@ impl<T: Replicated> Node<T> {
     /// The edits merge like those of another device, so the changes of others since then stay. As in an
     /// [`import`](Node::import), a write can bring back a removed key of an [`LwwMap`](crdt_core::LwwMap).
     ///
+    /// The fork must be a copy of this document. The node does not check that.
+    ///
     /// # Errors
     /// As [`import`](Node::import), and [`StockInFork`](crate::UpdateError::StockInFork).
     #[doc(alias("fork", "draft", "save"))]
