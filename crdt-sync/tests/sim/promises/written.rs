@@ -206,3 +206,15 @@ fn a_host_that_starts_without_a_link_sells_and_counts_a_repeat_once() {
     client.wait(5_000);
     assert_eq!(client.number(1, STOCKS[0], "/seats"), Some(6));
 }
+
+#[test]
+fn a_host_that_restarts_without_documents_does_not_wait_for_a_retired_peer() {
+    let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(2), 0).unwrap();
+    hosts.link(0, 1);
+    hosts.run_for(Duration::from_secs(3));
+    hosts.retire(1);
+    hosts.run_for(Duration::from_secs(3));
+    hosts.restart(0).unwrap();
+    hosts.run_for(Duration::from_secs(12));
+    assert_eq!(hosts.obstacles(0), []);
+}
