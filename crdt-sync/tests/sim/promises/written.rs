@@ -218,3 +218,20 @@ fn a_host_that_restarts_without_documents_does_not_wait_for_a_retired_peer() {
     hosts.run_for(Duration::from_secs(12));
     assert_eq!(hosts.obstacles(0), []);
 }
+
+#[test]
+fn a_backup_of_a_single_host_brings_no_deleted_document_into_its_later_cluster() {
+    let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(2), 0).unwrap();
+    hosts.set_peers(0, &[]);
+    let mut client = Client::new(&mut hosts, vec![0, 1], 0);
+    client.edit(0, ACCOUNT, |json| json.set(1));
+    let backup = client.hosts.back_up(0).unwrap();
+    client.wait(3_000);
+    assert!(client.hosts.delete(0, ACCOUNT).unwrap());
+    client.wait(200_000);
+    assert!(client.hosts.record(1, ACCOUNT).deletions.is_empty());
+    client.hosts.restore(0, &backup);
+    client.start(0);
+    client.wait(5_000);
+    assert!(client.hosts.names(1).is_empty());
+}
