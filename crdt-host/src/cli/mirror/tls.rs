@@ -72,6 +72,7 @@ impl Tls {
 
     /// Reads the files again.
     pub(super) fn config(&self, given: &Parameters) -> Result<ClientConfig, String> {
+        #[allow(deprecated, reason = "newer versions of rustls prefer a provider that needs a larger build")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let own = match &self.own {
             Some((file, name)) if self.is_checked => certificates(file, name)?,
