@@ -125,7 +125,14 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Returns whether the item at an index leaves the list with its content, because it has no insertion.
     #[cfg(feature = "derive")]
     pub(crate) fn needs_content(&self, at: usize) -> bool {
-        self.id(at).is_some_and(Dot::is_name)
+        self.id(at).is_some_and(|item| item.is_name() || self.is_restored(item))
+    }
+
+    /// Returns whether a move stands for the removed insertion of an item, as after an undo that kept its id.
+    pub(super) fn is_restored(&self, item: Dot) -> bool {
+        V::KEEPS_CONTENT
+            && !item.is_name()
+            && self.stored(item).is_some_and(|(_, item)| item.inserted.is_none() && !item.moves.is_empty())
     }
 
     /// Appends an item at the end, and gives its editor. It takes no value: write `list.push().set(value)`.

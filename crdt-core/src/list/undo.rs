@@ -1,4 +1,8 @@
 //! Changes of a list that an undo takes back.
+//!
+//! The id of an inserted item is the dot of its insertion, which cannot come back. So a removed item returns as a move and
+//! content under the old id, where concurrent edits find it. Such an item would vanish with its content. If ordinary edits can
+//! empty it, as they can a text, it gets a new insertion and a new id instead.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -37,10 +41,11 @@ impl<V: Crdt> ListEditor<'_, V> {
         let (mut lost, mut returns) = (Vec::new(), Vec::new());
         for (item, part) in self.open_parts(change) {
             let content = change.of(part.map(value));
-            let was_removed = part[1].is_some_and(|removed| removed.inserted.is_some());
+            let was_removed = removed_insertion(part).is_some();
             if let Some(at) = self.index_of(item) {
-                let is_created = is_created(item, part, change);
-                V::take_back(&self.item(item), &content.as_new_item(is_created));
+                let is_restored = self.is_restored(item);
+                let is_created = is_created(item.is_name() || is_restored, part, change);
+                V::take_back(&self.item(item), &content.as_item(is_created, is_restored));
                 let has_only_moves =
                     || self.stored(item).is_some_and(|(_, stored)| stored.inserted.is_none());
                 if (is_created || has_moves(part[0]) && has_only_moves()) && V::reads_empty(&self.item(item))
@@ -54,7 +59,14 @@ impl<V: Crdt> ListEditor<'_, V> {
                     .stored(item)
                     .is_none_or(|(_, stored)| stored.value.is_empty() && !stored.value.is_leftover())
             {
-                lost.push((item, part));
+                if V::KEEPS_CONTENT && value(part[1]).is_some_and(|old| !old.is_empty()) {
+                    V::take_back(&self.item(item), &content);
+                }
+                if V::KEEPS_CONTENT && !V::reads_empty(&self.item(item)) {
+                    returns.extend(self.way_back(item, part, change));
+                } else {
+                    lost.push((item, part));
+                }
             } else if was_removed || change.has_emptied() || is_withdrawn(part) {
                 // The item has no insertion. It shows again through its content, under the same id.
                 V::take_back(&self.item(item), &content);
@@ -77,7 +89,7 @@ impl<V: Crdt> ListEditor<'_, V> {
     /// Returns the parts of a change, without the removed items that are back under another id.
     fn open_parts<'a>(&self, change: &Change<'a, List<V>>) -> impl Iterator<Item = (Dot, Part<'a, V>)> {
         let parts = parts(change);
-        let insertion = |part: &Part<'_, V>| part[1]?.inserted;
+        let insertion = |part: &Part<'_, V>| removed_insertion(*part);
         let place = |part| Some(self.place_of(insertion(part)?, &change.removed()?.items));
         let places: Vec<Spot> = parts.values().filter_map(place).collect();
         let are_back =
@@ -91,7 +103,13 @@ impl<V: Crdt> ListEditor<'_, V> {
         returns.iter().for_each(|back| self.lift(back.item));
         for Return { item, place, moves, .. } in returns {
             let new = self.put_down(item, (place, &old));
-            moves.into_iter().for_each(|old| change.renew_dot(old, new));
+            let removed = change.removed().and_then(|list| list.items.all.find(&item));
+            for old in moves {
+                change.renew_dot(old, new);
+                if V::KEEPS_CONTENT && removed.is_some_and(|(_, removed)| removed.inserted.is_some()) {
+                    change.pass_insertion(old, item);
+                }
+            }
         }
     }
 
@@ -128,9 +146,8 @@ impl<V: Crdt> ListEditor<'_, V> {
     /// Returns the old position of an item that shows, if the change moved or removed it and no replica has moved it since.
     fn return_of(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
         let (_, stored) = self.stored(item)?;
-        let [added, removed, ..] = part;
-        let own = || added.into_iter().flat_map(|added| added.moves.keys());
-        if removed.is_some_and(|removed| removed.inserted.is_some()) {
+        let own = || part[0].into_iter().flat_map(|added| added.moves.keys());
+        if removed_insertion(part).is_some() && !self.is_restored(item) {
             // Another replica has kept the item.
             return self.way_back(item, part, change);
         }
@@ -141,8 +158,10 @@ impl<V: Crdt> ListEditor<'_, V> {
         if !own().any(|(_, dot)| *dot == last.1) {
             return None;
         }
-        let first = || stored.inserted.map_or_else(|| self.to_end(item), |place| Return::to(item, place));
-        Some(self.moved(item, part, change).unwrap_or_else(first))
+        // Without an insertion, the concurrent move of the undo that restored the item has its place.
+        let first = stored.inserted.or(stored.moves.values().nth_back(1).copied());
+        let first = || first.map_or_else(|| self.to_end(item), |place| Return::to(item, place));
+        Some(self.way_back(item, part, change).unwrap_or_else(first))
     }
 
     /// Returns the way of a removed item to its last place. Returns `None` if the item still has that place.
@@ -194,9 +213,9 @@ pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Ent
 }
 
 /// Returns whether the change brought an item into the list: by an insertion, or by a move and content.
-fn is_created<V>(item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
+fn is_created<V>(needs_move: bool, part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
     let Some((added, list)) = part[0].zip(change.added()) else { return false };
-    let had_no_place = item.is_name() && !has_moves(part[1]);
+    let had_no_place = needs_move && part[1].is_none_or(|old| old.moves.is_empty() && old.inserted.is_none());
     added.inserted.is_some()
         || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot), had_no_place))
 }
@@ -205,6 +224,11 @@ fn is_created<V>(item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> 
 /// removed its move. This needs no [observed](crate::UndoStep::observe) step.
 fn is_withdrawn<V>([added, removed, ..]: Part<'_, V>) -> bool {
     has_moves(removed) && !has_moves(added)
+}
+
+/// Returns the insertion that the change removed. One beside an added move was only [passed on](Change::pass_insertion).
+fn removed_insertion<V>([added, removed, ..]: Part<'_, V>) -> Option<Spot> {
+    if has_moves(added) { None } else { removed?.inserted }
 }
 
 fn has_moves<V>(item: Option<&Item<V>>) -> bool {

@@ -43,8 +43,9 @@ const STEPS: usize = 100;
 ///
 /// A [`GCounter`](crate::GCounter), [`GSet`](crate::GSet), [`Max`](crate::Max) and [`Min`](crate::Min) do not
 /// change. Their writers skip a write that would change nothing, so an undo could take back the work of a
-/// peer. If such a value was removed from a map, an undo brings it back. An item that comes back into a list
-/// can have a new [id](crate::List::id). An [`Anchor`](crate::Anchor) follows its character when that comes back.
+/// peer. If such a value was removed from a map, an undo brings it back. A list item comes back under its
+/// [id](crate::List::id) if it is a value in a `Json`, or a struct with a required field. Other items can get a new id.
+/// An [`Anchor`](crate::Anchor) follows its character when that comes back.
 ///
 /// The log belongs to the user, not to the document. It names entries by their dots. So it works with any copy of
 /// the document, and after a restart with a new [`Replica`]. With the feature `codec`, serde saves and loads it.
@@ -322,7 +323,7 @@ impl<T: Crdt> UndoLog<T> {
             let views = step.views(doc.map(|doc| doc(engine)), &self.lineage);
             let (made, renewed) = views.take_back(waiting, |edit| write(engine, edit));
             let mut made = made.inspect_err(|_| from.drop_index())?;
-            self.restored = from.steps.pop_back().map(|step| step.removed.live()).unwrap_or_default();
+            self.restored = from.pop(&renewed.insertions);
             if !made.is_empty() {
                 made.spare(&renewed.spared, is_undo);
                 self.note_writer(&made);

@@ -4,7 +4,9 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::step::UndoStep;
+use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc};
+use crate::dot::Dot;
 use crate::view::Crdt;
 
 /// The steps that can be undone, or those that can be done again. The next one is at the end.
@@ -50,6 +52,19 @@ impl<T: Crdt> Stack<T> {
         self.indexed = others;
         self.waiting.merge(Delta::new(Vec::new(), last.removed.live()));
         Some((last, &self.waiting))
+    }
+
+    /// Removes the last step, and returns the dots that it removed. `insertions` pairs the dots of moves with some of
+    /// these. The step of each move inherits that entry.
+    pub(super) fn pop(&mut self, insertions: &[(Dot, Dot)]) -> CausalContext {
+        let Some(last) = self.steps.pop_back() else { return CausalContext::default() };
+        if !insertions.is_empty() {
+            for step in &mut self.steps {
+                step.inherit(&last, insertions);
+            }
+            self.drop_index();
+        }
+        last.removed.live()
     }
 
     /// Drops the view of the removed entries. The next undo builds it again.

@@ -174,6 +174,20 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
+    /// Copies the insertions that a later step removed, if this step added the moves that they are paired with.
+    pub(super) fn inherit(&mut self, later: &Self, insertions: &[(Dot, Dot)]) {
+        let added = self.added.live();
+        let mut needed = CausalContext::default();
+        for (moved, item) in insertions {
+            if added.contains(*moved) && !added.contains(*item) {
+                needed.insert(*item);
+            }
+        }
+        if !needed.is_empty() {
+            self.removed.merge(without(later.removed.clone(), &later.removed.live().difference(&needed)));
+        }
+    }
+
     /// Drops these of the removed entries. Returns whether there were any.
     #[cfg(feature = "codec")]
     pub(super) fn forget_removed(&mut self, dots: &CausalContext) -> bool {

@@ -25,6 +25,8 @@ pub struct Change<'a, T> {
     keeps_firsts: bool,
     /// Whether the value is a list item that the change inserted.
     is_new_item: bool,
+    /// Whether the value is a list item that an undo has brought back under its old id.
+    is_restored_item: bool,
     names: &'a Names<'a>,
 }
 
@@ -88,6 +90,8 @@ pub(crate) struct Renewed {
     pub(crate) entries: Vec<Renewal>,
     /// Dots that name the items of lists.
     pub(crate) items: Vec<(Dot, Dot)>,
+    /// The old dots of moves, with the insertions of their items, which did not come back.
+    pub(crate) insertions: Vec<(Dot, Dot)>,
     /// Dots that name the runs of counters.
     pub(crate) runs: Vec<(Dot, Dot)>,
     /// The entries of others that the undo left at the places that it changed.
@@ -142,7 +146,16 @@ impl<T> fmt::Debug for Change<'_, T> {
 impl<'a, T> Change<'a, T> {
     pub(crate) fn new(views: [&'a T; 4], names: &'a Names<'a>) -> Self {
         let [added, removed, waiting, withheld] = views.map(Some);
-        Self { added, removed, waiting, withheld, keeps_firsts: false, is_new_item: false, names }
+        Self {
+            added,
+            removed,
+            waiting,
+            withheld,
+            keeps_firsts: false,
+            is_new_item: false,
+            is_restored_item: false,
+            names,
+        }
     }
 
     /// Returns the change of a part of the value, such as a field or the value of a key.
@@ -184,12 +197,26 @@ impl<'a, T> Change<'a, T> {
     /// Returns a change of an item that consists of these [views](Self::views).
     pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
         let (keeps_firsts, names) = (self.keeps_firsts, self.names);
-        Change { added, removed, waiting, withheld, keeps_firsts, is_new_item: false, names }
+        Change {
+            added,
+            removed,
+            waiting,
+            withheld,
+            keeps_firsts,
+            is_new_item: false,
+            is_restored_item: false,
+            names,
+        }
     }
 
-    /// Tells whether the value is a list item that the change inserted. Its parts do not inherit this.
-    pub(crate) fn as_new_item(&self, is_new_item: bool) -> Self {
-        Self { is_new_item, ..*self }
+    /// Tells whether the value is a list item that the change inserted, or that an undo restored. Its parts do not inherit this.
+    pub(crate) fn as_item(&self, is_new_item: bool, is_restored_item: bool) -> Self {
+        Self { is_new_item, is_restored_item, ..*self }
+    }
+
+    #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` asks"))]
+    pub(crate) fn is_restored_item(&self) -> bool {
+        self.is_restored_item
     }
 
     #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` asks"))]
@@ -310,6 +337,11 @@ impl<'a, T> Change<'a, T> {
     /// Records that an item of a list has a new id.
     pub(crate) fn rename_item(&self, old: Dot, new: Dot) {
         self.names.renewed.borrow_mut().items.push((old, new));
+    }
+
+    /// Passes the removed insertion of an item on to the step of a move. The undo of the first move needs its place.
+    pub(crate) fn pass_insertion(&self, moved: Dot, item: Dot) {
+        self.names.renewed.borrow_mut().insertions.push((moved, item));
     }
 
     /// Records that a run of a counter has a new name.

@@ -143,6 +143,10 @@ pub trait Crdt: Default + 'static {
     #[doc(hidden)]
     const HAS_REQUIRED: bool = false;
 
+    /// Whether ordinary edits never empty a value. As a list item it then needs no insertion, so an undo can keep its id.
+    #[doc(hidden)]
+    const KEEPS_CONTENT: bool = Self::HAS_REQUIRED;
+
     /// Whether editors of the type may [stamp](Tx::stamp) their writes. If false, an edit does not read the
     /// clock, which can take as long as the edit itself.
     const HAS_STAMPS: bool = true;

@@ -4,6 +4,7 @@ mod alone;
 mod cost;
 mod examples;
 mod histories;
+mod ids;
 mod merged;
 mod others;
 mod released;

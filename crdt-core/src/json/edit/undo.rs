@@ -6,16 +6,41 @@
 use alloc::vec::Vec;
 
 use super::diff;
+use crate::clock::Stamp;
 use crate::dot::Dot;
 use crate::json::node::lazy::Lazy;
 use crate::json::node::notes::MARKER;
 use crate::json::node::register::Atom;
 use crate::json::{Json, JsonEditor, JsonEntry, Kind};
 use crate::map::OrMap;
+use crate::register::Stamped;
 use crate::view::{Change, Crdt, Presence, Reset, Standing};
 
-/// Takes back the change of a node. A container that the change created stays if others have written into it.
+/// Takes back the change of a node.
+///
+/// A restored list item shows only with content. So a `null` without a time stands in if the undo leaves no value.
 pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
+    if !change.is_restored_item() {
+        return take_back_node(node, change);
+    }
+    let placeholder = Stamped { stamp: Stamp::default(), value: Atom::Null };
+    let [added, removed, now] =
+        [change.added(), change.removed(), node.base].map(|of| of?.held().inner.first());
+    if added.is_none() && removed.is_some() && removed == now {
+        // The undo of another user has brought the item back (I40).
+        return;
+    }
+    if added.is_none() && now == Some(&placeholder) && (removed.is_some() || change.is_new_item()) {
+        node.value.inner.clear();
+    }
+    take_back_node(node, change);
+    if added.is_some() && !change.is_new_item() && node.kind().is_none() {
+        node.value.inner.write(placeholder);
+    }
+}
+
+/// Takes back the change of all parts. A container that the change created stays if others have written into it.
+fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     if node.depth() == 0 && is_move_overtaken(node, change) || is_rewritten(node, change) {
         return;
     }

@@ -95,6 +95,7 @@ impl Crdt for Child {
     // Not that of `Json`, which has children.
     const HAS_RUNS: bool = true;
     const HAS_RIGHTS: bool = true;
+    const KEEPS_CONTENT: bool = true;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): ChildEntry) -> ChildSlot {
         if self.fits(at, dot, &entry) {
@@ -255,7 +256,8 @@ impl Crdt for Child {
     }
 
     fn take_back(editor: &JsonEditor<'_>, change: &Change<'_, Self>) {
-        Json::take_back(editor, &change.part(|of| Some(&of.json)).as_new_item(change.is_new_item()));
+        let content = change.part(|of| Some(&of.json));
+        Json::take_back(editor, &content.as_item(change.is_new_item(), change.is_restored_item()));
     }
 
     fn standing(view: Option<&Self>, ChildEntry(entry): &ChildEntry, dot: Dot) -> Standing {
