@@ -233,7 +233,8 @@ fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
     }
     let (then, now) = (added.value(), node.value());
     if then == now {
-        return Some(Record::Equal);
+        // If another user has removed and restored it, its kind would stay as an empty map.
+        return Some(if kind_of_others(node, change).is_some() { Record::Edited } else { Record::Equal });
     }
     // Outside a list, new keys of others may be further members of a collection.
     (change.is_new_item() || added.keys().any(|key| then.get(key) != now.get(key))).then_some(Record::Edited)
