@@ -15,6 +15,14 @@ pub(crate) const MANY: usize = 32;
 /// The capacity of a list when it gets its second item.
 const ROOM: usize = 4;
 
+/// Appends an item. The capacity doubles from one, not from four, because an edit can have very many short lists.
+pub(crate) fn push_from_one<T>(list: &mut Vec<T>, item: T) {
+    if list.capacity() < 2 {
+        list.reserve_exact(1);
+    }
+    list.push(item);
+}
+
 /// A list that stores a single item inline. So a delta of one entry, a context of one replica and a scratch
 /// of one element allocate nothing.
 ///

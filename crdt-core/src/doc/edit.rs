@@ -9,6 +9,8 @@ use crate::view::{Crdt, Tx};
 
 /// The most entries for which a delta gets room at once. An edit can create more dots than entries.
 const AT_ONCE: u64 = 64;
+/// A delta with this many entries gets room for all others. Growing step by step would take its memory three times.
+const LARGE: usize = 4096;
 
 impl<T: Crdt> Doc<T> {
     /// Edits the document and returns the changes as a delta for the other replicas.
@@ -277,6 +279,9 @@ impl<T: Crdt> Doc<T> {
             delta.entries.reserve(tx.minted().min(AT_ONCE) as usize);
         }
         T::drain_as(&mut scratch, T::HAS_RUNS, |seq, entry| {
+            if T::HAS_RUNS && delta.entries.len() == LARGE {
+                delta.entries.reserve(tx.entries().saturating_sub(LARGE));
+            }
             delta.entries.push_with(|| (Dot::new(id, seq), entry))
         });
         if !delta.entries.is_sorted_by_key(|(dot, _)| *dot) {

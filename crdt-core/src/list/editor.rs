@@ -10,8 +10,12 @@ use super::entry::{ItemRef, Kind, ListEntry, Position};
 use super::items::Item;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
+use crate::few::push_from_one;
 use crate::sequence::{Draft, EMPTY, Element, Part, Restored, Sequence, Spot};
 use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
+
+/// The first new places of an edit are found by a scan, so that a short list needs no tree.
+const SCANNED: usize = 8;
 
 /// The changes of a [`List`] in the current edit.
 pub struct ListScratch<V: Crdt> {
@@ -25,7 +29,7 @@ struct Places {
     draft: Draft,
     /// The new places, by their number.
     new: Vec<New>,
-    /// The number of the last new place of each item that has one.
+    /// The number of the last new place of each item, unless it is among the [`SCANNED`] ones.
     last: BTreeMap<Dot, usize>,
     /// The stamp of all named items that the edit adds. So of two equal edits, one decides the whole order.
     #[cfg(feature = "derive")]
@@ -39,6 +43,8 @@ struct New {
     /// None for an insertion.
     stamp: Option<Stamp>,
     is_gone: bool,
+    /// Whether the item has been neither moved nor removed since.
+    is_last: bool,
 }
 
 impl<V: Crdt> Default for ListScratch<V> {
@@ -52,7 +58,7 @@ impl<V: Crdt> ListScratch<V> {
         let Places { draft, new, me, .. } = self.places.get_mut();
         let reference = |item: Dot| me.map_or(ItemRef::in_full(item), |me| ItemRef::new(item, me));
         draft.drain_all(|seq, path, is_back, number| {
-            let New { item, stamp, is_gone: false } = new[number] else { return };
+            let New { item, stamp, is_gone: false, .. } = new[number] else { return };
             let to = Position { path, is_back };
             out(
                 seq,
@@ -377,8 +383,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     #[must_use]
     pub fn index_of(&self, item: Dot) -> Option<usize> {
         self.with(|places| {
-            let spot = match places.last.get(&item) {
-                Some(number) => places.draft.spot(*number),
+            let spot = match places.last_of(item) {
+                Some(number) => places.draft.spot(number),
                 None => self.stored(item)?.1.shown?,
             };
             let (index, is_there) = places.draft.find_spot(self.sequence(), spot);
@@ -438,7 +444,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Moves an item, which is nowhere at the moment, to a place that `insert` makes. Returns the number of the dot.
     fn place(&self, places: &mut Places, item: Dot, insert: impl FnOnce(&mut Draft) -> (u64, bool)) -> u64 {
         let stored = self.stored(item).and_then(|(_, item)| item.moves.keys().next_back());
-        let here = places.last.get(&item).and_then(|number| places.new[*number].stamp);
+        let here = places.last_of(item).and_then(|number| places.new[number].stamp);
         let stamp = self.tx.stamp(stored.map(|(stamp, _)| *stamp).max(here));
         self.supersede_moves(places, item);
         let (seq, _) = insert(&mut places.draft);
@@ -451,9 +457,10 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         if let Some((_, item)) = self.stored(item) {
             item.moves.values().for_each(|spot| self.tx.supersede(self.sequence().dot(*spot)));
         }
-        if let Some(number) = places.last.remove(&item)
-            && places.new[number].stamp.is_some()
-        {
+        let Some(number) = places.last_of(item) else { return };
+        places.last.remove(&item);
+        places.new[number].is_last = false;
+        if places.new[number].stamp.is_some() {
             places.new[number].is_gone = true;
             let seq = places.draft.spot(number).key.unsigned_abs();
             self.tx.supersede(LocalDot::new(self.tx.me(), seq));
@@ -504,8 +511,16 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
 
 impl Places {
     fn add(&mut self, item: Dot, stamp: Option<Stamp>) {
-        self.last.insert(item, self.new.len());
-        self.new.push(New { item, stamp, is_gone: false });
+        if self.new.len() >= SCANNED {
+            self.last.insert(item, self.new.len());
+        }
+        push_from_one(&mut self.new, New { item, stamp, is_gone: false, is_last: true });
+    }
+
+    /// Returns the number of the last new place of an item.
+    fn last_of(&self, item: Dot) -> Option<usize> {
+        let scan = || self.new.iter().take(SCANNED).rposition(|new| new.is_last && new.item == item);
+        self.last.get(&item).copied().or_else(scan)
     }
 }
 

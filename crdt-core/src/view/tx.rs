@@ -37,6 +37,8 @@ pub struct Tx<'a> {
     superseded: RefCell<Few<(u32, Intervals)>>,
     /// How often the edit has superseded dots.
     removals: Cell<u64>,
+    /// The number of new dots that continue a run, and so need no entry of their own.
+    in_runs: Cell<u64>,
     /// The request that the edit runs, if it has a key.
     #[cfg(feature = "derive")]
     pub(crate) run: Cell<Option<KeyedRun>>,
@@ -99,6 +101,7 @@ impl<'a> Tx<'a> {
             keeps_leftovers: false,
             superseded,
             removals: Cell::new(0),
+            in_runs: Cell::new(0),
             #[cfg(feature = "derive")]
             run: Cell::new(None),
             #[cfg(feature = "derive")]
@@ -117,6 +120,7 @@ impl<'a> Tx<'a> {
             observed: Some(observed),
             superseded: RefCell::default(),
             removals: Cell::new(0),
+            in_runs: Cell::new(0),
             hlc,
             next,
             run,
@@ -162,6 +166,7 @@ impl<'a> Tx<'a> {
     pub(crate) fn mint_run(&self, count: u64) -> u64 {
         let first = self.next.get();
         self.next.set(first.checked_add(count).expect("a replica does not live for 2^64 writes"));
+        self.in_runs.set(self.in_runs.get() + count.saturating_sub(1));
         first
     }
 
@@ -255,6 +260,11 @@ impl<'a> Tx<'a> {
     #[inline]
     pub(crate) fn minted(&self) -> u64 {
         self.next.get() - self.first
+    }
+
+    /// Returns about how many entries the edit has made, where a run of characters is one.
+    pub(crate) fn entries(&self) -> usize {
+        (self.minted() - self.in_runs.get()) as usize
     }
 
     /// Moves the sequence number and the clock of the replica past those that the edit used.

@@ -13,6 +13,7 @@ mod replicas;
 #[cfg(feature = "exhaustive")]
 mod room;
 mod samples;
+mod short_lists;
 mod text;
 
 #[cfg(feature = "exhaustive")]

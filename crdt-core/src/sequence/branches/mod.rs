@@ -13,6 +13,7 @@ use hashbrown::HashTable;
 use super::key_of;
 use super::path::{Path, SEGMENT};
 use crate::dot::ReplicaId;
+use crate::few::push_from_one;
 use crate::view::LocalDot;
 
 /// A branch that stands here stands before all elements of its parent.
@@ -374,7 +375,7 @@ impl Branches {
             let old = core::mem::replace(&mut self.list[(at - self.first) as usize], branch);
             self.free = (old.link.parent != NONE).then_some(old.link.parent);
         } else {
-            self.list.push(branch);
+            push_from_one(&mut self.list, branch);
         }
         self.enter(at);
         at

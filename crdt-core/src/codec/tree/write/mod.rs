@@ -19,6 +19,7 @@ use super::{PLACES, STEP_BYTES, TEXT};
 use crate::clock::{CausalContext, Stamp};
 use crate::codec::{EncodeError, Wire, Writer};
 use crate::dot::{Dot, ReplicaId};
+use crate::few::push_from_one;
 use crate::sequence::{Branches, Path, Piece, Writer as Author};
 use crate::view::Characters;
 
@@ -227,7 +228,7 @@ impl Tree {
                 (last.key, last.len, bytes.end) = (last.key.min(piece.key), last.len + piece.len, end);
             }
             _ => {
-                elements.pieces.push((piece, Content::Text(start..end)));
+                push_from_one(&mut elements.pieces, (piece, Content::Text(start..end)));
                 self.copied += self.route_bytes;
             }
         }
@@ -240,7 +241,7 @@ impl Tree {
             return;
         }
         let (piece, elements) = self.element(PLACES, place, 1);
-        elements.pieces.push((piece, Content::Position(moved)));
+        push_from_one(&mut elements.pieces, (piece, Content::Position(moved)));
         self.named.extend(moved.filter(|(item, _)| !item.is_name()).map(|(item, _)| item.replica));
         self.copied += self.route_bytes;
     }
