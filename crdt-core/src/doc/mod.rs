@@ -14,6 +14,8 @@ mod journal;
 mod merge;
 mod news;
 mod offered;
+#[cfg(feature = "codec")]
+mod outdated;
 #[cfg(feature = "derive")]
 mod progress;
 mod repack;

@@ -97,7 +97,8 @@ impl JsonEditor<'_> {
     /// | characters of a text | appear once after that repair, unless one copy was edited |
     ///
     /// The second run still counts if the first one was removed, or its counter was set, before the replicas met. Two
-    /// different requests with one key both count, and are a [conflict](super::Reason::Reused).
+    /// different requests with one key both count, and are a [conflict](super::Reason::Reused). Nodes of `crdt-sync` wait for
+    /// the runs of all members, but not for those of guests: an addition that a guest brings late can count twice.
     ///
     /// Delivered units show at once. They are *held* until all replicas have them, because two runs could otherwise both sell
     /// them. Until then a sale that needs them gives [`Error::Rights`]. Nodes of `crdt-sync` release them, and make the

@@ -9,7 +9,8 @@ use core::hash::Hash;
 
 use siphasher::sip::SipHasher13;
 
-use crate::clock::Stamp;
+use crate::clock::{CausalContext, Stamp};
+use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
 use crate::json::{Json, JsonEditor};
 use crate::map::OrMap;
@@ -178,11 +179,26 @@ impl Json {
     /// Calls `each` for the notes that are useless when all replicas have them: holds, those of steps that ran once, and
     /// those that were written while their delivery was closed.
     pub(super) fn spare_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        self.spare_notes_of(&[RECEIPT, UNITS, ORIGINAL], each);
+    }
+
+    /// Like `spare_notes`, here and below, without the notes of creations. A guest can bring another creation at any time.
+    fn spare_receipts(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        if let Some(parts) = self.parts() {
+            self.spare_notes_of(&[RECEIPT, UNITS], each);
+            let values = parts.map.get().into_iter().flat_map(|map| map.values());
+            for child in values.chain(parts.list.get().into_iter().flatten()) {
+                child.json.spare_receipts(each);
+            }
+        } else if let Some(small) = self.small() {
+            small.children().for_each(|child| child.spare_receipts(each));
+        }
+    }
+
+    fn spare_notes_of(&self, steps: &[u8], each: &mut dyn FnMut(&[LocalDot])) {
         let has_open = self.indexed_notes(OPEN).next().is_some();
         for (topic, place) in self.notes() {
-            let ran_once = [RECEIPT, UNITS, ORIGINAL].contains(&topic.0)
-                && place.len() == 1
-                && !self.has_twin(*topic, place);
+            let ran_once = steps.contains(&topic.0) && place.len() == 1 && !self.has_twin(*topic, place);
             if ran_once || topic.0 == HOLD || [SHARE, BID].contains(&topic.0) && !has_open {
                 each(&place.dots().collect::<Vec<_>>());
             }
@@ -198,6 +214,23 @@ impl Json {
         floors
             .map(|(topic, place)| (id(topic), place.iter().map(|note| note.value.1).max().unwrap_or(0)))
             .collect()
+    }
+}
+
+impl Doc<Json> {
+    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that removes the receipts of requests, with about
+    /// `most` dots. Only the replicas that run requests must have `stable`.
+    #[doc(hidden)]
+    pub fn collect_receipts(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+        let mut dots = Vec::new();
+        self.spare_receipts(&mut |notes| {
+            let notes = notes.iter().map(|dot| self.ids().dot(*dot));
+            if dots.len() < most && notes.clone().all(|dot| stable.contains(dot)) {
+                dots.extend(notes);
+            }
+        });
+        crate::sort::ascending(&mut dots);
+        Delta::new(Vec::new(), dots.into_iter().collect())
     }
 }
 

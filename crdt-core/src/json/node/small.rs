@@ -354,7 +354,7 @@ impl Small {
         self.items().iter().rfind(|item| self.head.id(item) == id)
     }
 
-    fn children(&self) -> impl Iterator<Item = &Json> {
+    pub(super) fn children(&self) -> impl Iterator<Item = &Json> {
         self.fields().iter().map(|field| &field.json).chain(self.items().iter().map(|item| &item.json))
     }
 
