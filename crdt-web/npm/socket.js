@@ -3,6 +3,8 @@
 // `crdt-web/src/server/channels.rs` describes the messages. A server of version 0.1.1 has no channels. Its socket carries
 // whole messages of one document.
 
+import { canInflate, inflate } from "./inflate.js";
+
 /** The kinds of messages. */
 const [LAST, PIECE, CONTROL, CONFIRMATION] = [0, 1, 2, 3];
 /** The largest piece of a message, and the received bytes after which a side confirms them. */
@@ -75,6 +77,8 @@ export class Channel {
   sent = 0;
   /** @type {Uint8Array[]} */
   pieces = [];
+  /** @type {number | undefined} the length of the message in these pieces, if they are compressed */
+  inflatedLength;
   /** @type {Promise<object>[]} one for each socket so far; the fastest counts */
   greetings = [];
 
@@ -173,6 +177,8 @@ class Socket {
   #quiet = { seconds: 0, hasSent: false, askedAt: Infinity };
   /** @type {Record<string, ReturnType<typeof setTimeout>>} */
   #timers = {};
+  /** @type {(() => void)[] | undefined} the events of the socket that wait while a message is inflated */
+  #delayed;
 
   /**
    * @param {Channel} first
@@ -186,12 +192,13 @@ class Socket {
     let error;
     socket.binaryType = "arraybuffer";
     socket.onopen = () => this.#opened();
-    socket.onmessage = ({ data }) => this.#receive(data);
+    socket.onmessage = ({ data }) => this.#inOrder(() => this.#receive(data));
     socket.onerror = (/** @type {Event & { message?: string }} */ { message }) => {
       // The package `ws` tells the status of a refused request. Browsers do not.
       error = message?.includes("server response") ? new Error(message) : undefined;
     };
-    socket.onclose = ({ code, reason }) => this.#end({ code, reason, error }, this.#state === "greeting" && code !== 1006);
+    socket.onclose = ({ code, reason }) =>
+      this.#inOrder(() => this.#end({ code, reason, error }, this.#state === "greeting" && code !== 1006));
     if (first.key) {
       pool.set(first.key, this);
     }
@@ -238,7 +245,7 @@ class Socket {
   #opened() {
     if (this.#state === "connecting") {
       this.#state = "greeting";
-      this.#greet(this.#first, (greeting) => this.#socket.send(JSON.stringify({ ...greeting, channels: true })));
+      this.#greet(this.#first, (greeting) => this.#socket.send(JSON.stringify({ ...greeting, channels: true, deflate: canInflate() })));
     }
   }
 
@@ -322,18 +329,54 @@ class Socket {
     if (channel && kind === CONTROL) {
       this.#obey(channel, JSON.parse(new TextDecoder().decode(body)));
     } else if (channel?.pieces.push(body) && kind === LAST) {
-      channel.owner?.receive(joined(channel.pieces.splice(0)));
+      if (channel.inflatedLength === undefined) {
+        channel.owner?.receive(joined(channel.pieces.splice(0)));
+      } else {
+        this.#inflate(channel, channel.inflatedLength);
+      }
+    }
+  }
+
+  /**
+   * Delivers a compressed message, and then the later events. These are not confirmed yet, so the server's window limits them.
+   * @param {Channel} channel
+   * @param {number} length
+   */
+  async #inflate(channel, length) {
+    this.#delayed = [];
+    channel.inflatedLength = undefined;
+    try {
+      const message = await inflate(channel.pieces.splice(0), length);
+      if (channel.socket === this) {
+        channel.owner?.receive(message);
+      }
+    } catch (error) {
+      this.#end({ error });
+    }
+    const events = this.#delayed;
+    this.#delayed = undefined;
+    events.forEach((event) => this.#inOrder(event));
+  }
+
+  /** @param {() => void} event */
+  #inOrder(event) {
+    if (this.#delayed) {
+      this.#delayed.push(event);
+    } else {
+      event();
     }
   }
 
   /**
    * @param {Channel} channel
-   * @param {{ close?: number, reason?: string }} message
+   * @param {{ close?: number, reason?: string, deflated?: number }} message
    */
   #obey(channel, message) {
     if (message.close) {
       this.#byId.delete(Number(channel.id));
       channel.end({ code: message.close, reason: message.reason });
+    } else if (message.deflated !== undefined) {
+      channel.inflatedLength = message.deflated;
     } else if (channel.isWelcome) {
       channel.owner?.control(message);
     } else {

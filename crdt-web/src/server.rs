@@ -262,6 +262,9 @@ struct Greeting {
     /// Whether the page can use channels.
     #[serde(default)]
     channels: bool,
+    /// Whether the page can inflate messages, on all channels of the socket.
+    #[serde(default)]
+    deflate: bool,
     #[serde(default)]
     document: String,
     after: Option<String>,
@@ -295,10 +298,11 @@ where
     let ended = async {
         let greeting = greeting(&mut socket).await?;
         let has_channels = greeting.channels;
+        let deflates = greeting.deflate;
         // The task would otherwise keep the room for the admission as long as the socket lasts.
         let link = Box::pin(admitted(greeting, admit)).await?;
         let ended = match has_channels {
-            true => channels::exchange(link, further, &mut socket).await,
+            true => channels::exchange(link, further, deflates, &mut socket).await,
             false => exchange(link, &mut socket).await,
         };
         ended.map_or(Ok(()), Err)

@@ -11,6 +11,9 @@
 //! | `{"presence": text or null}` | page | the value of the page |
 //! | `{"other": id, "user", "presence": text or null}` | server | the value of another page |
 //! | `{"problem": text}` | server | the last value was refused |
+//! | `{"deflated": length}` | server | the next message of the protocol is in the zlib format, and inflates to this length |
+//!
+//! The server compresses only if the first greeting of the socket has `"deflate": true`, and only messages of up to 4 MiB.
 //!
 //! Both sides skip unknown control messages, and messages for a channel that has ended. The server closes a socket that has
 //! had no channel for two seconds. A page checks a quiet server with an invalid greeting, whose refusal must end only
@@ -18,12 +21,15 @@
 
 use std::collections::HashMap;
 use std::future::{pending, ready};
+use std::io::Write;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::ws::{Message, WebSocket, close_code};
+use flate2::Compression;
+use flate2::write::ZlibEncoder;
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -32,10 +38,12 @@ use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::race::race;
 use super::window::Window;
-use super::{FAREWELL, Further, Link, Opening, PING, Refusal, SILENCE, document, read_greeting};
+use super::{FAREWELL, Further, Link, MAX_MESSAGE, Opening, PING, Refusal, SILENCE, document, read_greeting};
 
 /// The largest part of a message of the protocol in one message of the socket.
 pub(super) const PIECE: usize = 8 << 10;
+/// The smallest message in bytes that is worth the start of a compressor.
+const LEAST_DEFLATED: usize = 2 << 10;
 /// The received bytes after which a side confirms them.
 const CONFIRM: usize = 8 << 10;
 /// The received bytes that the documents of a socket may hold, in incomplete or waiting messages.
@@ -70,6 +78,7 @@ pub(super) struct Received {
 /// Sends the messages of one document. Documents take turns, piece by piece.
 pub(super) struct Outbox {
     channel: u64,
+    deflates: bool,
     messages: mpsc::Sender<Vec<u8>>,
     progress: watch::Receiver<Duration>,
 }
@@ -81,7 +90,11 @@ impl Outbox {
     }
 
     pub(super) async fn data(&self, message: &[u8]) {
-        let mut pieces = message.chunks(PIECE).peekable();
+        let deflated = if self.deflates { deflate(message) } else { None };
+        if deflated.is_some() {
+            self.control(&serde_json::json!({ "deflated": message.len() })).await;
+        }
+        let mut pieces = deflated.as_deref().unwrap_or(message).chunks(PIECE).peekable();
         while let Some(piece) = pieces.next() {
             self.send(if pieces.peek().is_some() { Kind::Piece } else { Kind::Last }, piece).await;
         }
@@ -108,6 +121,7 @@ struct Flow {
 /// The documents of a socket.
 struct Channels {
     further: Option<Further>,
+    deflates: bool,
     inboxes: HashMap<u64, mpsc::Sender<Received>>,
     /// Each task returns its channel.
     tasks: JoinSet<u64>,
@@ -122,6 +136,7 @@ struct Channels {
 pub(super) async fn exchange(
     mut first: Link,
     further: Option<Further>,
+    deflates: bool,
     socket: &mut WebSocket,
 ) -> Option<Refusal> {
     let mut welcome = first.welcome.take();
@@ -135,6 +150,7 @@ pub(super) async fn exchange(
     let room = Arc::new(Semaphore::new(INBOX_BYTES));
     let mut channels = Channels {
         further,
+        deflates,
         inboxes: HashMap::new(),
         tasks: JoinSet::new(),
         last: 0,
@@ -278,13 +294,28 @@ impl Channels {
 
     fn open(&mut self, channel: u64, opening: Opening) {
         let (inbox, received) = mpsc::channel(INBOX_MESSAGES);
-        let outbox = Outbox { channel, messages: self.messages.clone(), progress: self.progress.subscribe() };
+        let outbox = Outbox {
+            channel,
+            deflates: self.deflates,
+            messages: self.messages.clone(),
+            progress: self.progress.subscribe(),
+        };
         self.inboxes.insert(channel, inbox);
         self.tasks.spawn(async move {
             document::serve(opening, received, outbox).await;
             channel
         });
     }
+}
+
+/// Returns the compressed form of a large message, if that saves an eighth.
+fn deflate(message: &[u8]) -> Option<Vec<u8>> {
+    if !(LEAST_DEFLATED..=MAX_MESSAGE).contains(&message.len()) {
+        return None;
+    }
+    let mut encoder = ZlibEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(message).ok()?;
+    encoder.finish().ok().filter(|deflated| deflated.len() <= message.len() / 8 * 7)
 }
 
 fn encode(channel: u64, kind: Kind, body: &[u8]) -> Vec<u8> {
