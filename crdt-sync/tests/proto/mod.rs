@@ -27,5 +27,6 @@ mod trees;
 mod unreadable;
 mod upgrade;
 mod vectors;
+mod visits;
 mod walks;
 mod writes;

@@ -3,6 +3,7 @@
 //! The protocol is compiled once, not for each document type. It therefore uses the trait [`Document`], which
 //! has bytes, dots and timestamps only. [`Typed`] implements it for one document type.
 
+mod chunk_cache;
 mod empty;
 pub(super) mod guest_changes;
 mod typed;
@@ -73,6 +74,11 @@ pub(crate) trait Document: Any {
 
     /// Returns the bytes of the staged delta, or `None` if the old format needs more than `max_bytes` for it.
     fn encode_staged(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError>;
+
+    /// Returns whether the staged delta adds the receipt of a JSON request.
+    fn has_staged_receipt(&self) -> bool {
+        false
+    }
 
     /// Returns whether the staged delta is empty.
     fn has_nothing_staged(&self) -> bool;
@@ -205,6 +211,7 @@ pub(crate) trait Document: Any {
 pub(crate) struct TransferId(u64);
 
 /// A chunk of a state transfer.
+#[derive(Clone)]
 pub(crate) struct Chunk {
     pub(crate) bytes: Vec<u8>,
     pub(crate) entries: usize,
@@ -217,6 +224,14 @@ pub(crate) struct MaxChunk {
     pub(crate) entries: usize,
     /// Whether they are in version 6 of the format.
     pub(crate) is_compact: bool,
+    /// Whether the receiver is a guest. Many guests need the same chunks.
+    pub(crate) is_for_guest: bool,
+}
+
+impl MaxChunk {
+    pub(crate) fn fits(&self, chunk: &Chunk) -> bool {
+        chunk.bytes.len() <= self.bytes && chunk.entries <= self.entries
+    }
 }
 
 /// The path of a counter for which an edit used rights, and how many rights were missing.

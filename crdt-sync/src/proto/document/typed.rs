@@ -13,6 +13,7 @@ use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
 use crdt_core::{Delta, Doc, Dot, Journal, Json, Observed, Past, Replica, ReplicaId, Span, Walk};
 
+use super::chunk_cache::ChunkCache;
 use super::guest_changes::GuestChanges;
 use super::{Chunk, Document, Drawn, Form, MaxChunk, TransferId, is_tree, merge_staged};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
@@ -40,6 +41,8 @@ pub(crate) struct Parts<T: Wire> {
     /// The current state transfers, in the order of their start. There are only a few.
     transfers: Vec<Passage<T>>,
     last_transfer: u64,
+    /// The build for guests has none.
+    cache: [Option<Box<ChunkCache>>; CAN_BE_MEMBER as usize],
 }
 
 /// A reader that follows the changes of a document.
@@ -58,6 +61,9 @@ struct Passage<T: Wire> {
 }
 
 impl<T: Wire> Typed<T> {
+    /// Keeps the code for the cache out of the types that cannot be JSON.
+    const HAS_CACHE: bool = CAN_BE_MEMBER && T::GAINS_RIGHTS;
+
     /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
     #[inline(never)]
     pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
@@ -73,6 +79,7 @@ impl<T: Wire> Typed<T> {
             watched: Vec::new(),
             transfers: Vec::new(),
             last_transfer: 0,
+            cache: Default::default(),
         })))
     }
 }
@@ -204,6 +211,10 @@ impl<T: Wire> Parts<T> {
         delta
     }
 
+    fn cache(&mut self) -> Option<&mut ChunkCache> {
+        self.cache.first_mut()?.as_deref_mut()
+    }
+
     fn passage(&self, transfer: TransferId) -> &Passage<T> {
         let passage = self.transfers.iter().find(|passage| passage.id == transfer);
         passage.expect("the state transfer is still running")
@@ -281,6 +292,12 @@ impl<T: Wire> Document for Typed<T> {
         self.encode(&self.staged, self.is_compact, max_bytes)
     }
 
+    #[cfg(not(crdt_guest))]
+    fn has_staged_receipt(&self) -> bool {
+        let json = self.json().zip((&self.staged as &dyn Any).downcast_ref());
+        json.is_some_and(|(json, staged)| adds_receipt(json, staged))
+    }
+
     fn has_nothing_staged(&self) -> bool {
         self.staged.is_empty()
     }
@@ -347,7 +364,18 @@ impl<T: Wire> Document for Typed<T> {
         most: MaxChunk,
     ) -> TransferId {
         self.last_transfer += 1;
-        let (id, transfer) = (TransferId(self.last_transfer), self.doc.walk(receiver, keep_at_most));
+        let id = TransferId(self.last_transfer);
+        let Parts { doc, cache, .. } = &mut **self;
+        let transfer = if Self::HAS_CACHE
+            && most.is_for_guest
+            && most.is_compact
+            && receiver.is_empty()
+            && let Some((cache, json)) = cache.first_mut().zip((doc as &dyn Any).downcast_ref())
+        {
+            doc.walk(&cache.get_or_insert_default().begin(id, json, most), keep_at_most)
+        } else {
+            doc.walk(receiver, keep_at_most)
+        };
         let transfer = if most.is_compact { transfer.in_runs() } else { transfer };
         self.transfers.push(Passage { id, transfer, is_overflown: false, most, names: 0 });
         id
@@ -355,6 +383,11 @@ impl<T: Wire> Document for Typed<T> {
 
     fn end_transfer(&mut self, transfer: TransferId) {
         self.transfers.retain(|passage| passage.id != transfer);
+        if Self::HAS_CACHE
+            && let Some(cache) = self.cache()
+        {
+            cache.end(transfer);
+        }
     }
 
     fn compare(&mut self, transfer: TransferId, salt: u64, pieces: usize) -> Vec<Span> {
@@ -380,6 +413,19 @@ impl<T: Wire> Document for Typed<T> {
         max_bytes: usize,
     ) -> Option<Result<Chunk, EncodeError>> {
         let at = self.transfers.iter().position(|passage| passage.id == transfer)?;
+        let id = transfer;
+        let mut compact_entries = max_entries.saturating_mul(COMPACT_CHUNK);
+        let has_short_names = self.transfers[at].names < max_bytes / 2;
+        if Self::HAS_CACHE
+            && let Some(cache) = self.cache()
+        {
+            if let Some(chunk) = cache.next(id) {
+                return Some(Ok(chunk));
+            }
+            if has_short_names {
+                compact_entries = compact_entries.min(cache.max_entries(id));
+            }
+        }
         let Parts { transfers, doc, .. } = &mut **self;
         let Passage { transfer, most, names, .. } = &mut transfers[at];
         let is_compact = T::SHARES_PATHS && most.is_compact;
@@ -398,8 +444,7 @@ impl<T: Wire> Document for Typed<T> {
             bytes.len() - before
         };
         // With as much content as names, repeated paths cost a constant factor for any pattern of edits.
-        let compact =
-            (max_entries.saturating_mul(COMPACT_CHUNK).min(room / 8), max_bytes.max(*names).min(room));
+        let compact = (compact_entries.min(room / 8), max_bytes.max(*names).min(room));
         let (max_entries, max_bytes) = if is_compact { compact } else { (max_entries, max_bytes) };
         let delta = transfer.next_chunk(doc, max_entries, max_bytes, weigh)?;
         let bytes = match self.encode(&delta, is_compact, usize::MAX) {
@@ -408,11 +453,17 @@ impl<T: Wire> Document for Typed<T> {
         };
         // Half, because `content` is an estimate. Otherwise its error could add up from chunk to chunk.
         self.transfers[at].names = scale.map_or(0, |scale| bytes.len().saturating_sub(scale.content()) / 2);
-        Some(Ok(Chunk { bytes, entries: delta.first_dots().len() }))
+        let chunk = Chunk { bytes, entries: delta.first_dots().len() };
+        if Self::HAS_CACHE
+            && let Some((cache, delta)) = self.cache().zip((&delta as &dyn Any).downcast_ref())
+        {
+            cache.add(id, delta, &chunk);
+        }
+        Some(Ok(chunk))
     }
 
     fn heap_bytes(&self) -> usize {
-        self.doc.stats().bytes
+        self.doc.stats().bytes + self.cache.iter().flatten().map(|cache| cache.heap_bytes()).sum::<usize>()
     }
 
     fn live_len(&self) -> usize {
@@ -487,6 +538,12 @@ impl<T: Wire> Document for Typed<T> {
             &mut |_, _| true,
         )
     }
+}
+
+#[cfg(not(crdt_guest))]
+fn adds_receipt(doc: &Doc<Json>, delta: &Delta<Json>) -> bool {
+    use crdt_core::json::Content;
+    doc.offered(delta).writes().any(|write| !write.is_removal && matches!(write.content, Content::Receipt))
 }
 
 /// Returns the path of an entry as bytes.

@@ -182,7 +182,32 @@ impl Machine {
             || reclaims
             || self.requests_need_stability()
             || self.guests_need_stability()
-            || self.is_collector() && self.state.doc().has_tombstones()
+            || self.is_collector() && self.has_garbage()
+    }
+
+    /// Returns whether an agreement would let the collector remove entries.
+    fn has_garbage(&self) -> bool {
+        let doc = self.state.doc();
+        if !self.waits_for_guests() {
+            return doc.has_tombstones();
+        }
+        CAN_BE_MEMBER
+            && doc.json().is_some_and(|json| {
+                doc.unreadable_len() == 0 && !json.collect_receipts(&json.context(), 1).is_empty()
+            })
+    }
+
+    /// Stages the removal of tombstones. If a guest may bring older writes, only the receipts of requests go, because pages
+    /// run no requests.
+    fn stage_garbage(&mut self, stable: &CausalContext, most: usize) -> bool {
+        let waits_for_guests = self.waits_for_guests();
+        let doc = self.state.doc_mut();
+        if !waits_for_guests {
+            return doc.stage_collection(stable, most);
+        }
+        CAN_BE_MEMBER
+            && doc.unreadable_len() == 0
+            && doc.stage_json(&|json| json.collect_receipts(stable, most))
     }
 
     /// Makes a node with few links visit the members that have not agreed yet, some at a time.
@@ -197,12 +222,8 @@ impl Machine {
         }
     }
 
-    /// Returns whether this node removes the tombstones: it has the lowest name of all linked members. No node does
-    /// if a guest may bring older writes.
+    /// Returns whether this node removes the tombstones: it has the lowest name of all linked members.
     fn is_collector(&self) -> bool {
-        if self.waits_for_guests() {
-            return false;
-        }
         if self.config.few_links {
             return self.roster.others().all(|name| name > self.config.name.as_str());
         }
@@ -261,7 +282,7 @@ impl Machine {
         let most = (self.config.walk_stash / 2).min(self.config.max_update_bytes / 32).max(1);
         let is_staged = self.stage_agreed_requests(stable, most)
             || self.stage_spare_receipts(stable, most)
-            || self.is_collector() && self.state.doc_mut().stage_collection(stable, most);
+            || self.is_collector() && self.stage_garbage(stable, most);
         is_staged && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
     }
 }

@@ -224,7 +224,12 @@ impl Machine {
         peer.transfers.undurable_until = undurable_until;
         let of = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
         let entries = if peer.limits_each_link { usize::MAX } else { of(peer.accepts.update_bytes) };
-        let most = MaxChunk { bytes: of(peer.accepts.chunk_bytes), entries, is_compact: peer.takes_trees };
+        let most = MaxChunk {
+            bytes: of(peer.accepts.chunk_bytes),
+            entries,
+            is_compact: peer.takes_trees,
+            is_for_guest: !peer.is_member(),
+        };
         self.state.give(id, transfer, (context, most), now, &self.config);
         self.counters.walks_out += 1;
         self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });

@@ -9,9 +9,11 @@ use rand::Rng;
 use super::Machine;
 use super::rights::TRANSFER;
 use crate::proto::checked::GuestKey;
+use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::event::Event;
+use crate::proto::peer::{Peer, Role};
 use crate::proto::rights::InheritedRights;
 use crate::proto::state::Writer;
 use crate::proto::time::Now;
@@ -182,7 +184,18 @@ impl Machine {
         now: Now,
     ) -> Result<Option<Dot>, UpdateError> {
         let max_bytes = if restores { MAX_RESTORED_BYTES } else { self.config.max_update_bytes };
+        // After a crash, a guest could bring this run of a request back when the receipt of its repeat is gone.
+        let returns_updates = |peer: &Peer| peer.role == Role::Guest && peer.checked.is_none();
+        let needs_store = CAN_BE_MEMBER
+            && self.peers.values().any(returns_updates)
+            && self.state.doc().has_staged_receipt();
         let written = self.commit(drawn, max_bytes, now);
+        if needs_store
+            && matches!(written, Ok(Some(_)))
+            && let Some(disk) = &mut self.disk
+        {
+            disk.await_durable(self.state.log().end());
+        }
         if !self.has_edited && matches!(written, Ok(Some(_))) {
             self.has_edited = true;
             self.keep_shape();

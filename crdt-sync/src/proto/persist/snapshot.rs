@@ -38,7 +38,12 @@ impl Saving {
         claims: u64,
         config: &Config,
     ) -> Self {
-        let most = MaxChunk { bytes: usize::MAX, entries: usize::MAX, is_compact: head.is_compact };
+        let most = MaxChunk {
+            bytes: usize::MAX,
+            entries: usize::MAX,
+            is_compact: head.is_compact,
+            is_for_guest: false,
+        };
         let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash, most);
         Self {
             transfer,

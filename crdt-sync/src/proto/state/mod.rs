@@ -562,7 +562,7 @@ mod tests {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
         let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
         let state: &mut State = &mut typed;
-        let most = MaxChunk { bytes: 1024, entries: 1024, is_compact: false };
+        let most = MaxChunk { bytes: 1024, entries: 1024, is_compact: false, is_for_guest: false };
         for id in [1, 2] {
             state.give(peer, id, (&nothing, most), Now::default(), &config);
             state.save(&config);

@@ -7,7 +7,7 @@ use crdt_core::clock::CausalContext;
 
 use super::receiver::PROGRESS;
 use crate::proto::config::Config;
-use crate::proto::document::{Chunk, Document, MaxChunk, TransferId};
+use crate::proto::document::{Document, MaxChunk, TransferId};
 use crate::proto::frame::{Frame, max_spans};
 use crate::proto::log::Position;
 
@@ -199,8 +199,7 @@ impl OutgoingTransfer {
         let next = doc.next_chunk(self.transfer, most, config.batch_bytes);
         let Some(chunk) = next else { return false };
         self.is_bare = chunk.as_ref().is_ok_and(|chunk| chunk.entries == 0);
-        let fits = |chunk: &Chunk| chunk.bytes.len() <= self.most.bytes && chunk.entries <= self.most.entries;
-        if !chunk.as_ref().is_ok_and(fits) {
+        if !chunk.as_ref().is_ok_and(|chunk| self.most.fits(chunk)) {
             self.too_large = Some(chunk.as_ref().map_or(usize::MAX, |chunk| chunk.bytes.len()));
         }
         (self.chunk, self.out) = (chunk.map_or_else(|_| Vec::new(), |chunk| chunk.bytes), 0);

@@ -1,0 +1,76 @@
+//! Encoded chunks of a JSON document, for the next guest without a copy.
+//!
+//! A chunk is sent again only if all its entries are still live, and their paths have no further ones. So the guest gets
+//! the same entries as from a new walk, and no removed value.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crdt_core::clock::CausalContext;
+use crdt_core::{Delta, Doc, Json};
+
+use super::{Chunk, MaxChunk, TransferId};
+
+/// The entries of a chunk for the cache. One change makes the node encode this many again.
+const ENTRIES: usize = 2048;
+/// Smaller chunks are not kept. Otherwise each guest would add one with the changes since the last guest.
+const LEAST_BYTES: usize = 4 << 10;
+
+#[derive(Default)]
+pub(super) struct ChunkCache {
+    /// Each with the dots of its entries. No dot is in two chunks.
+    chunks: Vec<(CausalContext, Arc<Chunk>)>,
+    /// The dots of all chunks.
+    dots: CausalContext,
+    /// The transfers that use the cache, and the chunks that they have not sent yet.
+    transfers: Vec<(TransferId, VecDeque<Arc<Chunk>>)>,
+}
+
+impl ChunkCache {
+    /// Begins a transfer with the chunks that are still valid. Returns their dots, which the walk must leave out.
+    pub(super) fn begin(&mut self, id: TransferId, doc: &Doc<Json>, most: MaxChunk) -> CausalContext {
+        if !self.chunks.is_empty() {
+            let outdated = doc.outdated(&self.dots);
+            self.chunks.retain(|(dots, chunk)| most.fits(chunk) && dots.intersection(&outdated).is_empty());
+            self.dots = CausalContext::default();
+            for (dots, _) in &self.chunks {
+                self.dots.union_with(dots);
+            }
+        }
+        self.transfers.push((id, self.chunks.iter().map(|(_, chunk)| chunk.clone()).collect()));
+        self.dots.clone()
+    }
+
+    pub(super) fn end(&mut self, id: TransferId) {
+        self.transfers.retain(|(other, _)| *other != id);
+    }
+
+    pub(super) fn next(&mut self, id: TransferId) -> Option<Chunk> {
+        let (_, chunks) = self.transfers.iter_mut().find(|(other, _)| *other == id)?;
+        chunks.pop_front().map(Arc::unwrap_or_clone)
+    }
+
+    /// Returns the largest number of entries for a new chunk of a transfer.
+    pub(super) fn max_entries(&self, id: TransferId) -> usize {
+        if self.serves(id) { ENTRIES } else { usize::MAX }
+    }
+
+    /// Keeps a new chunk, unless a concurrent transfer has added one of its entries.
+    pub(super) fn add(&mut self, id: TransferId, delta: &Delta<Json>, chunk: &Chunk) {
+        if self.serves(id) && chunk.bytes.len() >= LEAST_BYTES && delta.dead().is_empty() {
+            let dots = delta.live();
+            if dots.intersection(&self.dots).is_empty() {
+                self.dots.union_with(&dots);
+                self.chunks.push((dots, Arc::new(chunk.clone())));
+            }
+        }
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.chunks.iter().map(|(_, chunk)| chunk.bytes.len()).sum()
+    }
+
+    fn serves(&self, id: TransferId) -> bool {
+        self.transfers.iter().any(|(other, _)| *other == id)
+    }
+}
