@@ -66,8 +66,9 @@ pub struct NetConfig {
     /// round trip longer, unless a caller waits for the copy of a small change. Default 30 s.
     pub rest_after: Duration,
 
-    /// About how much memory named documents may take, in bytes. Beyond it, the host loads no further document for
-    /// peers, and they try again later. The program can still open documents. Default 1 GiB.
+    /// About how much memory named documents may take, in bytes. Beyond it, the least recently used documents without a
+    /// handle leave memory early. Until there is room, the host loads no further document for peers, and they try again later.
+    /// The program can always open documents. Default 1 GiB.
     pub awake_bytes: usize,
 
     /// How long [`shutdown`](crate::Node::shutdown) waits for peers to receive the remaining data. Default 2

@@ -10,6 +10,7 @@ mod donor;
 mod drains;
 mod durable;
 mod embedding;
+mod eviction;
 mod exits;
 mod few;
 mod handshake;

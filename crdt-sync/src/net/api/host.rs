@@ -17,6 +17,7 @@ use crate::net::status::store_health::Health;
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::documents;
+use crate::net::tasks::evict;
 use crate::net::tasks::expiry;
 use crate::net::tasks::readiness;
 use crate::net::tasks::shutdown;
@@ -132,6 +133,7 @@ impl Host {
         }
         if node.loaded().is_first_use() {
             self.hub().offer(name);
+            evict::make_room(self.hub(), name).await;
         }
         Ok(node)
     }
@@ -179,7 +181,8 @@ impl Host {
     /// Returns the number of named documents, in memory or at rest.
     #[must_use]
     pub fn document_count(&self) -> usize {
-        self.hub().documents.count_listed(&self.hub().expired())
+        drop(self.hub().update_expired());
+        self.hub().documents.count_listed()
     }
 
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
@@ -192,7 +195,8 @@ impl Host {
     /// `after`. That name need not exist, and is empty for the first page. The call does not read the names of other pages.
     #[must_use]
     pub fn documents_after(&self, prefix: &str, after: &str, limit: usize) -> Vec<String> {
-        self.hub().documents.listed((prefix, after), limit, &self.hub().expired())
+        drop(self.hub().update_expired());
+        self.hub().documents.listed((prefix, after), limit)
     }
 
     /// Like [`documents`](Host::documents), with those that have expired or have [no value](crate::HostBuilder::list_only).

@@ -41,8 +41,6 @@ impl Alarm {
 /// A document that periodic tasks skip.
 pub(in crate::net) struct Dormant {
     pub(in crate::net) figures: Figures,
-    /// Its memory in bytes.
-    pub(in crate::net) bytes: usize,
     pub(in crate::net) until: Option<Instant>,
 }
 
@@ -62,7 +60,6 @@ pub(super) struct Activity {
     deadlines: BTreeSet<(Instant, Key)>,
     /// The figures of all dormant documents, unless one has come or gone since.
     sum: Option<Figures>,
-    bytes: usize,
 }
 
 impl Activity {
@@ -77,7 +74,6 @@ impl Activity {
         let Some(bucket) = self.dormant.get_mut(&key[0]) else { return self.active.remove(key) };
         let Some(dormant) = bucket.documents.remove(key) else { return self.active.remove(key) };
         (bucket.sum, self.sum) = (None, None);
-        self.bytes -= dormant.bytes;
         if let Some(until) = dormant.until {
             self.deadlines.remove(&(until, *key));
         }
@@ -90,7 +86,6 @@ impl Activity {
         if !alarm.is_set.load(Ordering::Acquire) || !self.active.remove(key) {
             return;
         }
-        self.bytes += dormant.bytes;
         self.deadlines.extend(dormant.until.map(|until| (until, *key)));
         let bucket = self.dormant.entry(key[0]).or_default();
         (bucket.sum, self.sum) = (None, None);
@@ -112,7 +107,7 @@ impl Activity {
         let buckets = std::mem::take(&mut self.dormant).into_values();
         self.active.extend(buckets.flat_map(|bucket| bucket.documents.into_keys()));
         self.deadlines.clear();
-        (self.sum, self.bytes) = (None, 0);
+        self.sum = None;
     }
 
     /// Returns the figures of the dormant documents.
@@ -122,11 +117,6 @@ impl Activity {
                 &*sum.get_or_insert_with(|| Figures::sum(documents.values().map(|dormant| &dormant.figures)))
             }))
         })
-    }
-
-    /// Returns the memory of the dormant documents in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
     }
 
     pub(super) fn active(&self) -> impl Iterator<Item = &Key> {

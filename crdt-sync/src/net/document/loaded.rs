@@ -12,6 +12,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
 use super::activity::Alarm;
+use super::weight::Weight;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::replicated::SharedMachine;
@@ -85,8 +86,7 @@ pub(in crate::net) struct Loaded {
     active: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
     pub(in crate::net) attached: AtomicU64,
-    /// The memory that the document takes, in bytes, and the number of updates when it was measured.
-    size: Mutex<(usize, u64)>,
+    pub(in crate::net) weight: Weight,
     /// Whether the application had a handle since the document is in memory.
     was_used: AtomicBool,
     /// Whether each peer that answered lets this host write, by name.
@@ -147,7 +147,7 @@ impl Loaded {
             greeted: AtomicU64::new(0),
             active: Mutex::new(((0, 0, 0), env::instant())),
             attached: AtomicU64::new(0),
-            size: Mutex::default(),
+            weight: Weight::default(),
             was_used: AtomicBool::new(false),
             grants: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -198,6 +198,7 @@ impl Loaded {
 
     /// Counts the end of a handle.
     pub(in crate::net) fn dropped(&self) {
+        self.weight.touch();
         self.handles.fetch_sub(1, Ordering::AcqRel);
         self.alarm.ring();
     }
@@ -223,17 +224,9 @@ impl Loaded {
         active.1.elapsed()
     }
 
-    /// Returns about how much memory the document takes, in bytes. Measures it again after many updates, because that
-    /// reads the whole document.
-    pub(in crate::net) fn measure(&self) -> usize {
-        let updates = self.read(|engine| engine.vector().len());
-        let (size, then) = *self.size.lock();
-        if size > 0 && updates <= then + then / 8 + 16 {
-            return size;
-        }
-        let size = self.read(Machine::memory);
-        *self.size.lock() = (size, updates);
-        size
+    /// Updates the memory that the host counts for this document.
+    pub(in crate::net) fn measure(&self) {
+        self.read(|engine| self.weight.measure(engine));
     }
 
     /// Notes that a substream for the document has ended, and that the peer may lack the next update.

@@ -4,6 +4,7 @@
 //! - `placed`: the placement of the host with its certainty
 //! - `store`: the open store of a host
 //! - `activity`: the loaded documents that periodic tasks can skip
+//! - `weight`: the memory and the last use of a loaded document
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents that wait for the store
 //! - `tombstones`: the deleted names, and the deletions that wait for the store
@@ -25,3 +26,4 @@ pub(super) mod store;
 pub(super) mod summary;
 pub(super) mod tombstones;
 pub(super) mod typed;
+mod weight;

@@ -1,7 +1,7 @@
 //! The named documents of a host: in memory, or at rest in its store.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, Deref, RangeInclusive};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::activity::{Activity, Dormant};
 use super::loaded::Loaded;
@@ -16,6 +17,7 @@ use super::summary::{Summaries, Summary};
 use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
 use crate::net::env;
 use crate::net::status::totals::{Figures, Totals};
+use crate::proto::eviction::{FULL_IDLE, Overflow};
 use crate::proto::{Digest, Key, Machine, ParkedWriter, Terms, key_of};
 use crate::store::DocumentInfo;
 
@@ -31,13 +33,25 @@ pub(in crate::net) struct Documents {
     /// One document is loaded at a time, because there is one store.
     pub(in crate::net) loading: Arc<tokio::sync::Mutex<()>>,
     /// About how much memory the documents take, in bytes.
-    bytes: AtomicUsize,
+    bytes: Arc<AtomicUsize>,
+    /// One caller at a time evicts documents for the limit of memory. The others wait, so that they cannot outrun it.
+    pub(in crate::net) room: tokio::sync::Mutex<Room>,
+    /// The documents that have expired or come back, until the feed lists them. Take this lock before all others.
+    pub(in crate::net) expiry_changes: Mutex<BTreeSet<Key>>,
     /// Whether a document was forgotten since the start. After an error, the store can still have it.
     pub(in crate::net) has_forgotten: AtomicBool,
     /// Set if the host lists only documents with a value.
     pub(in crate::net) value_check: OnceLock<ValueCheck>,
     /// Set if the host counts the conflicts of resting documents.
     pub(in crate::net) summaries: OnceLock<Summaries>,
+}
+
+/// The state of the evictions for the limit of memory.
+#[derive(Default)]
+pub(in crate::net) struct Room {
+    pub(in crate::net) overflow: Overflow,
+    /// The documents that the program has opened, and that may have grown since.
+    pub(in crate::net) unmeasured: VecDeque<Key>,
 }
 
 /// All documents by their keys. A document is in one of the two maps.
@@ -52,6 +66,9 @@ struct Table {
     drafts: BTreeSet<Key>,
     /// The documents and drafts that are known to have no value.
     valueless: BTreeSet<Key>,
+    /// The keys whose deadline has passed, and those among them that would be listed otherwise.
+    expired: BTreeSet<Key>,
+    hidden: BTreeSet<Key>,
     /// The open conflicts of documents without a type, as of their last count. Most documents have none, and no entry.
     counted: BTreeMap<Key, usize>,
     /// The documents that wait for this count, and whether the host counts at all.
@@ -82,6 +99,8 @@ struct Evicted {
 
 /// The part of [`Table::past`] that an engine counts again when the document is loaded.
 struct Share {
+    /// The time of the eviction, if the program has used the document.
+    evicted_at: Option<Instant>,
     updates: u64,
     unreadable: usize,
     stranded_rights: u128,
@@ -97,6 +116,15 @@ impl Table {
 
     fn is_listed(&self, key: &Key) -> bool {
         self.contains(key) && !self.valueless.contains(key)
+    }
+
+    /// Call it after each change that can list, unlist or expire a document.
+    fn update_hidden(&mut self, key: Key) {
+        if self.expired.contains(&key) && self.is_listed(&key) {
+            self.hidden.insert(key);
+        } else {
+            self.hidden.remove(&key);
+        }
     }
 
     /// Removes a document from the indexes. Call it before its removal from the maps.
@@ -118,6 +146,7 @@ impl Table {
         } else {
             self.valueless.insert(key);
         }
+        self.update_hidden(key);
     }
 
     /// Adds the figures of a document that leaves memory.
@@ -128,6 +157,7 @@ impl Table {
         self.conflict_bytes += conflicts.as_ref().map_or(0, |(_, bytes)| *bytes);
         self.past.add(&totals);
         Share {
+            evicted_at: (entry.loaded.opened() > 0).then(env::instant),
             updates: totals.updates,
             unreadable: totals.unreadable,
             stranded_rights: totals.stranded_rights,
@@ -287,14 +317,26 @@ impl Documents {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Notes how much memory the documents take, in bytes.
-    pub(in crate::net) fn measured(&self, bytes: usize) {
-        self.bytes.store(bytes, Ordering::Relaxed);
+    /// Returns whether a document has left memory a moment ago.
+    pub(in crate::net) fn was_just_evicted(&self, key: &Key) -> bool {
+        let evicted_at = self.table().evicted.get(key).and_then(|evicted| evicted.share.as_ref()?.evicted_at);
+        evicted_at.is_some_and(|at| at.elapsed() < FULL_IDLE)
+    }
+
+    /// Returns the time since the last use, the key and the size of each document that may make room for others.
+    pub(in crate::net) fn displaceable(&self) -> Vec<(Duration, Key, usize)> {
+        let (table, now) = (self.table(), env::instant());
+        let free = table.loaded.iter().filter(|(_, entry)| !entry.loaded.has_handles());
+        free.filter_map(|(key, Entry { loaded, .. })| {
+            Some((loaded.weight.idle(now)?, *key, loaded.weight.bytes()))
+        })
+        .collect()
     }
 
     /// Adds a document that was loaded.
     pub(in crate::net) fn insert(&self, key: Key, entry: Entry) {
-        self.bytes.fetch_add(entry.loaded.measure(), Ordering::Relaxed);
+        entry.loaded.weight.count_in(self.bytes.clone());
+        entry.loaded.measure();
         let mut table = self.table();
         let share = table.evicted.remove(&key).and_then(|evicted| evicted.share);
         if let Some(records) = share.and_then(|share| table.subtract(*share)) {
@@ -313,6 +355,7 @@ impl Documents {
         table.names.insert(entry.loaded.name.as_str().into(), key);
         table.activity.insert(key, &entry.loaded.alarm);
         table.loaded.insert(key, entry);
+        table.update_hidden(key);
         drop(table);
         self.check_value(|| key);
     }
@@ -325,6 +368,7 @@ impl Documents {
             return false;
         }
         table.drafts.remove(key);
+        table.update_hidden(*key);
         document.is_draft.swap(false, Ordering::AcqRel)
     }
 
@@ -453,26 +497,28 @@ impl Documents {
         self.table().is_listed(key)
     }
 
-    /// Returns the number of documents with a value, without these.
-    pub(in crate::net) fn count_listed(&self, except: &BTreeSet<Key>) -> usize {
-        let table = self.table();
-        let valueless = table.valueless.len() - table.drafts.intersection(&table.valueless).count();
-        let excepted = except.iter().filter(|key| table.is_listed(key)).count();
-        table.loaded.len() - table.drafts.len() + table.evicted.len() - valueless - excepted
+    /// Notes whether the deadline of a document has passed. Returns whether that is a change.
+    pub(in crate::net) fn set_expired(&self, key: Key, is_expired: bool) -> bool {
+        let mut table = self.table();
+        let is_change = if is_expired { table.expired.insert(key) } else { table.expired.remove(&key) };
+        table.update_hidden(key);
+        is_change
     }
 
-    /// Returns the first names with a prefix after a name, of the documents with a value and without these.
-    pub(in crate::net) fn listed(
-        &self,
-        (prefix, after): (&str, &str),
-        limit: usize,
-        except: &BTreeSet<Key>,
-    ) -> Vec<String> {
+    /// Returns the number of documents with a value that have not expired.
+    pub(in crate::net) fn count_listed(&self) -> usize {
+        let table = self.table();
+        let valueless = table.valueless.len() - table.drafts.intersection(&table.valueless).count();
+        table.loaded.len() - table.drafts.len() + table.evicted.len() - valueless - table.hidden.len()
+    }
+
+    /// Returns the first names with a prefix after a name, of the documents with a value that have not expired.
+    pub(in crate::net) fn listed(&self, (prefix, after): (&str, &str), limit: usize) -> Vec<String> {
         let table = self.table();
         let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
         let names = table.names.range::<str, _>((from, Bound::Unbounded));
         let names = names.take_while(|(name, _)| name.starts_with(prefix));
-        let hidden = [&table.drafts, &table.valueless, except];
+        let hidden = [&table.drafts, &table.valueless, &table.hidden];
         let listed = names.filter(|(_, key)| !hidden.iter().any(|keys| keys.contains(*key)));
         listed.take(limit).map(|(name, _)| name.to_string()).collect()
     }
@@ -496,14 +542,14 @@ impl Documents {
         (table.activity.active().filter_map(|key| table.guard(key)).collect(), others)
     }
 
-    /// Wakes the documents that are due, or all. Returns the keys of the active ones, and the memory of the others in bytes.
-    pub(in crate::net) fn wake(&self, all: bool) -> (Vec<Key>, usize) {
+    /// Wakes the documents that are due, or all. Returns the keys of the active ones.
+    pub(in crate::net) fn wake(&self, all: bool) -> Vec<Key> {
         let activity = &mut self.table().activity;
         if all {
             activity.wake_all();
         }
         activity.wake_due(env::instant());
-        (activity.active().copied().collect(), activity.bytes())
+        activity.active().copied().collect()
     }
 
     /// Lets periodic tasks skip a document, unless its alarm has rung.
@@ -556,6 +602,7 @@ impl Documents {
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         table.foreign.remove(key);
+        table.update_hidden(*key);
         table.valueless.remove(key);
         let share = loaded.as_ref().map(|entry| table.add_past(entry));
         if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use parking_lot::MutexGuard;
+
 use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
@@ -26,10 +28,19 @@ impl Hub {
         known.is_due(key, known.early(now))
     }
 
-    /// Returns the keys of the documents whose deadline has passed.
-    pub(in crate::net) fn expired(&self) -> BTreeSet<Key> {
-        let (now, known) = (self.now(), self.tombstones.lock());
-        known.due(known.early(now)).map(|(_, key)| key).collect()
+    /// Tells the table of documents which deadlines have passed. Returns the changes that the feed lacks.
+    pub(in crate::net) fn update_expired(&self) -> MutexGuard<'_, BTreeSet<Key>> {
+        let mut unreported = self.documents.expiry_changes.lock();
+        let (now, mut known) = (self.now(), self.tombstones.lock());
+        let time_ms = known.early(now);
+        let changes = known.take_expired(time_ms);
+        drop(known);
+        for (key, is_expired) in changes {
+            if self.documents.set_expired(key, is_expired) {
+                unreported.insert(key);
+            }
+        }
+        unreported
     }
 
     /// Returns whether both hosts keep all documents, or neither does. A server and a device do not share stock evenly.

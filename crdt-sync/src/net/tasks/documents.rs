@@ -149,6 +149,7 @@ async fn load(
     let key = hub.key_of(name);
     let config = hub.read(|engine| named_config(engine.config()));
     let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
+    entry.loaded.weight.is_hot.store(hub.documents.was_just_evicted(&key), Ordering::Relaxed);
     let parked = hub.documents.take_parked(&key);
     let entry = if needs_store(hub, &key, &entry) {
         let here = hub.clone();

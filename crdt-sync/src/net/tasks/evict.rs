@@ -10,12 +10,12 @@ use super::effects::Driver;
 use crate::net::document::activity::Dormant;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
-use crate::net::env;
+use crate::net::env::{self, Boxed};
 use crate::net::hub::Hub;
 use crate::net::status::totals::Figures;
-use crate::proto::Machine;
 use crate::proto::duties::idle;
-use crate::proto::eviction::{SWEEP, Usage};
+use crate::proto::eviction::{Overflow, SWEEP, Usage};
+use crate::proto::{Key, Machine};
 
 /// The pause for each active document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
@@ -23,40 +23,106 @@ const SWEEP_EACH: Duration = Duration::from_micros(30);
 const DORMANT_AFTER: Duration = Duration::from_secs(1);
 /// The keepers of a dormant document are named again after this time, because the rule of access can change.
 const KEEPERS_AGAIN: Duration = Duration::from_secs(10);
+/// The pauses in milliseconds after which a program that needs room tries again, while the store and the peers catch up.
+const ROOM_PAUSES_MS: [u64; 8] = [1, 2, 4, 8, 16, 32, 64, 128];
 
 /// Ends substreams in which both sides are silent, and moves unused documents out of memory.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
+    let rest_after = hub.net.rest_after;
     let (mut hub, mut known) = (Driver(hub), None);
     loop {
         if hub.documents.loaded_len() == 0 {
-            hub.documents.measured(0);
             hub.documents_changed.notified().await;
             sleep(SWEEP).await;
         }
         let survey = hub.survey();
         let members = Some((survey.basis(), hub.retired().len()));
-        let (active, mut bytes) = hub.documents.wake(members != known);
+        if hub.is_full() {
+            for document in victims(&hub).iter().filter_map(|key| hub.documents.find(key)) {
+                document.alarm.ring();
+            }
+        }
+        let active = hub.documents.wake(members != known);
         known = members;
         for key in &active {
             let Some(document) = hub.documents.find(key) else { continue };
-            bytes += document.measure();
+            document.measure();
             idle::name_keepers(&mut hub, &survey, &document);
-            evict_if_idle(&mut hub, document);
+            evict_if_idle(&mut hub, document, rest_after);
             tokio::task::coop::consume_budget().await;
         }
-        hub.documents.measured(bytes);
         sleep(SWEEP.max(SWEEP_EACH * active.len() as u32)).await;
     }
 }
 
-fn evict_if_idle(hub: &mut Driver, document: DocumentGuard) {
+/// Evicts other documents if the memory is full. Call it when the program has opened a document that was not in use.
+#[inline(never)]
+pub(in crate::net) fn make_room<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> Boxed<'a, ()> {
+    hub.boxed(async move {
+        let mut room = hub.documents.room.lock().await;
+        // Two for each new one, so that the queue shrinks.
+        for _ in 0..2 {
+            let Some(key) = room.unmeasured.pop_front() else { break };
+            match hub.documents.find(&key) {
+                Some(document) if document.has_handles() => room.unmeasured.push_back(key),
+                Some(document) => document.measure(),
+                None => {}
+            }
+        }
+        room.unmeasured.push_back(hub.key_of(opened));
+        if !room.overflow.is_due(hub.documents.bytes(), hub.net.awake_bytes) {
+            return;
+        }
+        let mut driver = Driver(hub.clone());
+        let mut waiting = victims(hub);
+        for pause in ROOM_PAUSES_MS {
+            for key in std::mem::take(&mut waiting) {
+                if displace(&mut driver, &key) {
+                    waiting.push(key);
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+            if waiting.is_empty() || !hub.is_full() {
+                break;
+            }
+            sleep(Duration::from_millis(pause)).await;
+        }
+        room.overflow.left = hub.documents.bytes();
+    })
+}
+
+fn victims(hub: &Hub) -> Vec<Key> {
+    Overflow::victims(hub.documents.displaceable(), hub.documents.bytes(), hub.net.awake_bytes)
+}
+
+/// Evicts a document without a handle at once, or hurries its stores. Returns whether another try can succeed.
+fn displace(hub: &mut Driver, key: &Key) -> bool {
+    let Some(document) = hub.documents.find(key).filter(|document| !document.has_handles()) else {
+        return false;
+    };
+    evict_if_idle(hub, document, Duration::ZERO);
+    let Some(document) = hub.documents.find(key) else { return false };
+    // If it must stay, the next attempt takes other documents.
+    document.weight.touch();
+    document.input(hub, |engine, now| {
+        engine.flush_store(&engine.token(), now);
+        engine.ask_to_save(&engine.token(), now);
+    });
+    if !document.is_draft.load(Ordering::Acquire) && document.is_dirty.load(Ordering::Acquire) {
+        hub.dirty.add(&document, true);
+    }
+    !hub.store_handle.is_volatile
+}
+
+fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration) {
     document.alarm.set();
     let name = document.name.as_str();
     let (usage, compared) = idle::sweep(hub, &document, |hub| Usage {
         idle: document.idle(),
-        rest_after: hub.net.rest_after,
+        rest_after,
         was_visited: document.visits() > 0,
-        is_held: document.has_handles() || document.has_peers(),
+        has_handles: document.has_handles(),
+        has_peers: document.has_peers(),
         is_settled: document.has_peers() && document.read(Machine::is_settled),
         is_stored: document.read(Machine::is_stored_everywhere),
         is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
@@ -94,5 +160,5 @@ fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dorm
     let rest = usage.rest_after.checked_sub(usage.idle);
     let keepers = document.read(Machine::needs_keepers).then_some(KEEPERS_AGAIN);
     let until = rest.into_iter().chain(keepers).min().and_then(|wait| env::instant().checked_add(wait));
-    Some(Dormant { figures, bytes: document.measure(), until })
+    Some(Dormant { figures, until })
 }

@@ -1,6 +1,5 @@
 //! Runs expiry and purge, and lets the store shrink.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +11,6 @@ use super::persist;
 use crate::net::env::{self, Boxed};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
-use crate::proto::Key;
 use crate::proto::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::POLL;
 
@@ -42,11 +40,11 @@ impl Shrinking {
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let (mut host, mut task, mut shrinking) =
         (Driver(hub.clone()), ExpiryTask::default(), Shrinking::default());
-    let (mut expired, mut pause) = (BTreeSet::new(), Duration::from_secs(1));
+    let mut pause = Duration::from_secs(1);
     loop {
         sleep(pause).await;
         if pause > POLL {
-            report_expired(&hub, &mut expired).await;
+            report_expired(&hub).await;
             shrinking.tick(&hub).await;
         }
         pause = task.poll(&mut host).await;
@@ -74,9 +72,8 @@ pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, R
 }
 
 /// Tells the feed of the documents that have expired since the last call, or that a step of a clock has brought back.
-async fn report_expired(hub: &Hub, known: &mut BTreeSet<Key>) {
-    let before = std::mem::replace(known, hub.expired());
-    let changed: Vec<Key> = before.symmetric_difference(known).copied().collect();
+async fn report_expired(hub: &Hub) {
+    let changed = std::mem::take(&mut *hub.update_expired());
     for key in changed {
         // Each change of a tombstone has this lock, so the saved row is the newest one.
         let _loading = hub.documents.loading.lock().await;

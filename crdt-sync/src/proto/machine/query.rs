@@ -69,7 +69,13 @@ impl Machine {
 
     /// Returns about how much memory the machine takes, in bytes.
     pub(crate) fn memory(&self) -> usize {
-        ENGINE + self.state.log().bytes() + self.state.doc().heap_bytes()
+        ENGINE + self.rough_memory() + self.state.doc().heap_bytes()
+    }
+
+    /// Returns the part of [`memory`](Self::memory) that is known without reading entries. A document does not count the
+    /// content of its strings, so its size in the store stands for that.
+    pub(crate) fn rough_memory(&self) -> usize {
+        self.state.log().bytes() + self.disk.as_ref().map_or(0, |disk| disk.bytes())
     }
 
     /// Returns whether this node has received everything that one of its peers had.

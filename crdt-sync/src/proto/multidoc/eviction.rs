@@ -11,6 +11,8 @@ use crate::proto::config::Config;
 pub(crate) const SWEEP: Duration = Duration::from_millis(200);
 /// A substream of a document that no program uses ends after this time without changes.
 const COMPARED_IDLE: Duration = Duration::from_secs(1);
+/// If the memory is full, a document without a handle leaves it after this time without a use.
+pub(crate) const FULL_IDLE: Duration = Duration::from_secs(1);
 /// A substream stays open for this long until both stores have the document. Its end then confirms a stored copy.
 const STORE_PATIENCE: Duration = Duration::from_secs(10);
 /// The time for the hello of a substream. It can wait behind the data of thousands of other documents, and the link
@@ -47,8 +49,8 @@ pub(crate) struct Usage {
     pub(crate) rest_after: Duration,
     /// Whether a program has read or written it since it was loaded.
     pub(crate) was_visited: bool,
-    /// Whether it has a handle or a peer.
-    pub(crate) is_held: bool,
+    pub(crate) has_handles: bool,
+    pub(crate) has_peers: bool,
     /// Whether it has peers, and they all have the same updates.
     pub(crate) is_settled: bool,
     /// Whether the stores of this host and of these peers have all updates.
@@ -73,15 +75,54 @@ impl Usage {
     /// Returns whether to close a substream. `is_used` tells whether a program on either side uses the document.
     pub(crate) fn closes(&self, is_used: bool) -> bool {
         let is_idle =
-            self.idle >= self.rest_after || !is_used && (self.is_full || self.idle >= COMPARED_IDLE);
+            self.idle >= self.patience() || !is_used && (self.is_full || self.idle >= COMPARED_IDLE);
         self.is_settled && is_idle && (self.is_stored || self.idle >= STORE_PATIENCE)
     }
 
     /// Returns whether the document leaves memory, as soon as the store has all of it.
     pub(crate) fn evicts(&self) -> bool {
         // A document that no program has used was only compared.
-        let is_recent = self.was_visited && self.idle < self.rest_after;
-        !self.is_held && !is_recent && !self.is_only_copy
+        let is_recent = self.was_visited && self.idle < self.patience();
+        !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy
+    }
+
+    fn patience(&self) -> Duration {
+        if self.is_full && !self.has_handles { self.rest_after.min(FULL_IDLE) } else { self.rest_after }
+    }
+}
+
+/// Decides when a program that opens a document must first evict others. It can open them faster than they become idle.
+#[cfg(feature = "quic")]
+#[derive(Debug, Default)]
+pub(crate) struct Overflow {
+    /// The bytes that the last attempt has left in memory.
+    pub(crate) left: usize,
+}
+
+#[cfg(feature = "quic")]
+impl Overflow {
+    /// An attempt reads the list of all loaded documents, and can fail. So the next one needs a further eighth of the limit.
+    pub(crate) fn is_due(&mut self, bytes: usize, limit: usize) -> bool {
+        self.left = self.left.min(bytes);
+        bytes > limit && bytes - self.left > limit / 8
+    }
+
+    /// Returns the least recently used documents without which an eighth of the limit is free. Each candidate has its idle
+    /// time and its bytes.
+    pub(crate) fn victims<K: Ord>(
+        candidates: Vec<(Duration, K, usize)>,
+        mut bytes: usize,
+        limit: usize,
+    ) -> Vec<K> {
+        let mut candidates = std::collections::BinaryHeap::from(candidates);
+        let mut victims = Vec::new();
+        while bytes > limit - limit / 8
+            && let Some((_, key, size)) = candidates.pop()
+        {
+            bytes = bytes.saturating_sub(size);
+            victims.push(key);
+        }
+        victims
     }
 }
 

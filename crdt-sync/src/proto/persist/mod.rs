@@ -293,6 +293,11 @@ impl Disk {
         }
     }
 
+    /// Returns the size of the snapshot and of the later records.
+    pub(super) fn bytes(&self) -> usize {
+        self.snapshot_bytes.saturating_add(self.logged)
+    }
+
     /// Returns the position from which own updates wait for the store.
     pub(super) fn undurable_from(&self) -> Position {
         if self.awaiting_durable.1 > self.cursor {

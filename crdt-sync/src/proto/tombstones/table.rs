@@ -94,6 +94,9 @@ pub(crate) struct Tombstones {
     records: BTreeMap<Key, Box<[u8]>>,
     /// The deadlines, each with the key of its document.
     deadlines: BTreeSet<(u64, Key)>,
+    /// The time of the last [`take_expired`](Self::take_expired), and the documents whose deadline has crossed it since.
+    reported_ms: Option<u64>,
+    unreported: BTreeSet<Key>,
     members: BTreeMap<String, MemberFlags>,
     /// Whether the peers lack news of `members`.
     has_new_members: bool,
@@ -508,6 +511,19 @@ impl Tombstones {
         self.deadlines.range(..=(time_ms, [u8::MAX; 16])).copied()
     }
 
+    /// Returns the documents that may have expired or come back since the last call, and whether each is expired now.
+    #[cfg(any(test, feature = "quic"))]
+    pub(crate) fn take_expired(&mut self, time_ms: u64) -> Vec<(Key, bool)> {
+        let last_ms = self.reported_ms.replace(time_ms);
+        let mut keys = std::mem::take(&mut self.unreported);
+        // A clock can step back.
+        let from = last_ms
+            .map_or(Bound::Unbounded, |last_ms| Bound::Excluded((last_ms.min(time_ms), [u8::MAX; 16])));
+        let to = Bound::Included((time_ms.max(last_ms.unwrap_or(0)), [u8::MAX; 16]));
+        keys.extend(self.deadlines.range((from, to)).map(|(_, key)| *key));
+        keys.into_iter().map(|key| (key, self.is_due(&key, time_ms))).collect()
+    }
+
     pub(crate) fn mark(&self, key: &Key, now_ms: u64) -> DeletionMark {
         DeletionMark { latest: self.record(key).latest(), issued_ms: now_ms }
     }
@@ -565,6 +581,10 @@ impl Tombstones {
     }
 
     fn replace(&mut self, key: Key, old: &Tombstone, new: &Tombstone) {
+        let was_due = |record: &Tombstone| record.deadline().is_some_and(|at| Some(at) <= self.reported_ms);
+        if was_due(old) != was_due(new) {
+            self.unreported.insert(key);
+        }
         if let Some(deadline) = old.deadline() {
             self.deadlines.remove(&(deadline, key));
         }
@@ -599,6 +619,19 @@ pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_expiry_is_reported_once_and_again_if_it_is_undone() {
+        let mut table = Tombstones::default();
+        for number in 1..=3 {
+            table.update([number; 16], |record| record.expire(u64::from(number) * 10, 1));
+        }
+        assert_eq!(table.take_expired(20), [([1; 16], true), ([2; 16], true)]);
+        assert_eq!(table.take_expired(20), []);
+        table.update([1; 16], |record| record.expire(99, 2));
+        assert_eq!(table.take_expired(30), [([1; 16], false), ([3; 16], true)]);
+        assert_eq!(table.take_expired(20), [([3; 16], false)]);
+    }
 
     #[test]
     fn a_member_with_a_mark_as_its_name_cannot_set_the_agreed_time() {

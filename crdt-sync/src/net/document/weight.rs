@@ -1,0 +1,75 @@
+//! The memory that a loaded document takes, and the time of its last use.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::net::env;
+use crate::proto::Machine;
+use crate::proto::eviction::FULL_IDLE;
+
+/// The share of one document in the memory of its host.
+#[derive(Default)]
+pub(in crate::net) struct Weight {
+    /// The bytes of all documents. It includes those of this one until it is dropped.
+    total: OnceLock<Arc<AtomicUsize>>,
+    last: Mutex<Measurement>,
+    used_at: Mutex<Option<Instant>>,
+    /// Whether the document was loaded again right after its eviction. The next eviction would not last either.
+    pub(in crate::net) is_hot: AtomicBool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Measurement {
+    bytes: usize,
+    updates: u64,
+    /// The result of [`Machine::rough_memory`].
+    rough: usize,
+}
+
+impl Weight {
+    /// Call it before the first measurement.
+    pub(super) fn count_in(&self, total: Arc<AtomicUsize>) {
+        self.total.get_or_init(|| total);
+        self.touch();
+    }
+
+    /// Measures the document again after many updates or a large one, because that reads the whole document.
+    pub(super) fn measure(&self, engine: &Machine) {
+        let Some(total) = self.total.get() else { return };
+        let (updates, rough) = (engine.vector().len(), engine.rough_memory());
+        let last = *self.last.lock();
+        if updates > last.updates + last.updates / 8 + 16 || rough.abs_diff(last.rough) >= last.bytes / 64 {
+            let bytes = engine.memory();
+            total.fetch_add(bytes, Ordering::Relaxed);
+            let last = std::mem::replace(&mut *self.last.lock(), Measurement { bytes, updates, rough });
+            total.fetch_sub(last.bytes, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.last.lock().bytes
+    }
+
+    /// Makes this document the last one to leave memory.
+    pub(in crate::net) fn touch(&self) {
+        *self.used_at.lock() = Some(env::instant());
+    }
+
+    /// Returns the time since the last use, or `None` if the document is hot and must stay.
+    pub(super) fn idle(&self, now: Instant) -> Option<Duration> {
+        let idle = now.saturating_duration_since((*self.used_at.lock())?);
+        (idle >= FULL_IDLE || !self.is_hot.load(Ordering::Relaxed)).then_some(idle)
+    }
+}
+
+impl Drop for Weight {
+    fn drop(&mut self) {
+        if let Some(total) = self.total.get() {
+            total.fetch_sub(self.bytes(), Ordering::Relaxed);
+        }
+    }
+}

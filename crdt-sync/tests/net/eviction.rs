@@ -1,0 +1,50 @@
+//! The limit of memory for documents that the program uses.
+
+use std::time::Duration;
+
+use crdt_sync::Host;
+use crdt_sync::certs::Ca;
+use crdt_sync::store::FaultyStore;
+
+use crate::net::documents::builder;
+use crate::net::support::{Set, add, eager, has};
+
+const DOCUMENT_BYTES: usize = 100_000;
+
+/// Returns a host with memory for at most ten documents.
+async fn small_host() -> Host {
+    let mut net = eager();
+    (net.rest_after, net.awake_bytes) = (Duration::from_secs(3_600), 10 * DOCUMENT_BYTES);
+    builder(&Ca::generate("test").unwrap(), "a", &[])
+        .net(net)
+        .store(FaultyStore::default())
+        .start()
+        .await
+        .unwrap()
+}
+
+fn loaded(host: &Host) -> usize {
+    host.document_count() - host.resting()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_stays_near_the_limit_and_documents_in_constant_use_stay_loaded() {
+    let host = small_host().await;
+    let content = "x".repeat(DOCUMENT_BYTES);
+    let open = async |number: usize| host.open::<Set>(&number.to_string()).await.unwrap();
+    for number in 0..60 {
+        add(&open(number).await, &content);
+        assert!(loaded(&host) <= 13, "{} after {number} writes", loaded(&host));
+    }
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    for number in 0..50 {
+        assert!(has(&open(number).await, &content));
+        assert!(loaded(&host) <= 13, "{} after {number} reads", loaded(&host));
+    }
+    for number in (0..20).cycle().take(60) {
+        assert!(has(&open(number).await, &content));
+    }
+    assert_eq!(loaded(&host), 20);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!((3..=10).contains(&loaded(&host)), "{} after a pause", loaded(&host));
+}
