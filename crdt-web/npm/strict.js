@@ -1,0 +1,3 @@
+// This import only changes types: see `strict.d.ts`.
+
+export {};
