@@ -1,5 +1,6 @@
 // One value of a document as JavaScript holds it. Reads need no call of the WebAssembly module.
 
+import { isUnchanged, snapshotOf } from "./snapshot.js";
 import { isEqual, put } from "./values.js";
 
 /** @typedef {"none" | "value" | "whole" | "counter" | "stock" | "text" | "map" | "list"} Kind */
@@ -32,6 +33,11 @@ export class Part {
    * @type {any}
    */
   #view;
+  /**
+   * The content of the view, from its second `verify` on. It is `null` after the first one, because most views get no second.
+   * @type {unknown[] | null | undefined}
+   */
+  #snapshot;
   /**
    * The values of the items of a list, and the items that have changed since.
    * @type {{ values: unknown[], changed: Set<Part> } | undefined}
@@ -173,26 +179,34 @@ export class Part {
 
   outdate() {
     for (let part = /** @type {Part | undefined} */ (this); part; part = part.parent) {
-      part.#view = undefined;
+      part.#view = part.#snapshot = undefined;
       if (part.parent) {
         part.parent.#known?.changed.add(part);
       }
     }
   }
 
-  /** Drops the objects that an application has changed, such as a list that it has sorted. */
-  verify() {
+  /**
+   * Drops the objects that an application has changed, such as a list that it has sorted.
+   * @param {number} levels This many levels below get snapshots too. Those of unchanged items outlast an edit of their list.
+   */
+  verify(levels = 1) {
+    if (this.#snapshot && isUnchanged(this.#snapshot)) {
+      return;
+    }
     let isIntact = this.kind !== "whole" || isEqual(this.#view, this.data);
-    this.#children.forEach((child) => child.verify());
+    this.#children.forEach((child) => child.verify(levels - 1));
     const view = this.#view;
     if (view && this.kind === "list") {
       isIntact = view.length === this.items.length && this.items.every((item, at) => view[at] === item.value);
     } else if (view && this.kind === "map") {
       const keys = Object.keys(view);
-      isIntact = keys.length === this.children.size && keys.every((key) => view[key] === this.children.get(key)?.value);
+      isIntact = keys.length === this.children.size && keys.every((key) => view[key] !== undefined && view[key] === this.children.get(key)?.value);
     }
     if (view && !isIntact) {
       this.outdate();
+    } else if (view && levels >= 0) {
+      this.#snapshot = this.#snapshot === undefined ? null : snapshotOf(view);
     }
   }
 

@@ -188,17 +188,23 @@ export class Round {
     this.#removeItems(part, gone, at);
     const hasNewOrder = isWhole(node) && old.some(({ id }, index) => part.items[index].key !== id);
     const moved = new Set(old.filter(({ isPlaced }) => isPlaced || hasNewOrder).map(({ id }) => id));
+    // `settled` items before `to` have their places. Items that still have to move do not count.
+    let [to, settled] = [0, 0];
     for (const { id, index, node: item } of present) {
       const child = part.children.get(id);
       if (child && !moved.delete(id)) {
         continue;
       }
       const was = child ? part.items.indexOf(child) : -1;
-      part.items.splice(was, Number(was >= 0));
-      // Items that still have to move do not count.
-      let to = moved.size > 0 ? 0 : index;
-      for (let left = index - to; left > 0; to += 1) {
-        left -= Number(!moved.has(part.items[to].key));
+      if (child) {
+        part.items.splice(was, 1);
+        to -= Number(was < to);
+      }
+      if (moved.size === 0) {
+        to = settled = index;
+      }
+      for (; settled < index; to += 1) {
+        settled += Number(!moved.has(part.items[to].key));
       }
       const placed = child ?? part.adopt(id, this.#buildItem(item, `${at}/${index}`));
       part.items.splice(to, 0, placed);
