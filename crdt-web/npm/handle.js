@@ -261,6 +261,11 @@ export class Handle {
   static placeOf(handle) {
     return handle.#place;
   }
+
+  /** @param {object} handle */
+  static writerOf(handle) {
+    return #context in handle ? handle.#context.writer : undefined;
+  }
 }
 
 /** @type {readonly Handle[]} */

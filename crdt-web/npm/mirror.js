@@ -13,6 +13,7 @@ import { isEqual } from "./values.js";
  * @property {boolean} isLocal
  * @property {unknown} [origin]
  * @property {boolean} [isUndo]
+ * @property {boolean} [isCommand]
  * @property {import("./wasm/crdt_web.js").Step} [step]
  */
 /**

@@ -2,6 +2,8 @@
 //
 // `crdt-core/src/tree.rs` has the same rule for Rust.
 
+import * as handles from "./handle.js";
+
 /** @import { Document, Handle } from "./index.js" */
 /** @import { TreeId, TreeRecord } from "./parent-tree.js" */
 /** @typedef {{ id: TreeId, record: TreeRecord, listIndex: number, parent: Node | null, children: Node[], depth: number }} Node */
@@ -50,6 +52,7 @@ export function moveNode(list, id, parent, index) {
   const most = siblings[index]?.listIndex ?? from;
   document.change(() => {
     if ((node.record.parent ?? null) !== parent) {
+      handles.Handle.writerOf(list.at(""))?.markAsCommand();
       // If the move ends a cycle, its top would jump below the parent in its record.
       const top = upward(node).at(-1) ?? node;
       if (top !== node && isWithin(tree.get(top.record.parent), id)) {

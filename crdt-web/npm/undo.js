@@ -60,7 +60,7 @@ export class UndoManager {
     const isContinued = !cause.isUndo && last?.isContinued;
     const typing = last && (isContinued || (time - last.time < this.#pause && last.edits < JOINED)) ? last.typing : new Typing();
     const previous = last?.step ?? 0;
-    const step = typing.add(cause.isUndo ? [] : patches, isContinued ? previous : previous + 1);
+    const step = typing.add(cause.isUndo || cause.isCommand ? [] : patches, isContinued ? previous : previous + 1);
     for (let joined = step; joined < previous; joined += 1) {
       this.#history?.joinLast();
     }

@@ -21,6 +21,8 @@ class Transaction {
   /** The names of the places that the operations write, and of those above them. */
   written = new Set();
   above = new Set();
+  /** Whether the change is no typing, although it may only set a string. */
+  isCommand = false;
 }
 
 export class Writer {
@@ -92,7 +94,7 @@ export class Writer {
       }
       this.#transaction = outer;
       if (!outer && transaction.operations.length > 0) {
-        this.#commit(transaction.operations, origin);
+        this.#commit(transaction.operations, origin, transaction.isCommand);
       }
       return result;
     } catch (error) {
@@ -104,12 +106,19 @@ export class Writer {
     }
   }
 
-  /** @type {(operations: Operation[], origin: unknown) => void} */
-  #commit(operations, origin) {
+  /** Keeps the running change out of the undo steps of typing. */
+  markAsCommand() {
+    if (this.#transaction) {
+      this.#transaction.isCommand = true;
+    }
+  }
+
+  /** @type {(operations: Operation[], origin: unknown, isCommand?: boolean) => void} */
+  #commit(operations, origin, isCommand) {
     const json = JSON.stringify(operations.map(({ json }) => json));
     const run = (/** @type {Core} */ core) =>
       this.managers.size > 0 ? core.runAsStep(json, this.kinds) : core.runWithKinds(json, this.kinds);
-    this.write(run, { isLocal: true, origin });
+    this.write(run, { isLocal: true, origin, isCommand });
   }
 
   /**

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { counter, create, load, text } from "crdt-web";
+import { moveNode } from "crdt-web/tree";
 
 /** Returns the value after each possible undo. */
 function undoAll(doc, history) {
@@ -112,3 +113,16 @@ for (const path of ["/cards/0", "/cards/1", "/cards", "/byId/a", "/byId/a/title"
     }
   });
 }
+
+test("each move of a tree node is a step, unless a gesture continues", async () => {
+  for (const [around, parents] of [
+    [(move) => move(), ["ab", "a", null]],
+    [(move, doc) => doc.change(move), ["ab", "a", null]],
+    [(move, _, history) => (history.continueStep(), move()), [null]],
+  ]) {
+    const doc = await create(["a", "ab", "b", "c"].map((id) => ({ id, parent: null })));
+    const history = doc.undoManager({ pause: Infinity });
+    ["a", "ab", "b"].forEach((parent) => around(() => moveNode(doc, "c", parent), doc, history));
+    assert.deepEqual(undoAll(doc, history).map((nodes) => nodes[3].parent), parents);
+  }
+});
