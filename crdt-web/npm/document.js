@@ -116,10 +116,10 @@ export class Document extends Replica {
     this.#mirror.changed({ isLocal: false });
   }
 
-  replaced(previous, keeps) {
+  replaced(previous, keeps, isDelivered) {
     if (keeps) {
       this.core.adopt(previous);
-    } else {
+    } else if (!isDelivered) {
       this.#writer.managers.forEach((manager) => manager.clear());
       // After `discard`, this can be the next document of the name.
       if (previous && this.#initial && this.status.access === "write") {

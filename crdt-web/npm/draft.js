@@ -2,6 +2,8 @@
 //
 // A second replica without a store, the *courier*, gets the verdict. So a refusal changes neither the document nor a local copy.
 
+import { REFUSED, refusalOf } from "./refusal.js";
+
 /** @import { JsonReplica } from "./wasm/crdt_web.js" */
 /** @import { Status } from "./replica.js" */
 /**
@@ -22,19 +24,15 @@
  *
  * @typedef {object} Delivery
  * @property {JsonReplica} core the state of the server, with the draft
+ * @property {boolean} isRewritten whether the content has new ids, which the undo history does not know
  * @property {(draft: JsonReplica) => JsonReplica | undefined} rest returns a replica with the edits since, if there are any
  */
 
-/** The code of the error for a refused change. */
-export const REFUSED = 4422;
 /** The milliseconds for which a document that works offline waits for the server. */
 const PATIENCE = 3_000;
 /** The milliseconds for which a draft waits for a limit, or for a server that lacks data. */
 const LONGEST_WAIT = 8_000;
 const OCCUPIED = "the server has other content at this address, and cannot check a loaded copy; use a new name, or `open` and `set`";
-
-/** @param {string} reason */
-const refusalOf = (reason) => Object.assign(new Error(reason), { code: REFUSED });
 
 /** @type {(courier: Courier, check: (status: Status) => unknown) => Promise<void>} */
 const until = (courier, check) =>
@@ -83,7 +81,7 @@ export async function deliver(courier, { document, newCore, kinds, worksOffline 
       }
       return document.version === version ? undefined : core;
     };
-    return { core: courier.core, rest };
+    return { core: courier.core, isRewritten, rest };
   };
 
   /** @type {unknown} */

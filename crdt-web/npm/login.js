@@ -23,6 +23,8 @@ export const userChanged = () => closedError(USER_CHANGED, "the token belongs to
 export const forgotten = () => closedError(FORGOTTEN, "`forget` deletes its local copies");
 
 export class Login {
+  /** True from a failed login beside a reachable server, until a server accepts a token. */
+  hidesCopies = false;
   #identity = identityOf("");
   /** The token of the present link. */
   #token = "";
@@ -52,10 +54,14 @@ export class Login {
   }
 
   /**
-   * Finds the user before a copy is shown. It asks the server only if a new token meets the copies of other names.
+   * Finds the user before a copy is shown. It asks the server only if the login fails, or a new token meets the
+   * copies of other names.
    * @param {Copy[]} copies
    */
   async identify(copies) {
+    if (this.#hasStore) {
+      return;
+    }
     const [token, known] = await Promise.all([this.#inTime(this.#fetch()), remembered(this.#urls[0].origin)]);
     const shown = identityOf(token ?? "");
     const owners = copies.map((copy) => copy.notes.user ?? ownerOf(copy)).filter(Boolean);
@@ -64,7 +70,13 @@ export class Login {
     const last = known[0] ?? { key: "", user: further.length > 0 ? "" : only };
     let identity = token === undefined ? last : (known.find(({ key }) => key === shown.key) ?? shown);
     [this.#token, this.#freshUntil] = [token ?? "", token ? performance.now() + PATIENCE : 0];
-    if (token !== undefined && !identity.isNamed && owners.length > 0 && !owners.includes(identity.user)) {
+    const hasFailed = token === undefined ? last.user || copies.length > 0 : !token && owners.length > 0;
+    if (hasFailed && typeof this.#options.token === "function") {
+      // Only a missing network excuses a missing token. A server can also know its user by a cookie.
+      const { user, code, isWelcome } = await this.#ask("");
+      identity = user ? { ...shown, user, isNamed: true } : code || isWelcome ? shown : last;
+      this.hidesCopies = Boolean(code);
+    } else if (token !== undefined && !identity.isNamed && owners.length > 0 && !owners.includes(identity.user)) {
       const { user, code, isWelcome } = await this.#ask(token);
       // A function that gets no answer can return anything. An invalid token does not get the copy of a signed one.
       const isNobody = code === UNAUTHORIZED ? token && !known[0]?.subject : !code && !isWelcome && typeof this.#options.token === "function";
@@ -87,6 +99,9 @@ export class Login {
    * @param {Copy} copy
    */
   owns = (copy) => {
+    if (this.hidesCopies) {
+      return false;
+    }
     const { user, subject, isNamed } = this.#identity;
     const owner = ownerOf(copy);
     // Up to version 0.1.2, the changes of several users could wait in one copy. Each user must still send them.
@@ -127,6 +142,7 @@ export class Login {
    */
   accepted(name) {
     const [shown, before] = [identityOf(this.#token), this.#identity];
+    this.hidesCopies = false;
     if (name) {
       this.#become({ ...shown, user: name, isNamed: true });
     } else if (shown.subject && !before.subject) {

@@ -2,11 +2,12 @@
 
 import { CLUSTER, clusterOf, content, entriesOf, hasUnsent, oldestMark } from "./copies.js";
 import { Dialer, isRefusal } from "./dialer.js";
-import { REFUSED, deliver } from "./draft.js";
+import { deliver } from "./draft.js";
 import { Listeners, call } from "./listeners.js";
 import { Login, forgotten, userChanged } from "./login.js";
 import { addresses, checkOptions, socketClass } from "./options.js";
 import { createPresence } from "./presence.js";
+import { operationsOf, refusalOf } from "./refusal.js";
 import { Waiters } from "./saved.js";
 import { Siblings } from "./siblings.js";
 import { Channel } from "./socket.js";
@@ -16,16 +17,6 @@ import { openStorage } from "./storage.js";
 const CONFIRMATION = 500;
 /** The close codes for a copy that the server cannot take, and for a copy of a deleted document. */
 const [CONFLICT, DELETED] = [4409, 4410];
-
-/** A route without an item is a pointer. The note of a Rust type of your own need not be JSON. */
-function operationsOf(note) {
-  const plain = ([name, route, ...rest]) => [name, Array.isArray(route) && route.length === 1 ? route[0] : route, ...rest];
-  try {
-    return JSON.parse(note).map(plain);
-  } catch {
-    return undefined;
-  }
-}
 
 const seed = () => crypto.getRandomValues(new Uint8Array(32));
 
@@ -53,6 +44,8 @@ export class Replica {
   /** It is set while the document has a server. */
   #dialer;
   #login;
+  /** Opens the local copy of the user, and then connects. */
+  #load;
   #options;
   #channel;
   #storage;
@@ -295,12 +288,14 @@ export class Replica {
     });
     // A caller of the constructor need not wait.
     this.opened.catch(() => {});
-    this.#start(storageName(url), dialer).catch((error) => {
+    const failed = (error) => {
       if (this.#dialer === dialer) {
         this.#errors.link = error;
         this.#settle?.(error);
       }
-    });
+    };
+    this.#load = () => this.#start(storageName(url), dialer).catch(failed);
+    this.#load();
   }
 
   async #start(name, dialer) {
@@ -381,7 +376,7 @@ export class Replica {
       }
       [this.#draft, this.#isEdited] = [{}, true];
     }
-    this.#replace(core, cluster, this.#isLocal && !delivery);
+    this.#replace(core, cluster, this.#isLocal && !delivery, delivery && !delivery.isRewritten);
     storage?.noteUnsent(isUnsent);
     storage?.adopt(kept);
     this.#flush();
@@ -398,12 +393,13 @@ export class Replica {
     }
   }
 
-  #replace(core, cluster, keeps) {
+  /** With `isDelivered`, the core has the entries of the previous one already. */
+  #replace(core, cluster, keeps, isDelivered = false) {
     const previous = this.#core;
     this.#core = core;
     this.#changed();
     try {
-      this.replaced(previous, keeps);
+      this.replaced(previous, keeps, isDelivered);
     } catch (error) {
       this.#core = previous;
       this.#settle?.(error);
@@ -491,7 +487,7 @@ export class Replica {
     this.#rebuild.value = undefined;
     this.#changed();
     this.replaced(undefined, false);
-    const errors = refused.map(([reason, note]) => Object.assign(new Error(reason), { code: REFUSED, operations: operationsOf(note), value }));
+    const errors = refused.map(([reason, note]) => Object.assign(refusalOf(reason), { operations: operationsOf(note), value }));
     if (errors.length > 0 || ends.length > 0) {
       this.#waiters.reject(errors[0] ?? new Error("the edits were discarded"), "server");
     }
@@ -502,13 +498,18 @@ export class Replica {
 
   /** The server has accepted the token. */
   #welcome({ cluster, node, access, deletions, channels, user }) {
-    const channel = this.#channel;
+    const [channel, { hidesCopies }] = [this.#channel, this.#login];
     this.#offered = deletions;
     this.#dialer.accepted();
     if (!this.#login.accepted(user) && this.cluster) {
       this.#closeFor(userChanged());
     } else if (this.#isLocal && access === "read") {
       this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
+    } else if (!this.#core && hidesCopies && this.#storage) {
+      // The login works again, and the copy of its user can have unsent edits.
+      this.#dialer.stop();
+      this.#disconnect();
+      this.#storage.close().then(this.#load, this.#load);
     } else if (!this.#core || this.#isLocal) {
       this.#open(cluster);
     } else if (cluster !== this.cluster) {

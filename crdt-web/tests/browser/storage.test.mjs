@@ -19,13 +19,20 @@ async function visitor(t) {
   return context;
 }
 
-/** Loads the page, and opens a document as `doc`. With `isOffline`, the token never arrives. */
+/** Loads the page, and opens a document as `doc`. With `isOffline`, neither the login nor the host answers. */
 async function load(page, name, { token = ann, isOffline = false, at = host } = {}) {
   await page.goto(at.http);
   await page.waitForFunction(() => globalThis.crdt);
   const open = async ([name, secret, isOffline]) => {
     const token = isOffline ? () => Promise.reject(new Error("offline")) : secret;
-    globalThis.doc = await globalThis.crdt.open(globalThis.url(name), { token, signal: AbortSignal.timeout(60_000) });
+    class Cut extends WebSocket {
+      constructor(address) {
+        super(address);
+        this.close();
+      }
+    }
+    const options = { token, WebSocket: isOffline ? Cut : undefined, signal: AbortSignal.timeout(60_000) };
+    globalThis.doc = await globalThis.crdt.open(globalThis.url(name), options);
   };
   await page.evaluate(open, [name, token, isOffline]);
   return page;

@@ -107,6 +107,65 @@ test("a private copy opens only for its user, and without any token only while t
   assert.deepEqual(await visit(page, name, signed("ann", -600), OFFLINE), value);
 });
 
+for (const [failure, body, isOld] of [
+  ["throws", `throw new Error("login required")`],
+  ["rejects", `return Promise.reject(new Error("login required"))`],
+  ["rejects beside a copy of version 0.1.2", `return Promise.reject(new Error("login required"))`, true],
+  ["returns nothing", "return null"],
+  ["returns nothing beside a copy of version 0.1.2", "return", true],
+  ["hangs", "return new Promise(() => {})"],
+]) {
+  test(`if the login ${failure}, the last user's copy opens only offline`, async (t) => {
+    const [page, name] = [await firstTab(t), `users/ann/${failure.replaceAll(/\W/g, "-")}`];
+    await leaveUnsent(page, name, ann);
+    await keys(page, isOld);
+    const shown = `crdt.open(url("${name}"), { cluster: "crdt-host", token() { ${body} } }).then((doc) => doc.close().then(() => doc.value))`;
+    assert.equal(await page.evaluate(shown), undefined);
+    await page.context().setOffline(true);
+    assert.deepEqual(await page.evaluate(shown), { sent: 1, unsent: 1 });
+  });
+}
+
+test("`open` waits for a failed login, and then shows and sends the edits of the user who has signed in", async (t) => {
+  const [page, name] = [await firstTab(t), "shared/recovered"];
+  await leaveUnsent(page, name, ann);
+  for (const [secret, value] of [[dan, { sent: 1 }], [ann, { sent: 1, unsent: 1 }]]) {
+    const open = async ([name, secret]) => {
+      await doc.close();
+      let calls = 0;
+      window.doc = await crdt.open(url(name), { token: () => (calls++ < 2 ? Promise.reject(new Error("busy")) : secret) });
+      return doc.value;
+    };
+    assert.deepEqual(await page.evaluate(open, [name, secret]), value);
+    await send(page);
+    assert.deepEqual(await host.read(name, ann), value);
+  }
+});
+
+test("a draft keeps its undo history at a host that checks pages, unless it was loaded", async (t) => {
+  const page = await firstTab(t);
+  const connect = async ([name, token, isLoaded]) => {
+    window.doc = await crdt.create({ note: crdt.text("plan"), cards: [{ id: 1 }] });
+    if (isLoaded) {
+      doc.set("/old", true);
+      window.doc = await crdt.load(doc.save());
+    }
+    window.steps = doc.undoManager();
+    doc.splice("/note", 0, 0, "Our ");
+    doc.remove("/cards/0");
+    doc.set("/done", true);
+    window.steps.undo();
+    await doc.connect(url(name), { token });
+    return window.steps.canUndo;
+  };
+  assert.equal(await page.evaluate(connect, ["shared/loaded", ann, true]), false);
+  assert.equal(await page.evaluate(connect, ["shared/draft", ann, false]), true);
+  await send(page, "steps.redo()");
+  assert.deepEqual(await host.read("shared/draft", ann), { note: "Our plan", cards: [], done: true });
+  await send(page, "while (steps.undo())");
+  assert.deepEqual(await host.read("shared/draft", ann), { note: "plan", cards: [{ id: 1 }] });
+});
+
 test("the copies that release 0.1.3 stored for two users stay apart, and each edit arrives once", async (t) => {
   // The copies get older, and must not count as outdated: this is a century.
   const host = await startSignedHost(t, { args: ["--keep-tombstones", "3153600000"] });
