@@ -106,7 +106,7 @@ export function namesOf(root, { pin, keys }, isOpen) {
 /** The number of removed items that can get their pins back. */
 const REMEMBERED = 100;
 
-/** Hands the pins of removed items to their copies. An item gets a new id in another list, and after an undo. */
+/** Hands the pins of removed items to their copies. An item gets a new id in another list, and can get one by an undo. */
 export class Successors {
   /** @type {Part[]} */
   #removed = [];

@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 import { until } from "../host.mjs";
+import { EDITED, restoreCard } from "../restored-card.mjs";
 import { signed, startSignedHost } from "../signed.mjs";
 
 const host = await startSignedHost({ after }, { users: { eve: "*=write", joe: "shared/=write" } });
@@ -271,4 +272,11 @@ test("a page in the back/forward cache is absent, continues after its return, an
   const other = await newTab(page.context());
   await other.evaluate("crdt.forgetAll({ confirm: () => true })");
   assert.deepEqual(await keys(other), []);
+});
+
+test("a restored card keeps the edits of another user", async (t) => {
+  const page = await firstTab(t);
+  for (const isInserted of [true, false]) {
+    assert.deepEqual(await page.evaluate(`(${restoreCard})(crdt, ${isInserted})`), [[EDITED], [EDITED], EDITED]);
+  }
 });

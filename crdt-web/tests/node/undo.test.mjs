@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { counter, create, load, text } from "crdt-web";
 import { moveNode } from "crdt-web/tree";
+import { EDITED, restoreCard } from "../restored-card.mjs";
 
 /** Returns the value after each possible undo. */
 function undoAll(doc, history) {
@@ -126,3 +127,9 @@ test("each move of a tree node is a step, unless a gesture continues", async () 
     assert.deepEqual(undoAll(doc, history).map((nodes) => nodes[3].parent), parents);
   }
 });
+
+for (const isInserted of [true, false]) {
+  test(`a restored card keeps the edits of another user, if it was ${isInserted ? "inserted" : "initial content"}`, async () => {
+    assert.deepEqual(await restoreCard({ create, load, text, counter }, isInserted), [[EDITED], [EDITED], EDITED]);
+  });
+}
