@@ -3,7 +3,7 @@
 import { type At, type Conflict, type Handle, type Json, type Path, bindText } from "crdt-web";
 import { collaborate } from "crdt-web/codemirror";
 import { useItems, useText, useValue } from "crdt-web/react";
-import { type Board, type Card, type Circle, column, doc, field, id, input, takes, unknown } from "./board.mjs";
+import { type Board, type Card, type Circle, card, column, doc, field, id, input, takes, unknown } from "./board.mjs";
 
 useValue(doc, `/cards/${id}/title`).toUpperCase();
 { const { title } = useValue(doc, `/cards/${id}`); takes(title); }
